@@ -173,3 +173,5 @@ policies:
   warnings: true
   # Reject the deletion of a KvCluster, its PVCs and their namespace, unless the KvCluster and the PVCs have the annotation `quorate.dev/allow-deletion: "true"`.
   deletionProtection: false
+  # Reject the deletion of a pool's KvCluster in the foreground, which would stop its keyspaces.
+  keyspaceProtection: true

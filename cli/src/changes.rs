@@ -44,6 +44,7 @@ pub struct Scan {
     what: String,
     /// For the next page; `None` behind the last.
     request: Option<RangeRequest>,
+    first_request: RangeRequest,
     page: VecDeque<KeyValue>,
     pub revision: i64,
     pub count: i64,
@@ -76,12 +77,31 @@ impl Scan {
             store,
             what: interval.shown(),
             request: None,
+            first_request: request.clone(),
             page: VecDeque::new(),
             revision,
             count: 0,
         };
         scan.count = scan.fetch(request).await?;
         Ok(scan)
+    }
+
+    /// Starts again at the first key, at the same revision.
+    pub fn rewind(&mut self) {
+        let revision = self.revision;
+        self.request = Some(RangeRequest {
+            revision,
+            ..self.first_request.clone()
+        });
+        self.page.clear();
+    }
+
+    /// Returns the restored archive, if the scan reads one.
+    pub fn archive(&mut self) -> Option<&mut Scratch> {
+        match &mut self.store {
+            Store::Archive(scratch) => Some(scratch),
+            Store::Cluster(_) => None,
+        }
     }
 
     /// Returns how many keys there are from this page on.
@@ -108,6 +128,12 @@ impl Scan {
             });
         self.page = page.kvs.into();
         Ok(page.count)
+    }
+}
+
+impl<S: Source> Source for &mut S {
+    async fn next(&mut self) -> Result<Option<KeyValue>, Failure> {
+        S::next(self).await
     }
 }
 

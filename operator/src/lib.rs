@@ -62,7 +62,7 @@ pub use settings::history_bytes;
 
 /// Moves a keyspace between clusters and changes its routes, with or without Kubernetes.
 pub mod partitions {
-    pub use crate::keyspace::moving::{Order, Outcome, move_id};
+    pub use crate::keyspace::moving::{EXACT_LEVEL, Order, Outcome, is_complete, move_id};
     pub use crate::keyspace::routing::route_change;
     pub use crate::platform::mover::{Mover, Side};
 }

@@ -64,6 +64,8 @@ pub struct ObjectView {
     pub finalizer: bool,
     /// The KvKeyspaces that have a partition in it. They are read only during its deletion.
     pub keyspaces: Seen<Vec<String>>,
+    /// Whether it may be deleted although it has keyspaces, because another one will replace it.
+    pub is_replaced: bool,
     /// Requests in annotations stay where they are: a manifest file is the user's own.
     pub requests_stay: bool,
     /// A newer version of the spec exists and cannot be read; the text names file, line and field.

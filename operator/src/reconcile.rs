@@ -11,7 +11,7 @@ use crate::observed::Observed;
 use crate::plan::{Failed, Plan, Requeue, Step, plan};
 use crate::record::Record;
 use crate::status::{self, Inputs};
-use crate::validate::{Invalid, SettingsCheck, to_delete, validate};
+use crate::validate::{FieldError, Invalid, SettingsCheck, to_delete, validate};
 
 /// What turns observation and steps into reads and effects. None of it branches on the spec.
 pub trait Platform {
@@ -25,6 +25,11 @@ pub trait Platform {
 
     /// Reads the cluster's object, live. `None`: it does not exist (any more).
     async fn read(&self) -> Result<Option<KvCluster>, Self::Error>;
+
+    /// Returns what other resources have against a spec, which is then invalid.
+    async fn objection(&self, _cluster: &KvCluster) -> Result<Option<FieldError>, Self::Error> {
+        Ok(None)
+    }
 
     /// Reads everything else, live, and changes nothing. `cluster` has the spec in force.
     async fn observe(&mut self, cluster: KvCluster)
@@ -178,6 +183,8 @@ pub async fn reconcile<P: Platform>(
     };
     let record = cluster.status.as_ref().map(KvClusterStatus::record);
     let asked = validate(&cluster, &record.unwrap_or_default(), platform.settings());
+    let objection = platform.objection(&cluster).await?;
+    let asked = objection.map_or(asked, |error| Err(Invalid(vec![error])));
     let refused = memory.settle(&mut cluster, asked);
     let mut observation = platform.observe(cluster.clone()).await?;
     let unreadable = observation.observed.object.unreadable.clone();

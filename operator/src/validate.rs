@@ -84,7 +84,11 @@ pub fn validate(
     flags::check(spec, settings, &mut found);
     tls::check_security(spec, &mut found);
     tls::check_extra_names(spec, &mut found);
-    tls::check_shared_authority(spec, &mut found);
+    tls::check_shared_authority(
+        resource.metadata.name.as_deref().unwrap_or_default(),
+        spec,
+        &mut found,
+    );
     auth::check(spec, &mut found);
     auth::check_client_secrets(&name, spec, &mut found);
     tls::check_certificates(resource, record, &mut found);

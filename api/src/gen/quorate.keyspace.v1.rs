@@ -77,6 +77,9 @@ pub struct Progress {
     /// Identifies the source, so that a restored source starts the move again.
     #[prost(uint64, tag = "8")]
     pub origin: u64,
+    /// Whether the copy keeps the identity and the mod revisions.
+    #[prost(bool, tag = "9")]
+    pub exact: bool,
 }
 /// A position in a round, which copies the keys and then the leases.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -138,6 +141,32 @@ pub struct Keyspace {
     /// Differs from the ID of every earlier keyspace of this cluster.
     #[prost(uint64, tag = "15")]
     pub id: u64,
+    /// Stays the same in a restore and in an exact move. Another keyspace of this name has another.
+    #[prost(uint64, tag = "16")]
+    pub identity: u64,
+    /// The bytes that it takes on disk, including history that the cluster has not compacted.
+    #[prost(uint64, tag = "17")]
+    pub stored_bytes: u64,
+    /// The most that `stored_bytes` may be now. It falls as the cluster fills.
+    #[prost(uint64, tag = "18")]
+    pub share_bytes: u64,
+    /// Why the member that responds would reject a small write for lack of space. Empty if it would not.
+    #[prost(string, tag = "19")]
+    pub full_reason: ::prost::alloc::string::String,
+}
+/// Marks a name that was a client of a keyspace. Its requests are rejected, whatever its roles.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Tombstone {
+    #[prost(string, tag = "1")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub keyspace: ::prost::alloc::string::String,
+    /// The last generation in which the name was a client.
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
+    /// The move that has taken the keyspace away, or 0.
+    #[prost(uint64, tag = "4")]
+    pub move_id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRequest {
@@ -157,6 +186,13 @@ pub struct ListResponse {
     /// The IDs of all moves to this cluster that are in progress.
     #[prost(uint64, repeated, tag = "4")]
     pub inbound_moves: ::prost::alloc::vec::Vec<u64>,
+    /// The former clients of all keyspaces. For a request with a name, they are listed only if no
+    /// keyspace has that name now.
+    #[prost(message, repeated, tag = "5")]
+    pub tombstones: ::prost::alloc::vec::Vec<Tombstone>,
+    /// The cluster's feature level. Version 0.1.1 leaves it unset.
+    #[prost(uint32, tag = "6")]
+    pub feature_level: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetRequest {
@@ -212,6 +248,9 @@ pub struct Entry {
     pub version: i64,
     #[prost(int64, tag = "5")]
     pub lease: i64,
+    /// Set in an exact move, unless the key was deleted.
+    #[prost(int64, tag = "6")]
+    pub mod_revision: i64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lease {
@@ -254,6 +293,9 @@ pub struct ExportRequest {
     /// The page ends when it has this many bytes, or at the server's limit of 512 KiB.
     #[prost(uint64, tag = "5")]
     pub bytes_max: u64,
+    /// Whether the entries and the checksum include the mod revisions.
+    #[prost(bool, tag = "6")]
+    pub exact: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExportResponse {
@@ -278,15 +320,15 @@ pub struct MoveRequest {
     pub generation: u64,
     #[prost(uint64, tag = "3")]
     pub move_id: u64,
-    #[prost(oneof = "move_request::Step", tags = "4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "move_request::Step", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
     pub step: ::core::option::Option<move_request::Step>,
 }
 /// Nested message and enum types in `MoveRequest`.
 pub mod move_request {
-    /// Creates an empty target, or empties it, and raises the cluster's revision.
+    /// Creates an empty target, or empties it.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Prepare {
-        /// The cluster's revision rises to at least this.
+        /// The cluster's revision rises to at least this, unless the move is exact.
         #[prost(int64, tag = "1")]
         pub revision: i64,
         /// The size that must fit into the cluster.
@@ -294,6 +336,9 @@ pub mod move_request {
         pub bytes: u64,
         #[prost(message, optional, tag = "3")]
         pub progress: ::core::option::Option<super::Progress>,
+        /// The identity of the source, if the move is exact. That needs feature level 4.
+        #[prost(uint64, tag = "4")]
+        pub identity: u64,
     }
     /// Applies a page to the target.
     #[derive(Clone, PartialEq, ::prost::Message)]
@@ -303,7 +348,7 @@ pub mod move_request {
         #[prost(message, optional, tag = "2")]
         pub progress: ::core::option::Option<super::Progress>,
     }
-    /// Makes the frozen source a copy that never serves again.
+    /// Makes the frozen source a copy that no longer serves.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Seal {
         /// The step fails unless the cluster's revision is below this.
@@ -312,6 +357,17 @@ pub mod move_request {
         /// The URLs that its clients are sent to. Empty if their endpoint stays the same.
         #[prost(string, repeated, tag = "2")]
         pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    /// Makes a target, or a copy that a move has left behind, serve its clients. It needs feature
+    /// level 4.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Serve {
+        /// The cluster's revision rises above this.
+        #[prost(int64, tag = "1")]
+        pub above_revision: i64,
+        /// It also rises above any revision that another cluster can have reached by now.
+        #[prost(bool, tag = "2")]
+        pub above_all: bool,
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Empty {}
@@ -328,16 +384,22 @@ pub mod move_request {
         Thaw(Empty),
         #[prost(message, tag = "8")]
         Seal(Seal),
-        /// Makes the target serve its clients.
+        /// Makes the target serve its clients, unless the move is exact.
         #[prost(message, tag = "9")]
         Activate(Empty),
         /// Removes a target that is being filled.
         #[prost(message, tag = "10")]
         Discard(Empty),
+        #[prost(message, tag = "11")]
+        Serve(Serve),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MoveResponse {}
+pub struct MoveResponse {
+    /// The keyspace's generation after the step.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Stage {
@@ -347,7 +409,7 @@ pub enum Stage {
     Filling = 1,
     /// It is the source of a move, and rejects its clients for a moment.
     Frozen = 2,
-    /// It is the copy that a move has left behind. It never serves again.
+    /// It is the copy that a move has left behind. It serves again only if that is forced.
     Moved = 3,
 }
 impl Stage {

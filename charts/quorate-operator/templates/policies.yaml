@@ -152,3 +152,41 @@ spec:
       matchLabels: {app.kubernetes.io/managed-by: quorate-operator}
     parameterNotFoundAction: Allow
 {{- end }}
+{{- if .Values.policies.keyspaceProtection }}
+---
+# Kubernetes would remove the members at once, although the operator keeps them for their tenants.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-foreground-deletion
+  labels:
+    {{- $labels | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [quorate.dev]
+        apiVersions: [v1alpha1]
+        operations: [DELETE]
+        resources: [kvclusters]
+  matchConditions:
+    - name: in-a-pool
+      expression: oldObject.spec.?tls.?client.?authoritySecretName.hasValue()
+  validations:
+    - expression: >-
+        dyn(request.options).?propagationPolicy.orValue('') != 'Foreground'
+        || oldObject.metadata.?annotations[?'quorate.dev/replace-cluster'].orValue('') == 'true'
+      messageExpression: >-
+        "a deletion in the foreground would stop the keyspaces of this KvCluster: delete it in the background, or run `kubectl -n "
+        + request.namespace + " annotate kvc " + oldObject.metadata.name + " quorate.dev/replace-cluster=true` first"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}-foreground-deletion
+  labels:
+    {{- $labels | nindent 4 }}
+spec:
+  policyName: {{ $name }}-foreground-deletion
+  validationActions: [Deny]
+{{- end }}

@@ -1,10 +1,12 @@
 suite: policies
 release: {name: quorate, namespace: quorate-system}
 tests:
-  - it: warns and never refuses by default
+  - it: warns by default, and rejects only the foreground deletion of a pool's cluster
     template: policies.yaml
     asserts:
-      - hasDocuments: {count: 2}
+      - hasDocuments: {count: 4}
+      - equal: {path: 'spec.matchConditions[0].name', value: in-a-pool}
+        documentIndex: 2
       - isKind: {of: ValidatingAdmissionPolicy}
         documentIndex: 0
       - equal: {path: spec.failurePolicy, value: Ignore}
@@ -13,7 +15,7 @@ tests:
         documentIndex: 1
   - it: protects from deletion when asked to
     template: policies.yaml
-    set: {policies: {warnings: false, deletionProtection: true}}
+    set: {policies: {warnings: false, keyspaceProtection: false, deletionProtection: true}}
     asserts:
       - hasDocuments: {count: 6}
       - equal: {path: 'spec.matchConstraints.resourceRules[0].resources', value: [persistentvolumeclaims]}
@@ -28,7 +30,7 @@ tests:
         documentIndex: 1
   - it: can do without
     template: policies.yaml
-    set: {policies: {warnings: false, deletionProtection: false}}
+    set: {policies: {warnings: false, keyspaceProtection: false, deletionProtection: false}}
     asserts:
       - hasDocuments: {count: 0}
   - it: restricts traffic only when asked to

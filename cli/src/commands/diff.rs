@@ -138,12 +138,15 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     if args.archive.is_given() {
         reject_tenant(&client).await?;
     }
-    let (then, now) = match args.archive.scan(&interval, args.to).await? {
+    let (mut then, now) = match args.archive.scan(&interval, args.to).await? {
         Some(then) => (then, Scan::new(&client, &interval, 0).await?),
         None => states(&client, &interval, args.to, None)
             .await
             .map_err(suggest_archive)?,
     };
+    if args.to.is_some() || args.archive.is_given() {
+        super::keyspace::check_revert(&client, &interval, &mut then).await?;
+    }
     let (revision, mut all) = (then.revision, Vec::new());
     changes::compare(now, then, |change| {
         all.push(change);
@@ -187,7 +190,7 @@ async fn reject_tenant(client: &Client) -> Result<(), Failure> {
     }
 }
 
-fn suggest_archive(failure: Failure) -> Failure {
+pub(super) fn suggest_archive(failure: Failure) -> Failure {
     let text = failure.to_string();
     match text
         .lines()

@@ -21,6 +21,7 @@ use crate::failure::Failure;
 use crate::input::{Interval, read_file};
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
+use crate::partitions::client_for;
 use crate::progress;
 
 /// Options of `sync`.
@@ -58,7 +59,7 @@ enum Entries {
 }
 
 impl Place {
-    fn parse(text: &OsStr, common: &Common) -> Result<Self, Failure> {
+    async fn parse(text: &OsStr, common: &Common) -> Result<Self, Failure> {
         let bytes = text.as_bytes();
         let colon = bytes.iter().position(|byte| *byte == b':');
         let context = colon.and_then(|at| std::str::from_utf8(&bytes[..at]).ok());
@@ -73,8 +74,8 @@ impl Place {
             )));
         }
         let client = match context {
-            "" => Client::new(common),
-            name => Client::new(&Contexts::read()?.get(name)?.over(common)?),
+            "" => client_for(common, &prefix).await,
+            name => client_for(&Contexts::read()?.get(name)?.over(common)?, &prefix).await,
         };
         Ok(Self::Keys(client?, prefix))
     }
@@ -178,8 +179,8 @@ impl Source for Entries {
 
 pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
     let (from, to) = (
-        Place::parse(&args.source, common)?,
-        Place::parse(&args.destination, common)?,
+        Place::parse(&args.source, common).await?,
+        Place::parse(&args.destination, common).await?,
     );
     let has_files = match (&from, &to) {
         (Place::Directory(_), Place::Directory(_)) => {

@@ -328,6 +328,9 @@
         - when: that can be restored
           text: Set spec.bootstrap.restore.at to a point that `quorate backup list` shows, or remove it to restore the end.
           commands: ["kubectl edit kvc {name} {-n}"]
+        - when: does not fit
+          text: Raise spec.storage.size, or the memory limit if the message names the memory.
+          commands: ["kubectl edit kvc {name} {-n}"]
         - text: Correct spec.bootstrap.restore or its Secrets. If you are promoting a standby whose bucket is lost, see docs/standby.md.
           commands: ["kubectl edit kvc {name} {-n}"]
     - reasons: [RestoreSecretMissing]
@@ -354,6 +357,9 @@
       kind: Progress
       meaning: The operator is applying the spec or replacing a lost member, and the message names the current step. It changes one member at a time. See [How the operator works](operator-on-kubernetes.md).
       remedies:
+        - when: KvKeyspace
+          text: Move or delete the keyspaces. To restore the cluster underneath them, annotate it instead.
+          commands: ["kubectl annotate kvc {name} {-n} quorate.dev/replace-cluster=true"]
         - text: Wait for the operator to finish.
           commands: ["kubectl get kvc {name} {-n} --watch"]
     - reasons: [SettingsPending]

@@ -1,9 +1,115 @@
-//! Resolves `--keyspace` to the cluster of a partition and to the tenant's credentials.
+//! Resolves `--keyspace` to the cluster of a partition and to the tenant's credentials, and reads
+//! the health of keyspaces.
 
+use serde::Serialize;
 use serde_json::Value;
 
 use super::cluster::Kubectl;
 use crate::failure::Failure;
+use crate::output::{Table, wrapped};
+use crate::text::printable;
+
+const RESOURCE: &str = "kvkeyspaces.quorate.dev";
+
+/// The condition `Ready` of a KvKeyspace.
+#[derive(Debug, Serialize)]
+pub struct Tenant {
+    namespace: String,
+    name: String,
+    clusters: String,
+    /// Whether it is ready, or is out of service as its spec or its cluster's requests.
+    pub healthy: bool,
+    reason: String,
+    message: String,
+}
+
+impl Tenant {
+    fn of(object: &Value) -> Self {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let (metadata, status) = (&object["metadata"], &object["status"]);
+        let mut conditions = status["conditions"].as_array().into_iter().flatten();
+        let is_current = status["observedGeneration"] == metadata["generation"];
+        let ready = conditions
+            .find(|it| it["type"] == "Ready")
+            .filter(|_| is_current);
+        let reason = ready.map_or_else(|| "Unknown".to_owned(), |it| text(&it["reason"]));
+        Self {
+            namespace: text(&metadata["namespace"]),
+            name: text(&metadata["name"]),
+            clusters: text(&status["clusters"]),
+            healthy: ready.is_some_and(|it| it["status"] == "True")
+                || ["Suspended", "Hibernated", "Standby"].contains(&&*reason),
+            reason,
+            message: ready.map_or_else(
+                || "The operator has not seen the latest spec.".to_owned(),
+                |it| text(&it["message"]),
+            ),
+        }
+    }
+
+    /// Returns the keyspace that `--keyspace` selects, if any.
+    pub async fn selected(kubectl: &Kubectl) -> Result<Option<Self>, Failure> {
+        let Some(name) = kubectl
+            .options
+            .keyspace
+            .as_ref()
+            .and_then(|it| it.split('/').next())
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Self::of(
+            &kubectl.get(&[&format!("{RESOURCE}/{name}")]).await?,
+        )))
+    }
+
+    /// Returns the keyspaces of all namespaces. An installation may lack their CRD.
+    pub async fn all(kubectl: &Kubectl) -> Result<Vec<Self>, Failure> {
+        let list = match kubectl.get(&[RESOURCE, "--all-namespaces"]).await {
+            Err(failure) if failure.to_string().contains("doesn't have a resource type") => {
+                Value::Null
+            }
+            list => list?,
+        };
+        Ok(list["items"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(Self::of)
+            .collect())
+    }
+
+    pub fn summary(&self) -> String {
+        let health = if self.healthy {
+            "healthy"
+        } else {
+            "NOT healthy"
+        };
+        let text = format!(
+            "{}: {health}. {}\n{}\n",
+            self.name,
+            self.reason,
+            wrapped(&self.message)
+        );
+        printable(&text).into_owned()
+    }
+
+    pub fn table(all: &[Self]) -> Table {
+        let mut table = Table::new(&["NAMESPACE", "KEYSPACE", "CLUSTERS", "STATUS"]);
+        for tenant in all {
+            table.row(
+                [
+                    &tenant.namespace,
+                    &tenant.name,
+                    &tenant.clusters,
+                    &tenant.reason,
+                ]
+                .map(String::clone)
+                .into(),
+            );
+        }
+        table
+    }
+}
 
 /// Sets the options that `--keyspace` stands for. Only client commands act as the tenant.
 pub async fn select(mut kubectl: Kubectl, is_client: bool) -> Result<Kubectl, Failure> {
@@ -14,7 +120,7 @@ pub async fn select(mut kubectl: Kubectl, is_client: bool) -> Result<Kubectl, Fa
         Some((name, partition)) => (name, Some(partition)),
         None => (&*selected, None),
     };
-    let resource = format!("kvkeyspaces.quorate.dev/{name}");
+    let resource = format!("{RESOURCE}/{name}");
     let cluster = cluster_of(&kubectl.get(&[&resource]).await?, partition);
     kubectl.options.kvcluster = Some(cluster.map_err(|names| {
         Failure::usage(format!(
@@ -40,4 +146,24 @@ fn cluster_of(keyspace: &Value, partition: Option<&str>) -> Result<String, Strin
     let names = || Vec::from_iter(all.iter().filter_map(|it| it["name"].as_str())).join(", ");
     let cluster = found.and_then(|it| it["cluster"].as_str());
     cluster.map(str::to_owned).ok_or_else(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_keyspace_is_healthy_only_by_a_status_of_its_current_spec() {
+        for (generation, status, reason, is_healthy) in [
+            (1, "True", "Ready", true),
+            (1, "False", "Suspended", true),
+            (1, "False", "Full", false),
+            (2, "True", "Ready", false),
+        ] {
+            let conditions = json!([{"type": "Ready", "status": status, "reason": reason}]);
+            let object = json!({"metadata": {"generation": generation}, "status": {"observedGeneration": 1, "conditions": conditions}});
+            assert_eq!(Tenant::of(&object).healthy, is_healthy, "{object}");
+        }
+    }
 }

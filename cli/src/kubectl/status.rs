@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::advice::Kind;
 use super::cluster::{Cluster, Kubectl};
 use super::health::{Assessment, Finding, Health, assess, filled};
+use super::keyspace::Tenant;
 use crate::colours::Colours;
 use crate::failure::Failure;
 use crate::output::{COLUMNS, Table, wrapped};
@@ -29,7 +30,7 @@ pub struct Options {
     /// The KvCluster.
     #[arg(conflicts_with = "kvcluster")]
     name: Option<String>,
-    /// List the KvClusters of all namespaces.
+    /// List the KvClusters and the KvKeyspaces of all namespaces.
     #[arg(long, short = 'A', conflicts_with_all = ["name", "kvcluster"])]
     all_namespaces: bool,
     /// The output format.
@@ -43,8 +44,16 @@ enum Format {
     Json,
 }
 
-/// Exits with 1 unless every selected cluster is healthy.
+/// Exits with 1 unless every selected cluster and keyspace is healthy.
 pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure> {
+    let tenants = match options.all_namespaces {
+        true => Tenant::all(&kubectl).await?,
+        false => Vec::from_iter(Tenant::selected(&kubectl).await?),
+    };
+    if let ([tenant], Format::Text, false) = (&tenants[..], options.output, options.all_namespaces)
+    {
+        println!("{}", tenant.summary());
+    }
     let find = async {
         match options.all_namespaces {
             true => Cluster::all(&kubectl).await,
@@ -63,12 +72,25 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
         (Format::Json, true) => {
             println!(
                 "{:#}",
-                json!({"items": Vec::from_iter(clusters.iter().map(|it| to_json(it, has_operator)))})
+                json!({"items": Vec::from_iter(clusters.iter().map(|it| to_json(it, has_operator))), "keyspaces": tenants})
             );
         }
-        (Format::Json, false) => println!("{:#}", to_json(&clusters[0], has_operator)),
-        (Format::Text, true) if clusters.is_empty() => eprintln!("No KvClusters found."),
-        (Format::Text, true) => print!("{}", overview(&clusters)),
+        (Format::Json, false) => {
+            let mut document = to_json(&clusters[0], has_operator);
+            if let Some(tenant) = tenants.first() {
+                document["keyspace"] = json!(tenant);
+            }
+            println!("{document:#}");
+        }
+        (Format::Text, true) => {
+            match clusters.is_empty() {
+                true => eprintln!("No KvClusters found."),
+                false => print!("{}", overview(&clusters)),
+            }
+            if !tenants.is_empty() {
+                print!("\n{}", Tenant::table(&tenants));
+            }
+        }
         (Format::Text, false) => {
             let text = screen(&clusters[0]);
             let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
@@ -81,6 +103,7 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
             print!("{first}\n{rest}");
         }
     }
+    let is_healthy = is_healthy && tenants.iter().all(|it| it.healthy);
     Ok(ExitCode::from(u8::from(!is_healthy)))
 }
 

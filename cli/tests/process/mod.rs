@@ -27,5 +27,6 @@ mod shell;
 mod short_form;
 mod startup;
 mod stop;
+mod tenants;
 mod tls;
 mod writers;

@@ -25,6 +25,7 @@ fn a_restored_cluster_takes_nothing_from_a_member_of_an_earlier_life() {
         );
         cluster.spawn(slot);
     };
+    let mut highest = 1_000_000_000;
     for token in ["first", "second"] {
         restore(&mut cluster, 0, token);
         restore(&mut cluster, 1, token);
@@ -33,9 +34,16 @@ fn a_restored_cluster_takes_nothing_from_a_member_of_an_earlier_life() {
         assert!(run(&cluster, "! quorate watch a --rev 4 2>&1").contains("compacted"));
         restore(&mut cluster, 2, token);
         cluster.wait_ready(&[2]);
+        let written: serde_json::Value =
+            serde_json::from_str(&run(&cluster, "quorate get b -o json")).unwrap();
+        let revision = written["header"]["revision"].as_u64().unwrap();
+        assert!(
+            revision > std::mem::replace(&mut highest, revision),
+            "a second restore must not repeat revisions"
+        );
         assert_eq!(
             run(&cluster, "quorate hashkv")
-                .matches("1000000003")
+                .matches(&revision.to_string())
                 .count(),
             3
         );

@@ -9,10 +9,10 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use tempfile::TempDir;
 
-const SHOP: &str = "--user=shop:shop";
+pub const SHOP: &str = "--user=shop:shop";
 
 /// Runs commands as root in the context `a`, unless they name another user or context.
-struct Shell(TempDir);
+pub struct Shell(pub TempDir);
 
 impl Shell {
     fn new(contexts: &[(&str, String)]) -> Self {
@@ -42,21 +42,21 @@ impl Shell {
         self.command(line).output().expect("the binary starts")
     }
 
-    fn ok(&self, line: &str) -> String {
+    pub fn ok(&self, line: &str) -> String {
         let output = self.output(line);
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).expect("text")
     }
 
-    fn words(&self, line: &str) -> String {
+    pub fn words(&self, line: &str) -> String {
         Vec::from_iter(self.ok(line).split_whitespace()).join(" ")
     }
 
-    fn json(&self, line: &str) -> Value {
+    pub fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.ok(&format!("{line} -o json"))).expect("JSON")
     }
 
-    fn fails(&self, line: &str, text: &str) {
+    pub fn fails(&self, line: &str, text: &str) {
         let output = self.output(line);
         let message = String::from_utf8_lossy(&output.stderr);
         assert!(
@@ -67,7 +67,7 @@ impl Shell {
 }
 
 /// Starts two clusters with the user shop. The first one has the keyspace shop.
-fn pool(second_flags: &str) -> ([Cluster; 2], Shell) {
+pub fn pool(second_flags: &str) -> ([Cluster; 2], Shell) {
     let clusters = ["", second_flags]
         .map(|flags| Cluster::start_with(format!("--bcrypt-cost=4 {flags}").trim()));
     let admins = [0, 1].map(|at| Admin::enable(clusters[at].endpoint(0)).expect("it is new"));
@@ -203,10 +203,9 @@ fn a_move_keeps_every_write_the_largest_value_and_a_held_lock() {
         largest
     );
     let after = held();
-    for kept in ["key", "create_revision", "version", "lease"] {
+    for kept in ["key", "create_revision", "mod_revision", "version", "lease"] {
         assert_eq!(after[kept], before[kept], "{kept}");
     }
-    assert!(after["mod_revision"].as_i64() > Some(1_000_000_000));
     drop(holder.stdin.take());
     assert!(holder.wait().unwrap().success());
 

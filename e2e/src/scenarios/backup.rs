@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 const NAMESPACE: &str = "backup";
 
 /// The test cluster, and an S3 server in its network namespace.
-struct Setup<'a> {
+pub(super) struct Setup<'a> {
     kube: &'a Kube,
-    server: s3::Server,
+    pub server: s3::Server,
 }
 
 pub fn restore_and_promote(kube: &Kube) -> Result<()> {
@@ -59,7 +59,7 @@ pub fn restore_and_promote(kube: &Kube) -> Result<()> {
 }
 
 impl<'a> Setup<'a> {
-    fn start(kube: &'a Kube) -> Result<Self> {
+    pub fn start(kube: &'a Kube) -> Result<Self> {
         let address = Node::FIRST.address(kube.topology.primary());
         let directory = kube.run().join("tmp");
         // The run's network cannot reach the package channel.
@@ -81,15 +81,15 @@ impl<'a> Setup<'a> {
         )
     }
 
-    fn backup(&self) -> String {
+    pub fn backup(&self) -> String {
         format!("  backup: {{{}, interval: 1s}}\n", self.archive())
     }
 
-    fn restore(&self, more: &str) -> String {
+    pub fn restore(&self, more: &str) -> String {
         format!("  bootstrap: {{restore: {{{}, {more}}}}}\n", self.archive())
     }
 
-    fn apply_secrets(&self, namespace: &str, key: &s3::Key) -> Result<()> {
+    pub fn apply_secrets(&self, namespace: &str, key: &s3::Key) -> Result<()> {
         let secret = |name: &str, entries: String| {
             format!(
                 "---\n{{apiVersion: v1, kind: Secret, metadata: {{name: {name}, namespace: \

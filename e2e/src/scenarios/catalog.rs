@@ -3,7 +3,7 @@
 use super::{
     backup, cel, chaos, cleanup, diagnostics, fields, fleet, full, hosted, install, keyspaces,
     kubeadm, leave, life, manifests, manual, mishaps, namespace, nodes, objects, platforms, plugin,
-    production, recover, release, rewind, store, switch, tls, upgrade, users,
+    pool_restore, production, recover, release, rewind, store, switch, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -230,6 +230,12 @@ pub const LONG: &[Scenario] = &[
         run: namespace::deleted,
     },
     Scenario {
+        name: "pool-restore",
+        shows: "a cluster of a pool loses its PVCs, and is restored underneath its keyspaces",
+        needs: Needs::Operator,
+        run: pool_restore::underneath_keyspaces,
+    },
+    Scenario {
         name: "backup",
         shows: "a cluster is restored from S3 after its namespace is deleted, and a standby is promoted",
         needs: Needs::Operator,
@@ -307,7 +313,7 @@ const SHORT_GROUPS: [&[&str]; 4] = [
 ];
 
 /// Every fifth rotation adds one of these groups.
-const LONG_GROUPS: [&[&str]; 9] = [
+const LONG_GROUPS: [&[&str]; 10] = [
     &["tells", "mishaps", "blind"],
     &["switch", "two", "full", "objects"],
     &["hundred", "hosted"],
@@ -317,6 +323,7 @@ const LONG_GROUPS: [&[&str]; 9] = [
     &["ipv6", "assigned-ids"],
     &["fields", "namespace", "dual-stack"],
     &["backup", "rewind"],
+    &["pool-restore"],
 ];
 
 /// Only the nightly command runs these, because they also build a released commit.

@@ -12,8 +12,8 @@ use std::net::SocketAddr;
 
 const NAMESPACE: &str = "tenants";
 const GET: &str = "get a --print-value-only";
-const BLOG: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvKeyspace\nmetadata: {name: blog}\n\
-    spec: {whenDeleted: Delete, partitions: [{name: main, cluster: pool-a, quota: 1Ki}]}\n";
+pub(super) const BLOG: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvKeyspace\nmetadata: {name: blog}\n\
+    spec: {whenDeleted: Delete, partitions: [{name: main, cluster: pool-a, quota: 2Ki}]}\n";
 
 pub(super) fn example(name: &str) -> Result<String> {
     shell::read(&shell::root().join("deploy/keyspaces").join(name))
@@ -81,7 +81,7 @@ fn tenants_are_separate(shop: &Tenant, blog: &Tenant) -> Result<()> {
     shop.prints("main", GET, "main")?;
     shop.prints("events", GET, "events")?;
     blog.prints("main", GET, "blog")?;
-    let large = format!("put b {}", "x".repeat(1024));
+    let large = format!("put b {}", "x".repeat(2048));
     blog.is_refused("main", &large, "space exceeded")
 }
 
@@ -100,7 +100,7 @@ fn is_routed_by_prefix(pool: &Cluster) -> Result<()> {
         "{name: main, cluster: pool-a}, {name: far, cluster: pool-b, prefixes: [far/]}";
     let spec = BLOG
         .replace("blog", "wiki")
-        .replace("{name: main, cluster: pool-a, quota: 1Ki}", partitions);
+        .replace("{name: main, cluster: pool-a, quota: 2Ki}", partitions);
     pool.apply(&spec)?;
     wait_for(pool, "wiki", "Ready")?;
     let plugin = Plugin::new(pool)?;
@@ -136,7 +136,7 @@ fn rejects_invalid_specs(pool: &Cluster, shop: &str) -> Result<()> {
     Ok(())
 }
 
-fn patch(pool: &Cluster, patch: &str) -> Result<()> {
+pub(super) fn patch(pool: &Cluster, patch: &str) -> Result<()> {
     pool.kubectl(&["patch", "kvk", "shop", "--type=merge", "--patch", patch])
         .map(drop)
 }
@@ -151,15 +151,15 @@ pub(super) fn wait_for(pool: &Cluster, keyspace: &str, phase: &str) -> Result<()
 }
 
 /// A client with the credentials that a keyspace had when the client was created.
-struct Tenant<'a> {
+pub(super) struct Tenant<'a> {
     pool: &'a Cluster,
     name: &'a str,
     files: Files,
 }
 
 impl<'a> Tenant<'a> {
-    fn of(pool: &'a Cluster, name: &'a str) -> Result<Self> {
-        let folder = pool.kube().run().join("tmp").join(NAMESPACE);
+    pub fn of(pool: &'a Cluster, name: &'a str) -> Result<Self> {
+        let folder = pool.kube().run().join("tmp").join(pool.namespace());
         std::fs::create_dir_all(&folder)?;
         let files = Files::of(pool, &folder, &format!("{name}-credentials"), name)?;
         Ok(Self { pool, name, files })
@@ -176,19 +176,19 @@ impl<'a> Tenant<'a> {
         };
         let connected = self.pool.kube().in_network(connect)?.join();
         connected.ok().context("the connecting thread panicked")??;
-        let name = format!("--tls-server-name={service}.{NAMESPACE}.svc");
+        let name = format!("--tls-server-name={service}.{}.svc", self.pool.namespace());
         let args = Vec::from_iter(line.split(' ').chain([&*name]));
         let answer = Client::new()?.succeed(self.pool.kube(), &to, &self.files, &args);
         Ok(answer.unwrap_or_else(|error| error.to_string()))
     }
 
-    fn prints(&self, partition: &str, line: &str, expected: &str) -> Result<()> {
+    pub fn prints(&self, partition: &str, line: &str, expected: &str) -> Result<()> {
         let answer = self.ask(partition, line)?;
         ensure!(answer.trim() == expected, "`quorate {line}`: {answer}");
         Ok(())
     }
 
-    fn is_refused(&self, partition: &str, line: &str, why: &str) -> Result<()> {
+    pub fn is_refused(&self, partition: &str, line: &str, why: &str) -> Result<()> {
         let answer = self.ask(partition, line)?;
         ensure!(answer.contains(why), "`quorate {line}`: {answer}");
         Ok(())

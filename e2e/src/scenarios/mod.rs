@@ -33,6 +33,7 @@ mod nodes;
 mod objects;
 mod platforms;
 mod plugin;
+mod pool_restore;
 mod production;
 mod promises;
 mod recover;

@@ -7,7 +7,8 @@ use quorate_api::etcdserverpb::RangeResponse;
 use quorate_api::mvccpb::KeyValue;
 use quorate_base::env::Rng as _;
 use quorate_base::env::real::{RealDisk, SystemRng};
-use quorate_kv::{Interval, RangeRequest, Store};
+use quorate_kv::keyspace::Stage;
+use quorate_kv::{Interval, RangeRequest, Reader, Store};
 use quorate_member::HISTORY_DIR;
 use std::path::Path;
 use std::sync::Arc;
@@ -43,17 +44,31 @@ impl Scratch {
         self.dir.path()
     }
 
-    /// Reads up to `limit` keys of the restored data, with the bounds of etcd's `Range`.
-    pub fn range(&mut self, key: Bytes, end: Bytes, limit: i64) -> Result<RangeResponse, Error> {
+    /// Returns a reader of the restored data.
+    pub fn reader(&mut self) -> Result<Reader, Error> {
         let store = match &mut self.store {
             Some(store) => store,
             closed => closed.insert(self.to.open()?),
         };
+        Ok(store.reader())
+    }
+
+    /// Returns the identity of a keyspace in the restored data, unless another cluster served it.
+    pub fn keyspace_identity(&mut self, name: &str) -> Result<Option<u64>, Error> {
+        let table = self.reader()?.keyspaces();
+        let served = table
+            .get(name)
+            .filter(|it| matches!(it.stage, Stage::Active | Stage::Frozen { .. }));
+        Ok(served.map(|it| it.identity()))
+    }
+
+    /// Reads up to `limit` keys of the restored data, with the bounds of etcd's `Range`.
+    pub fn range(&mut self, key: Bytes, end: Bytes, limit: i64) -> Result<RangeResponse, Error> {
         let request = RangeRequest {
             limit,
             ..RangeRequest::new(Interval::from_wire(key, end))
         };
-        let found = store.reader().range(&request)?;
+        let found = self.reader()?.range(&request)?;
         let kvs = found.kvs.into_iter().map(|it| KeyValue {
             key: it.key,
             create_revision: it.create_revision.0,

@@ -19,6 +19,8 @@ impl FeatureLevel {
     pub const KEYSPACES: Self = Self(3);
     /// Timestamps follow a corrected clock, and changes of users, roles and keyspaces have one.
     pub const TIMESTAMPS: Self = Self(4);
+    /// Keyspaces have an identity, leave tombstones and keep their mod revisions in a move.
+    pub const LINEAGES: Self = Self(4);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::TIMESTAMPS;
 }

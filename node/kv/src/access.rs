@@ -4,7 +4,8 @@
 //! branches of a transaction. The check runs when the request arrives, and again when it is
 //! applied.
 //!
-//! A client of a keyspace has no permissions but the keys of that keyspace, whatever its roles.
+//! A client of a keyspace has no permissions but the keys of that keyspace, whatever its roles. A
+//! former client has none.
 
 use super::auth::{AuthError, Credentials, Rights, TokenDigest};
 use super::command::Op;
@@ -171,10 +172,14 @@ pub(super) fn authorize(
         return Ok(None);
     }
     let credentials = credentials.ok_or(AuthError::UserNameEmpty)?;
-    if let Some(keyspace) = shared.keyspaces.load().of_client(&credentials.user) {
+    let keyspaces = shared.keyspaces.load();
+    if let Some(keyspace) = keyspaces.of_client(&credentials.user) {
         auth.check_token(credentials)?;
         authorize_confined(keyspace, access)?;
         return Ok(Some(Arc::clone(keyspace)));
+    }
+    if let Some(tombstone) = keyspaces.tombstone(&credentials.user) {
+        return Err(tombstone.rejection());
     }
     let rights = auth.rights(credentials)?;
     let check = Check { shared, rights };

@@ -7,7 +7,7 @@
 use super::digest::Digest;
 use super::error::Fatal;
 use super::index::Version;
-use super::keyspace::Entry;
+use super::keyspace::{Entry, Owner, owner_of_range};
 use super::provenance::Made;
 use super::range;
 use super::state::{CHUNK_ENTRIES, Shared, State};
@@ -152,7 +152,7 @@ impl<'a> Change<'a> {
             };
             digest.add(&record);
             let location = log.append(&record);
-            journal.push(main, sub, location);
+            journal.push(Owner::of_key(key), main, sub, location);
             Version {
                 main,
                 create,
@@ -227,7 +227,9 @@ impl<'a> Change<'a> {
         self.digest.add(&record);
         let location = self.log.append(&record);
         let state = self.lock.get_or_insert_with(|| self.shared.state.write());
-        state.journal.push(main, sub, location);
+        state
+            .journal
+            .push(owner_of_range(interval), main, sub, location);
         state.leases.detach(interval);
         match interval {
             Interval::Key(key) => {

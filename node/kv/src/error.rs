@@ -37,6 +37,15 @@ pub enum Error {
         /// The limit: the number of keys in the store, but at least 100,000.
         keys_max: u64,
     },
+    /// The compares of a keyspace's transaction would read too much data in total.
+    #[error(
+        "the compares of the transaction read more than {bytes_max} bytes: compare revisions \
+         instead of values, or split the transaction"
+    )]
+    ComparesTooLarge {
+        /// The limit in bytes: the keyspace's size, but at least 64 MiB.
+        bytes_max: u64,
+    },
     /// A transaction's ranges would return too much data in total.
     #[error(
         "the ranges of the transaction return more than {bytes_max} bytes: narrow the key ranges, \

@@ -71,6 +71,8 @@ pub struct Cursor {
     revision: i64,
     /// Nothing is pruned that can be read at this revision.
     pinned: i64,
+    /// The keyspace outside of which revisions are skipped.
+    keyspace: Option<Arc<str>>,
 }
 
 impl Reader {
@@ -84,7 +86,9 @@ impl Reader {
             let compacted = Revision(first);
             return Err(Error::Compacted { compacted });
         }
-        Ok(self.cursor_after(&state, from.0 - 1))
+        let mut cursor = self.cursor_after(&state, from.0 - 1);
+        cursor.keyspace = self.keyspace().map(|it| Arc::clone(&it.name));
+        Ok(cursor)
     }
 
     /// A cursor behind everything that has happened.
@@ -111,6 +115,7 @@ impl Cursor {
             shared,
             revision,
             pinned,
+            keyspace: None,
         }
     }
 
@@ -140,16 +145,22 @@ impl Cursor {
     }
 
     /// Moves to the next revision that has writes, but not beyond `last`. Returns false if there is
-    /// none yet. A move of a keyspace leaves a gap in the revisions.
+    /// none yet. A move leaves a gap in the revisions, and a keyspace's cursor skips those of others.
     pub fn advance(&mut self, last: Revision) -> bool {
         let state = self.shared.state.read();
         let last = last.0.min(state.revision);
         if self.revision >= last {
             return false;
         }
-        let next = state.journal.since(self.revision + 1, 0).next();
-        self.revision = next.map_or(last, |written| written.main.min(last));
-        true
+        let Some(keyspace) = &self.keyspace else {
+            let next = state.journal.since(self.revision + 1, 0).next();
+            self.revision = next.map_or(last, |written| written.main.min(last));
+            return true;
+        };
+        let next = state.journal.next_of(keyspace.as_bytes(), self.revision);
+        let next = next.filter(|next| *next <= last);
+        self.revision = next.unwrap_or(last);
+        next.is_some()
     }
 
     /// Visits the writes of the present revision. They are not collected, because one revision can

@@ -1,10 +1,12 @@
 //! The locations of each revision's records, oldest first.
 //!
 //! The key index finds versions by key, but watches need them in revision order. The journal uses
-//! 24 bytes for each write since the last compaction.
+//! 24 bytes for each write since the last compaction. It also lists the revisions of each keyspace,
+//! so that its watchers need not read those of the others.
 
+use super::keyspace::Owner;
 use quorate_storage::revision_log::Location;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Entries in one allocation, so that growing never copies much under the lock.
 const BLOCK_ENTRIES: usize = 4096;
@@ -16,20 +18,37 @@ pub(super) struct Written {
     pub(super) location: Location,
 }
 
-/// No block is empty.
 #[derive(Debug, Default)]
-pub(super) struct Journal(VecDeque<Vec<Written>>);
+pub(super) struct Journal {
+    /// No block is empty.
+    blocks: VecDeque<Vec<Written>>,
+    /// The revisions with writes under each `keyspaces/NAME/`, in order.
+    owned: BTreeMap<Box<[u8]>, VecDeque<i64>>,
+    /// The revisions that have deleted a range over several of those prefixes, in order.
+    spanning: VecDeque<i64>,
+}
 
 impl Journal {
-    pub(super) fn push(&mut self, main: i64, sub: u32, location: Location) {
+    pub(super) fn push(&mut self, owner: Owner<'_>, main: i64, sub: u32, location: Location) {
+        let revisions = match owner {
+            Owner::None => None,
+            Owner::Several => Some(&mut self.spanning),
+            Owner::One(name) => match self.owned.get_mut(name) {
+                None => Some(self.owned.entry(name.into()).or_default()),
+                known => known,
+            },
+        };
+        if let Some(revisions) = revisions.filter(|it| it.back() != Some(&main)) {
+            revisions.push_back(main);
+        }
         let written = Written {
             main,
             sub,
             location,
         };
-        match self.0.back_mut() {
+        match self.blocks.back_mut() {
             Some(block) if block.len() < BLOCK_ENTRIES => block.push(written),
-            _ => self.0.push_back(vec![written]),
+            _ => self.blocks.push_back(vec![written]),
         }
     }
 
@@ -37,10 +56,10 @@ impl Journal {
     fn seek(&self, main: i64, sub: u32) -> (usize, usize) {
         let is_before = |written: &Written| (written.main, written.sub) < (main, sub);
         let block = self
-            .0
+            .blocks
             .partition_point(|block| block.last().is_some_and(is_before));
         let place = self
-            .0
+            .blocks
             .get(block)
             .map(|block| block.partition_point(is_before));
         (block, place.unwrap_or(0))
@@ -48,12 +67,19 @@ impl Journal {
 
     pub(super) fn since(&self, main: i64, sub: u32) -> impl Iterator<Item = &Written> {
         let (block, place) = self.seek(main, sub);
-        self.0.range(block..).flatten().skip(place)
+        self.blocks.range(block..).flatten().skip(place)
+    }
+
+    /// Returns the first revision after `main` that may have changed the keyspace `name`.
+    pub(super) fn next_of(&self, name: &[u8], main: i64) -> Option<i64> {
+        let lists = self.owned.get(name).into_iter().chain([&self.spanning]);
+        let next = lists.filter_map(|list| list.get(list.partition_point(|it| *it <= main)));
+        next.copied().min()
     }
 
     pub(super) fn relocate(&mut self, main: i64, sub: u32, location: Location) {
         let (block, place) = self.seek(main, sub);
-        let found = self.0.get_mut(block).map(|block| &mut block[place]);
+        let found = self.blocks.get_mut(block).map(|block| &mut block[place]);
         if let Some(written) = found.filter(|it| (it.main, it.sub) == (main, sub)) {
             written.location = location;
         }
@@ -61,7 +87,12 @@ impl Journal {
 
     /// Forgets the blocks that hold only earlier revisions.
     pub(super) fn forget_before(&mut self, main: i64) {
-        self.0.drain(..self.seek(main, 0).0);
+        self.blocks.drain(..self.seek(main, 0).0);
+        for list in self.owned.values_mut().chain([&mut self.spanning]) {
+            list.drain(..list.partition_point(|it| *it < main));
+            list.shrink_to(2 * list.len());
+        }
+        self.owned.retain(|_, list| !list.is_empty());
     }
 }
 
@@ -73,7 +104,7 @@ mod tests {
     fn a_revision_is_found_whole_across_blocks_and_after_a_compaction() {
         let mut journal = Journal::default();
         for at in 0..3 * BLOCK_ENTRIES as u32 {
-            journal.push(i64::from(at / 3), at % 3, Location::SHARED);
+            journal.push(Owner::None, i64::from(at / 3), at % 3, Location::SHARED);
         }
         let (split, moved) = (2 * BLOCK_ENTRIES as i64 / 3, Location::new(7, 0, 8));
         journal.forget_before(split);

@@ -104,6 +104,7 @@ pub use quorate_base::caller::{Caller, Identity};
 pub use quorate_storage::archive::Archive;
 pub use reader::Reader;
 pub use rebuild::MEMBERS_ROW;
+pub use scans::Scanned;
 pub use store::Store;
 pub use types::*;
 pub use unread::{PLACEHOLDER, Unread};

@@ -50,7 +50,7 @@ impl Pairs {
             let (count, mut matched) = (range::count(shared, &read), 0);
             let mut last = None;
             Walk::new(&request.interval, *view, plan.direction).run(shared, |key, version| {
-                matched += usize::from(range::passes(request, version));
+                matched += usize::from(range::passes(request, version, &read.origins));
                 if plan.limit == Some(matched) {
                     last = Some((key.to_vec(), count.saturating_sub(matched as u64)));
                 }
@@ -121,7 +121,7 @@ impl Pairs {
             });
         } else {
             Walk::new(&request.interval, *view, direction).run(shared, |key, version| {
-                match range::passes(request, version) {
+                match range::passes(request, version, &self.read.origins) {
                     true => add(Bytes::copy_from_slice(key), *version),
                     false => ControlFlow::Continue(()),
                 }

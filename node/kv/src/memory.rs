@@ -3,7 +3,7 @@
 //! The sizes include the overhead of the allocator that ships.
 
 use super::command::Op;
-use super::keyspace::{KeyspaceOp, MoveStep};
+use super::keyspace::KeyspaceOp;
 use super::leases::LeaseOp;
 use super::reader::Reader;
 use super::types::{LeaseId, Put, Txn, TxnOp};
@@ -18,7 +18,9 @@ pub(super) const LEASE_BYTES: u64 = 336;
 /// The attachment of a key to a lease, besides a copy of the key.
 pub(super) const ATTACHED_BYTES: u64 = 128;
 /// A row, such as that of a lease. The revision log tracks it until its records are rewritten.
-const ROW_BYTES: u64 = 112;
+pub(super) const ROW_BYTES: u64 = 112;
+/// A name under `keyspaces/`, in the ledger and in the journal.
+pub(super) const OWNER_BYTES: u64 = 256;
 
 /// The estimated memory of the key index and the leases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,13 +53,10 @@ pub fn growth(op: &Op) -> u64 {
         Op::Put(put) => put_growth(put),
         Op::Txn(txn) => txn_growth(txn),
         Op::Lease(LeaseOp::Grant { .. }) => LEASE_BYTES + ROW_BYTES,
-        Op::Keyspace(KeyspaceOp::Move { step, .. }) => match &**step {
-            MoveStep::Import { page, .. } => {
-                let entries = page.entries.iter();
-                entries.map(|it| key_growth(&it.key, it.lease)).sum()
-            }
-            _ => 0,
-        },
+        Op::Keyspace(KeyspaceOp::Move { step, .. }) => {
+            let entries = step.entries().iter();
+            entries.map(|it| key_growth(&it.key, it.lease)).sum()
+        }
         _ => 0,
     }
 }

@@ -18,6 +18,8 @@ use std::ops::RangeInclusive;
 pub const CLOCK_TOLERANCE_MS: u64 = 2000;
 /// The key of the row that follows a change of users, roles or keyspaces, and holds its time.
 pub(super) const TIME_ROW: &[u8] = b"time";
+/// The row that makes a restored store leap to the time of its first command.
+pub(super) const RESTORED_ROW: &[u8] = b"restored";
 /// Starts the key of a row that holds the time at which a clock that was ahead had been corrected.
 /// The revision follows, so that a rewritten segment keeps every correction.
 pub(super) const CORRECTION_ROW: &[u8] = b"correction";

@@ -6,7 +6,7 @@ use super::command::Op;
 use super::error::Error;
 use super::keyspace::{Entry, KeyspaceOp, MoveStep};
 use super::leases::LeaseOp;
-use super::types::{Put, Txn, TxnOp};
+use super::types::{DeleteRange, Interval, Put, Txn, TxnOp};
 use quorate_storage::revision_log::Sizes;
 use std::collections::BTreeSet;
 
@@ -23,10 +23,9 @@ pub fn cost(op: &Op) -> u64 {
         Op::Put(put) => put_cost(put),
         Op::Txn(txn) => txn_cost(txn),
         Op::Lease(LeaseOp::Grant { .. }) => LEASE_BYTES,
-        Op::Keyspace(KeyspaceOp::Move { step, .. }) => match &**step {
-            MoveStep::Import { page, .. } => page.entries.iter().map(Entry::bytes).sum(),
-            _ => 0,
-        },
+        Op::Keyspace(KeyspaceOp::Move { step, .. }) => {
+            step.entries().iter().map(Entry::bytes).sum()
+        }
         Op::Noop
         | Op::Lease(_)
         | Op::Auth(_)
@@ -76,6 +75,26 @@ pub fn txn_cost(txn: &Txn) -> u64 {
             })
             .sum::<u64>()
     };
+    branch(&txn.success).max(branch(&txn.failure))
+}
+
+/// Returns the bytes of the bounds of a deletion. They are stored, but cost no quota.
+pub fn bounds_bytes(delete: &DeleteRange) -> u64 {
+    let end_bytes = match &delete.interval {
+        Interval::Between { end, .. } => end.len(),
+        Interval::Key(_) | Interval::From(_) => 0,
+    };
+    (delete.interval.start().len() + end_bytes) as u64
+}
+
+/// Returns the [`bounds_bytes`] of the branch of a transaction that has the most.
+pub fn txn_bounds_bytes(txn: &Txn) -> u64 {
+    let of_op = |op: &TxnOp| match op {
+        TxnOp::DeleteRange(delete) => bounds_bytes(delete),
+        TxnOp::Txn(nested) => txn_bounds_bytes(nested),
+        TxnOp::Range(_) | TxnOp::Put(_) | TxnOp::Empty => 0,
+    };
+    let branch = |ops: &[TxnOp]| ops.iter().map(of_op).sum::<u64>();
     branch(&txn.success).max(branch(&txn.failure))
 }
 

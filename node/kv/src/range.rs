@@ -6,6 +6,7 @@
 use super::counts::Counts;
 use super::error::Error;
 use super::index::Version;
+use super::keyspace::Origins;
 use super::state::Shared;
 use super::types::{
     Interval, KeyValue, LeaseId, RangeRequest, RangeResult, Revision, SortOrder, SortTarget,
@@ -145,13 +146,14 @@ pub(super) fn single(
     request: &RangeRequest,
     version: Option<Version>,
     revision: i64,
+    origins: &Origins,
 ) -> Result<RangeResult, revision_log::Error> {
     let mut result = RangeResult {
         revision: Revision(revision),
         count: i64::from(version.is_some()),
         ..RangeResult::default()
     };
-    if let Some(version) = version.filter(|v| !request.count_only && passes(request, v)) {
+    if let Some(version) = version.filter(|v| !request.count_only && passes(request, v, origins)) {
         let mut found = Found::new(request.interval.start().clone(), version);
         if !request.keys_only || request.sort_target == SortTarget::Value {
             found.load(pin)?;
@@ -210,10 +212,10 @@ impl Plan {
     }
 }
 
-pub(super) fn passes(request: &RangeRequest, version: &Version) -> bool {
+pub(super) fn passes(request: &RangeRequest, version: &Version, origins: &Origins) -> bool {
     let [min_mod, max_mod, min_create, max_create] = request.revision_bounds().map(|bound| bound.0);
-    (min_mod == 0 || version.main >= min_mod)
-        && (max_mod == 0 || version.main <= max_mod)
+    (min_mod == 0 || origins.shown(version.main) >= min_mod)
+        && (max_mod == 0 || origins.shown(version.main) <= max_mod)
         && (min_create == 0 || version.create >= min_create)
         && (max_create == 0 || version.create <= max_create)
 }
@@ -245,7 +247,9 @@ pub(super) fn select(
             let state = shared.state.read();
             walk.step(&state, |key, version| {
                 seen += 1;
-                if plan.stop_after.is_none_or(|stop| matched < stop) && passes(request, version) {
+                if plan.stop_after.is_none_or(|stop| matched < stop)
+                    && passes(request, version, &read.origins)
+                {
                     matched += 1;
                     chunk.push(key, version);
                 }
@@ -268,7 +272,7 @@ pub(super) fn select(
                 .limit
                 .map(|limit| limit.saturating_mul(2).saturating_add(SELECTION_SLACK));
             if walk.is_done() || full.is_some_and(|full| found.len() > full) {
-                found.sort_by(|a, b| compare(target, order, a, b));
+                found.sort_by(|a, b| compare(target, order, &read.origins, a, b));
                 found.truncate(plan.limit.unwrap_or(usize::MAX));
             }
         }
@@ -312,11 +316,19 @@ pub(super) fn remember_rest(shared: &Shared, read: &Read, plan: &Plan, last: &[u
 }
 
 /// Order of the answer. Ties go by key, so that all members answer alike.
-fn compare(target: SortTarget, order: SortOrder, a: &Found, b: &Found) -> Ordering {
+fn compare(
+    target: SortTarget,
+    order: SortOrder,
+    origins: &Origins,
+    a: &Found,
+    b: &Found,
+) -> Ordering {
     let by_target = match target {
         SortTarget::Version => a.version.version.cmp(&b.version.version),
         SortTarget::Create => a.version.create.cmp(&b.version.create),
-        SortTarget::Mod => a.version.main.cmp(&b.version.main),
+        SortTarget::Mod => origins
+            .shown(a.version.main)
+            .cmp(&origins.shown(b.version.main)),
         SortTarget::Value => {
             let value = |found: &Found| found.record.as_ref().map(|(value, _)| value.clone());
             value(a).cmp(&value(b))

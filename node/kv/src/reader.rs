@@ -12,7 +12,7 @@ use super::keyspace::Keyspace;
 use super::leases::Lease;
 use super::membership::Members;
 use super::range;
-use super::scans;
+use super::scans::{self, Scanned};
 use super::state::{ResponsePin, Shared, State};
 use super::txn::{self, Check};
 use super::types::{
@@ -43,6 +43,11 @@ impl Reader {
     /// Returns the latest revision applied on this member, which may lag behind the leader's.
     pub fn revision(&self) -> Revision {
         Revision(self.shared.state.read().revision)
+    }
+
+    /// Returns whether the store was restored, and its revision is not final yet.
+    pub fn awaits_leap(&self) -> bool {
+        self.shared.state.read().awaits_leap
     }
 
     /// The compacted revision; -1 if there never was a compaction.
@@ -191,7 +196,13 @@ impl Reader {
                 .and_then(|entry| entry.at(revision))
                 .copied();
             drop(state);
-            return Ok(range::single(&log_pin, request, version, current)?);
+            return Ok(range::single(
+                &log_pin,
+                request,
+                version,
+                current,
+                &self.origins(),
+            )?);
         }
         let _pin = self.shared.pin(&state, revision);
         let (view, count) = (
@@ -207,14 +218,15 @@ impl Reader {
                 request,
                 view,
                 count,
+                origins: self.origins(),
             },
         )?;
         Ok(RangeResult { revision, ..result })
     }
 
-    /// Checks how many keys a transaction looks at; returns that number.
-    pub fn check_scans(&self, txn: &Txn) -> Result<u64, Error> {
-        scans::check(&self.shared, txn)
+    /// Checks how much a transaction reads. The limits of a keyspace depend only on its own size.
+    pub fn check_scans(&self, txn: &Txn) -> Result<Scanned, Error> {
+        scans::check(self, txn)
     }
 
     /// Executes a transaction that only reads ([`Txn::is_read_only`]), checked by
@@ -242,12 +254,16 @@ impl Reader {
             let (current, held) = (state.revision, self.shared.pin(&state, state.compacted));
             drop(state);
             let now = View::At(current);
-            let path = txn::choose(&self.shared, txn, now)?;
+            let path = txn::choose(&self.shared, txn, now, &self.origins())?;
             Check::new(&self.shared, self.keyspace.as_deref()).txn(txn, &path)?;
             let ranges = path.branch(txn).iter().filter_map(|op| match op {
-                TxnOp::Range(request) => Some(txn::outline_range(request, now, current, |keys| {
-                    self.shared.state.read().count_at(current, keys)
-                })),
+                TxnOp::Range(request) => Some(txn::outline_range(
+                    request,
+                    now,
+                    current,
+                    self.origins(),
+                    |keys| self.shared.state.read().count_at(current, keys),
+                )),
                 _ => None,
             });
             let (responses, reads): (_, Vec<Read>) = ranges.unzip();
@@ -268,10 +284,13 @@ impl Reader {
         self.confine(request.revision.0, || {
             let state = self.shared.state.read();
             let revision = state.resolve(request.revision.0)?;
-            let (outline, read) =
-                txn::outline_range(request, View::At(revision), state.revision, |keys| {
-                    state.count_at(revision, keys)
-                });
+            let (outline, read) = txn::outline_range(
+                request,
+                View::At(revision),
+                state.revision,
+                self.origins(),
+                |keys| state.count_at(revision, keys),
+            );
             Ok(Unread::new(
                 outline,
                 vec![read],

@@ -13,10 +13,10 @@ use super::auth::{Auth, Row};
 use super::error::Fatal;
 use super::index::{Index, Version, Want};
 use super::journal::Journal;
-use super::keyspace::{self, Keyspace, Keyspaces};
+use super::keyspace::{Owner, Rows, owner_of_range};
 use super::leases::Leases;
 use super::membership::Members;
-use super::provenance::{Authors, CORRECTION_ROW, Made, Timeline};
+use super::provenance::{Authors, CORRECTION_ROW, Made, RESTORED_ROW, Timeline};
 use super::state::{CHUNK_ENTRIES, State, Tables};
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
@@ -47,9 +47,8 @@ pub(super) struct Rebuild {
     leases: Leases,
     alarms: BTreeSet<Alarm>,
     auth: Auth,
-    /// The latest row of each keyspace. Obsolete rows can disagree about a client's keyspace.
-    keyspaces: BTreeMap<Arc<str>, Option<Arc<Keyspace>>>,
-    keyspace_generation: u64,
+    keyspaces: Rows,
+    awaits_leap: bool,
     /// Why a row could not be read.
     unreadable: Option<DecodeError>,
     batch: Batch,
@@ -115,8 +114,8 @@ impl Rebuild {
             leases: Leases::default(),
             alarms: BTreeSet::new(),
             auth: Auth::default(),
-            keyspaces: BTreeMap::new(),
-            keyspace_generation: 0,
+            keyspaces: Rows::default(),
+            awaits_leap: false,
             unreadable: None,
             batch: Batch::default(),
             revision: FIRST_REVISION,
@@ -222,12 +221,8 @@ impl Rebuild {
                 Row::User(name) => _ = self.auth.set_user(&name, decode_unless_gone(bytes)?),
                 Row::Role(name) => _ = self.auth.set_role(&name, decode_unless_gone(bytes)?),
             },
-            (MetaKind::Keyspace, _) => match decode_row(key)? {
-                keyspace::Row::Generation => self.keyspace_generation = decode_row(bytes)?,
-                keyspace::Row::Keyspace(name) => {
-                    self.keyspaces.insert(name, decode_unless_gone(bytes)?);
-                }
-            },
+            (MetaKind::Keyspace, _) => self.keyspaces.add(key, bytes)?,
+            (MetaKind::Cluster, RESTORED_ROW) => self.awaits_leap = !bytes.is_empty(),
             // Tables of later versions: kept in the log, not understood here.
             _ => {}
         }
@@ -245,7 +240,11 @@ impl Rebuild {
     }
 
     fn add(&mut self, key: &[u8], version: Version) {
-        self.note_write((version.main, version.sub), version.location);
+        self.note_write(
+            Owner::of_key(key),
+            (version.main, version.sub),
+            version.location,
+        );
         self.batch.push(key, version);
         let records = self.batch.records.len() + self.batch.keys.len() / KEY_BYTES_PER_RECORD;
         if records >= self.batch_records {
@@ -253,10 +252,10 @@ impl Rebuild {
         }
     }
 
-    fn note_write(&mut self, (main, sub): (i64, u32), location: Location) {
+    fn note_write(&mut self, owner: Owner<'_>, (main, sub): (i64, u32), location: Location) {
         self.revision = self.revision.max(main);
         if main >= self.known_compaction() {
-            self.journal.push(main, sub, location);
+            self.journal.push(owner, main, sub, location);
         }
     }
 
@@ -273,7 +272,7 @@ impl Rebuild {
     }
 
     fn delete(&mut self, interval: &Interval, place: (i64, u32), location: Location) {
-        self.note_write(place, location);
+        self.note_write(owner_of_range(interval), place, location);
         self.leases.detach(interval);
         // It ends what came before it, and nothing else.
         self.insert_batch();
@@ -348,27 +347,23 @@ impl Rebuild {
             spared_memory_bytes: 0,
             responses_from: i64::MIN,
             writing: false,
+            awaits_leap: self.awaits_leap,
         };
-        let mut keyspaces = Keyspaces::default();
-        keyspaces.generation = self.keyspace_generation;
-        for (name, keyspace) in self.keyspaces {
-            keyspaces.set(&name, keyspace);
-        }
         let tables = Tables {
             members,
             authors,
             auth: Arc::new(self.auth),
-            keyspaces: Arc::new(keyspaces),
+            keyspaces: Arc::new(self.keyspaces.finish()),
         };
         Ok((state, tables))
     }
 }
 
-fn decode_row<T: Codec>(bytes: &[u8]) -> Result<T, DecodeError> {
+pub(super) fn decode_row<T: Codec>(bytes: &[u8]) -> Result<T, DecodeError> {
     Reader::new(bytes, bytes.len()).read_all()
 }
 
-fn decode_unless_gone<T: Codec>(bytes: &[u8]) -> Result<Option<T>, DecodeError> {
+pub(super) fn decode_unless_gone<T: Codec>(bytes: &[u8]) -> Result<Option<T>, DecodeError> {
     (!bytes.is_empty()).then(|| decode_row(bytes)).transpose()
 }
 

@@ -8,8 +8,10 @@
 //! during apply, where every member would have to reach the same decision.
 
 use super::error::Error;
+use super::reader::Reader;
 use super::state::{CHUNK_ENTRIES, Shared};
-use super::types::{Interval, RangeRequest, SortOrder, SortTarget, Txn, TxnOp};
+use super::txn::needs_record;
+use super::types::{Compare, Interval, RangeRequest, SortOrder, SortTarget, Txn, TxnOp};
 use super::walk::{self, Direction, View, Walk};
 use std::ops::ControlFlow;
 
@@ -19,22 +21,39 @@ const KEYS_MIN: u64 = 100_000;
 /// that is asked holds all of them at once.
 const BYTES_MIN: u64 = 64 << 20;
 
-/// Counts the keys that the compares and ranges of `txn` look at, nested ones in both branches
-/// included.
+/// What a transaction reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Scanned {
+    /// The keys that its compares and ranges look at.
+    pub keys: u64,
+    /// The stored bytes that its compares read. They are counted only in a keyspace.
+    pub compared_bytes: u64,
+}
+
+/// Counts what the compares and ranges of `txn` read, including nested ones in both branches.
 ///
 /// # Errors
-/// [`Error::TooManyKeys`]: more than the store holds, and more than [`KEYS_MIN`].
-/// [`Error::AnswerTooLarge`]: the same in bytes, and [`BYTES_MIN`].
-pub(super) fn check(shared: &Shared, txn: &Txn) -> Result<u64, Error> {
+/// [`Error::TooManyKeys`]: more than the store or the keyspace holds, and more than [`KEYS_MIN`].
+/// [`Error::AnswerTooLarge`] and [`Error::ComparesTooLarge`]: the same in bytes, and [`BYTES_MIN`].
+pub(super) fn check(reader: &Reader, txn: &Txn) -> Result<Scanned, Error> {
+    let shared = &*reader.shared;
+    let (keys, bytes) = match reader.keyspace().map(|it| reader.usage(it)) {
+        Some(usage) => (usage.keys, usage.bytes),
+        None => (reader.keys_total(), shared.log.sizes().in_use),
+    };
     let mut scans = Scans {
         shared,
         keys: 0,
-        keys_max: KEYS_MIN.max(shared.state.read().index.live()),
+        keys_max: KEYS_MIN.max(keys),
         bytes: 0,
-        bytes_max: BYTES_MIN.max(shared.log.sizes().in_use),
+        bytes_max: BYTES_MIN.max(bytes),
+        compared_bytes: reader.keyspace().map(|_| 0),
     };
     scans.txn(txn)?;
-    Ok(scans.keys)
+    Ok(Scanned {
+        keys: scans.keys,
+        compared_bytes: scans.compared_bytes.unwrap_or(0),
+    })
 }
 
 struct Scans<'a> {
@@ -43,12 +62,14 @@ struct Scans<'a> {
     keys_max: u64,
     bytes: u64,
     bytes_max: u64,
+    compared_bytes: Option<u64>,
 }
 
 impl Scans<'_> {
     fn txn(&mut self, txn: &Txn) -> Result<(), Error> {
         for compare in &txn.compare {
             self.newest(&compare.interval, u64::MAX)?;
+            self.compare(compare)?;
         }
         for op in txn.success.iter().chain(&txn.failure) {
             match op {
@@ -66,6 +87,25 @@ impl Scans<'_> {
             }
         }
         Ok(())
+    }
+
+    fn compare(&mut self, compare: &Compare) -> Result<(), Error> {
+        let Some(bytes) = self
+            .compared_bytes
+            .as_mut()
+            .filter(|_| needs_record(compare))
+        else {
+            return Ok(());
+        };
+        let walk = Walk::new(&compare.interval, View::Own, Direction::Forward);
+        walk.run(self.shared, |_, version| {
+            *bytes += u64::from(version.location.disk_bytes());
+            ControlFlow::Continue(())
+        });
+        let bytes_max = self.bytes_max;
+        let fits = *bytes <= bytes_max;
+        fits.then_some(())
+            .ok_or(Error::ComparesTooLarge { bytes_max })
     }
 
     fn newest(&mut self, interval: &Interval, keys_max: u64) -> Result<(), Error> {

@@ -49,6 +49,8 @@ pub(super) struct State {
     pub(super) responses_from: i64,
     /// The index holds changes of a command that is not finished.
     pub(super) writing: bool,
+    /// The store was restored, and its first command will raise the revision.
+    pub(super) awaits_leap: bool,
 }
 
 pub(super) struct Shared {

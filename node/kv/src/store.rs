@@ -7,6 +7,7 @@
 mod keys;
 mod keyspaces;
 mod leases;
+mod lineages;
 mod moves;
 
 use super::access::{Access, authorize};
@@ -20,7 +21,7 @@ use super::error::{Error, Fatal};
 use super::keyspace::KeyspaceError;
 use super::leases::Lease;
 use super::membership::Members;
-use super::provenance::{Authors, CORRECTION_ROW, Made, TIME_ROW};
+use super::provenance::{Authors, CORRECTION_ROW, Made, RESTORED_ROW, TIME_ROW};
 use super::quota::check_alarms;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
@@ -50,6 +51,8 @@ pub struct Store {
     range_deletion: RangeDeletion,
     max_level: FeatureLevel,
     session_time: SessionTime,
+    /// A copy of the flag in the state, so that a command need not take the lock for it.
+    awaits_leap: bool,
 }
 
 impl Store {
@@ -59,6 +62,7 @@ impl Store {
         let (rebuild, log, opened) = rebuild::Rebuild::open(&disk, dir, options)?;
         let (state, tables) = rebuild.finish(&log.reader())?;
         let store = Self {
+            awaits_leap: state.awaits_leap,
             shared: Arc::new(Shared::new(state, log.reader(), tables)),
             log,
             digest: Digest(opened.mark.digest),
@@ -275,6 +279,26 @@ impl Store {
         Ok(command.map(|command| (command.request, applied)))
     }
 
+    /// Returns whether the store was restored, and has applied no command since.
+    pub fn awaits_leap(&self) -> bool {
+        self.awaits_leap
+    }
+
+    /// Decides whether the first command raises the revision to [`crate::revision_by`] its time.
+    /// Members are restored at different times, so only a command can give them the same one.
+    pub fn await_leap(&mut self, is_wanted: bool) {
+        let is_wanted = is_wanted && self.feature_level() >= FeatureLevel::LINEAGES;
+        if is_wanted != self.awaits_leap {
+            self.record(&Record::Meta {
+                kind: MetaKind::Cluster,
+                key: RESTORED_ROW,
+                bytes: &[1][..usize::from(is_wanted)],
+            });
+            self.awaits_leap = is_wanted;
+            self.shared.state.write().awaits_leap = is_wanted;
+        }
+    }
+
     /// Makes this the state of a new cluster, which begins with the membership entry `first`: the
     /// old members and their alarms go. With a `bump` the revision leaps by so much, all before it
     /// counts as compacted, and tokens of the old cluster are void. Durable on return.
@@ -365,6 +389,9 @@ impl Store {
     }
 
     fn execute(&mut self, command: &Command, answer: bool) -> Result<(i64, Response), Stop> {
+        if self.awaits_leap {
+            self.leap_after_restore(command);
+        }
         let credentials = command.credentials.as_ref();
         let keyspace = match command.caller.identity {
             Identity::Node => None,
@@ -532,6 +559,9 @@ impl Store {
             }
         }
         self.shared.auth.store(Arc::new(auth));
+        if let AuthOp::AddUser { user, .. } = op {
+            self.lift_tombstone(user);
+        }
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use super::change::Change;
 use super::error::{Error, Fatal};
 use super::index::Version;
 use super::interval_set::IntervalSet;
-use super::keyspace::Keyspace;
+use super::keyspace::{Keyspace, Origins};
 use super::range;
 use super::state::Shared;
 use super::types::{
@@ -45,27 +45,37 @@ impl Path {
 }
 
 /// Evaluates all compares that matter, in `view`.
-pub(super) fn choose(shared: &Shared, txn: &Txn, view: View) -> Result<Path, revision_log::Error> {
+pub(super) fn choose(
+    shared: &Shared,
+    txn: &Txn,
+    view: View,
+    origins: &Origins,
+) -> Result<Path, revision_log::Error> {
     let mut path = Path {
         succeeded: true,
         nested: Vec::new(),
     };
     for compare in &txn.compare {
-        if !holds(shared, compare, view)? {
+        if !holds(shared, compare, view, origins)? {
             path.succeeded = false;
             break;
         }
     }
     for op in path.branch(txn) {
         if let TxnOp::Txn(nested) = op {
-            path.nested.push(choose(shared, nested, view)?);
+            path.nested.push(choose(shared, nested, view, origins)?);
         }
     }
     Ok(path)
 }
 
 /// Whether a compare is true for every key of its interval.
-fn holds(shared: &Shared, compare: &Compare, view: View) -> Result<bool, revision_log::Error> {
+fn holds(
+    shared: &Shared,
+    compare: &Compare,
+    view: View,
+    origins: &Origins,
+) -> Result<bool, revision_log::Error> {
     let pin = needs_record(compare).then(|| shared.log.pin());
     let mut walk = Walk::new(&compare.interval, view, Direction::Forward);
     let mut exists = false;
@@ -77,7 +87,11 @@ fn holds(shared: &Shared, compare: &Compare, view: View) -> Result<bool, revisio
             if pin.is_some() {
                 to_read.push(*version);
             } else {
-                holds = is_true(compare, &Facts::of(version));
+                let facts = Facts {
+                    modified: origins.shown(version.main),
+                    ..Facts::of(version)
+                };
+                holds = is_true(compare, &facts);
             }
             if holds {
                 ControlFlow::Continue(())
@@ -100,7 +114,7 @@ fn holds(shared: &Shared, compare: &Compare, view: View) -> Result<bool, revisio
 }
 
 /// Value and lease stand in the record only.
-fn needs_record(compare: &Compare) -> bool {
+pub(super) fn needs_record(compare: &Compare) -> bool {
     matches!(
         compare.target,
         CompareTarget::Value(_) | CompareTarget::Lease(_)
@@ -142,7 +156,6 @@ impl Facts {
         Self {
             version: version.version,
             create: version.create,
-            modified: version.main,
             ..Self::default()
         }
     }
@@ -291,6 +304,8 @@ pub(super) struct Run<'a> {
     pub(super) change: Change<'a>,
     /// The reads that the response needs, or `None` if no client of this member waits for it.
     pub(super) reads: Option<Vec<Read>>,
+    /// What the ranges of a transaction filter and sort by.
+    pub(super) origins: Origins,
 }
 
 impl Run<'_> {
@@ -318,9 +333,10 @@ impl Run<'_> {
 
     fn range(&mut self, request: &RangeRequest) -> TxnOpResult {
         let (revision, view) = (self.change.revision(), self.change.view());
-        let (outline, read) = outline_range(request, view, revision, |keys| {
-            Some(self.change.count(keys))
-        });
+        let (outline, read) =
+            outline_range(request, view, revision, self.origins.clone(), |keys| {
+                Some(self.change.count(keys))
+            });
         if let Some(reads) = &mut self.reads {
             reads.push(read);
         }
@@ -356,6 +372,7 @@ impl Run<'_> {
             request,
             view,
             count: None,
+            origins: Origins::default(),
         });
         Some(PLACEHOLDER)
     }
@@ -367,6 +384,7 @@ pub(super) fn outline_range(
     request: &RangeRequest,
     now: View,
     revision: i64,
+    origins: Origins,
     count: impl FnOnce(&Interval) -> Option<u64>,
 ) -> (TxnOpResult, Read) {
     let view = match request.revision.0 {
@@ -388,6 +406,7 @@ pub(super) fn outline_range(
             request,
             view,
             count,
+            origins,
         },
     )
 }

@@ -14,6 +14,15 @@ pub struct Revision(pub i64);
 /// No command raises the revision above this, which JSON clients can still represent exactly.
 pub const REVISION_MAX: i64 = 1 << 52;
 
+/// Returns a revision that no cluster has reached by this time: its microseconds since 1970.
+///
+/// A cluster makes less than one revision per microsecond, and it leaps only to this value or to
+/// the revision of another cluster.
+pub fn revision_by(unix_ms: u64) -> Revision {
+    let micros = i64::try_from(unix_ms.saturating_mul(1000)).unwrap_or(i64::MAX);
+    Revision(micros.min(REVISION_MAX))
+}
+
 /// Identity of a lease; 0 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub i64);

@@ -6,6 +6,7 @@
 
 use super::command::Response;
 use super::error::Error;
+use super::keyspace::Origins;
 use super::listing::Pairs;
 use super::range;
 use super::state::{ResponsePin, Shared};
@@ -33,6 +34,8 @@ pub(super) struct Read {
     pub(super) view: View,
     /// The number of keys in the range. The index knows it only while the view is the latest.
     pub(super) count: Option<u64>,
+    /// The mod revisions by which it filters and sorts.
+    pub(super) origins: Origins,
 }
 
 /// A response, and the reads that complete it.
@@ -57,8 +60,14 @@ impl Unread {
     /// Estimates the cost of the reads. It stops counting soon after that exceeds `enough`.
     pub fn weigh(&self, enough: Weight) -> Result<Weight, Error> {
         let (shared, mut weight) = (self.pin.shared()?, Weight::default());
-        for Read { request, view, .. } in &self.reads {
-            weigh_range(&shared, request, *view, &mut weight, enough);
+        for Read {
+            request,
+            view,
+            origins,
+            ..
+        } in &self.reads
+        {
+            weigh_range(&shared, request, *view, origins, &mut weight, enough);
         }
         Ok(weight)
     }

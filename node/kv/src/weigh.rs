@@ -5,6 +5,7 @@
 //! know about limits or the caller.
 
 use super::index::Version;
+use super::keyspace::Origins;
 use super::range::{Plan, SELECTION_SLACK, passes};
 use super::reader::Reader;
 use super::state::Shared;
@@ -61,7 +62,14 @@ impl Reads for RangeRequest {
         // A revision that cannot be read is refused when it is read.
         let revision = reader.shared.state.read().resolve(self.revision.0);
         if let Ok(revision) = revision {
-            weigh_range(&reader.shared, self, View::At(revision), weight, enough);
+            weigh_range(
+                &reader.shared,
+                self,
+                View::At(revision),
+                &reader.origins(),
+                weight,
+                enough,
+            );
         }
     }
 }
@@ -70,6 +78,7 @@ pub(super) fn weigh_range(
     shared: &Shared,
     request: &RangeRequest,
     view: View,
+    origins: &Origins,
     weight: &mut Weight,
     enough: Weight,
 ) {
@@ -103,7 +112,7 @@ pub(super) fn weigh_range(
     while !walk.is_done() && weight.is_within(enough) {
         walk.step(&shared.state.read(), |key, version| {
             weight.keys += 1;
-            if passes(request, version) {
+            if passes(request, version, origins) {
                 let one = pair_bytes(request, key, version);
                 (found, all, largest) = (found + 1, all + one, largest.max(one));
                 key_bytes += KEY_BYTES + key.len() as u64;

@@ -199,12 +199,21 @@ fn a_txn_may_not_ask_for_the_same_large_values_over_and_over() {
             ..Txn::default()
         }
     };
-    assert_eq!(reader.check_scans(&listed(false, 15)), Ok(60));
+    assert_eq!(
+        reader.check_scans(&listed(false, 15)).map(|it| it.keys),
+        Ok(60)
+    );
     let refused = Err(kv::Error::AnswerTooLarge {
         bytes_max: 64 << 20,
     });
-    assert_eq!(reader.check_scans(&listed(false, 16)), refused);
-    assert_eq!(reader.check_scans(&listed(true, 16)), Ok(64));
+    assert_eq!(
+        reader.check_scans(&listed(false, 16)).map(|it| it.keys),
+        refused
+    );
+    assert_eq!(
+        reader.check_scans(&listed(true, 16)).map(|it| it.keys),
+        Ok(64)
+    );
 }
 
 #[test]
@@ -242,20 +251,37 @@ fn a_txn_may_look_at_every_key_but_not_over_and_over() {
     };
     let refused = Err(kv::Error::TooManyKeys { keys_max: 100_000 });
     let keys = KEYS as u64;
-    assert_eq!(reader.check_scans(&compares(60)), Ok(60 * keys));
-    assert_eq!(reader.check_scans(&compares(67)), refused);
+    assert_eq!(
+        reader.check_scans(&compares(60)).map(|it| it.keys),
+        Ok(60 * keys)
+    );
+    assert_eq!(reader.check_scans(&compares(67)).map(|it| it.keys), refused);
     let sorted = listed(|request| (request.sort_target, request.limit) = (SortTarget::Mod, 1));
-    assert_eq!(reader.check_scans(&ranges(sorted, 67)), refused);
+    assert_eq!(
+        reader.check_scans(&ranges(sorted, 67)).map(|it| it.keys),
+        refused
+    );
     let page = listed(|request| request.limit = 10);
-    assert_eq!(reader.check_scans(&ranges(page, 67)), Ok(670));
+    assert_eq!(
+        reader.check_scans(&ranges(page, 67)).map(|it| it.keys),
+        Ok(670)
+    );
     let counted = listed(|request| request.count_only = true);
-    assert_eq!(reader.check_scans(&ranges(counted, 67)), Ok(67));
+    assert_eq!(
+        reader.check_scans(&ranges(counted, 67)).map(|it| it.keys),
+        Ok(67)
+    );
     writer.apply(Op::DeleteRange(DeleteRange {
         interval: all(),
         prev_kv: false,
     }));
-    assert_eq!(reader.check_scans(&compares(67)), Ok(0));
-    assert_eq!(reader.check_scans(&ranges(earlier(first), 67)), refused);
+    assert_eq!(reader.check_scans(&compares(67)).map(|it| it.keys), Ok(0));
+    assert_eq!(
+        reader
+            .check_scans(&ranges(earlier(first), 67))
+            .map(|it| it.keys),
+        refused
+    );
 }
 
 #[test]

@@ -186,6 +186,14 @@ families! {
             "Bytes of a keyspace's current keys, values and leases, which count toward its quota.";
         pub keyspace_keys: gauge_vec "quorate_keyspace_keys" ["keyspace"]
             "Number of keys in a keyspace.";
+        pub keyspace_leases: gauge_vec "quorate_keyspace_leases" ["keyspace"]
+            "Number of leases in a keyspace.";
+        pub keyspace_stored_bytes: gauge_vec "quorate_keyspace_stored_bytes" ["keyspace"]
+            "Bytes that a keyspace takes on disk, including history that the cluster has not compacted.";
+        pub keyspace_share_bytes: gauge_vec "quorate_keyspace_share_bytes" ["keyspace"]
+            "The most bytes that a keyspace may store now. It falls as the cluster fills.";
+        pub keyspace_watched_bytes: counter_vec "quorate_keyspace_watched_bytes_total" ["keyspace"]
+            "Bytes of events that this member has sent to a keyspace's watchers, or has read from the history for them.";
         pub keyspace_quota_bytes: gauge_vec "quorate_keyspace_quota_bytes" ["keyspace"]
             "Quota of a keyspace in bytes, or 0 if it has none.";
         pub keyspace_requests: counter_vec "quorate_keyspace_requests_total" ["keyspace"]

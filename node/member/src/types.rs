@@ -394,6 +394,8 @@ pub enum Origin {
 pub struct Handover {
     /// The amount by which the revision increases.
     pub bump: u64,
+    /// Whether the new cluster then raises it to the time of its start, in microseconds.
+    pub follows_clock: bool,
     /// Is appended to the backup record, and tells the new cluster where its data came from.
     pub backup_record: String,
 }

@@ -27,7 +27,8 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 /// Threads for answers that are long to make (large lists, hashes), per serving thread.
 pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
@@ -48,6 +49,8 @@ pub struct Config {
     pub epoch: u64,
     /// Maximum number of operations in one branch of a transaction (`--max-txn-ops`).
     pub max_txn_ops: usize,
+    /// The size of the largest request (`--max-request-bytes`).
+    pub request_bytes_max: usize,
     /// Whether the revision log records which caller made each change.
     pub history_authors: bool,
     /// A peer that was silent for longer counts as unhealthy, ms.
@@ -96,6 +99,7 @@ impl Config {
         Self {
             epoch: node.epoch,
             max_txn_ops: node.max_txn_ops,
+            request_bytes_max: node.max_request_bytes.min(REQUEST_BYTES_MAX),
             history_authors: node.history_authors,
             contact_ms_max: 2 * node.election_ms,
             limits,
@@ -331,8 +335,8 @@ pub struct Client {
     pub(super) long_answers: Arc<Semaphore>,
     /// Set by the first request that is confined to a keyspace.
     pub(super) tenant: Arc<OnceLock<Arc<Tenant>>>,
-    /// Notified when that keyspace has left this cluster.
-    pub(super) dismissal: Arc<Notify>,
+    /// Canceled when that keyspace has left this cluster.
+    pub(super) dismissal: Arc<CancellationToken>,
     /// False for the internal steps of a request that has already passed the rate limit.
     pub(super) is_metered: bool,
 }

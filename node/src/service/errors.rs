@@ -296,7 +296,9 @@ impl From<kv::Error> for Status {
                 Code::FailedPrecondition,
                 "quorate: the cluster is already bootstrapped",
             ),
-            kv::Error::TooManyKeys { .. } | kv::Error::AnswerTooLarge { .. } => {
+            kv::Error::TooManyKeys { .. }
+            | kv::Error::ComparesTooLarge { .. }
+            | kv::Error::AnswerTooLarge { .. } => {
                 Self::new(Code::InvalidArgument, format!("quorate: {error}"))
             }
             // Another member may well be able to.
@@ -567,6 +569,17 @@ Unauthenticated etcdserver: invalid auth token
         for (error, expected) in rows {
             let status = Status::from(error);
             assert_eq!(format!("{:?} {}", status.code, status.message), expected);
+        }
+    }
+
+    #[test]
+    fn the_limit_of_a_keyspace_has_etcds_error_and_is_no_server_error() {
+        for (limit, etcds) in [
+            (keyspace_full(), NO_SPACE),
+            (keyspace_throttled(), TOO_MANY_REQUESTS),
+        ] {
+            assert_eq!(limit, etcds);
+            assert!(is_keyspace_rejection(&limit) && !is_keyspace_rejection(&etcds));
         }
     }
 

@@ -5,8 +5,8 @@
 //! member and the state machine.
 
 use super::call::{Call, Client, Service};
-use super::errors::{Code, Status};
-use super::keyspace::Scope;
+use super::errors::{self, Code, Status};
+use super::keyspace::{Cost, Prepaid, Scope};
 use super::permissions::Request;
 use super::response::{Room, SHORT};
 use super::timers::{Phase, Stopwatch, Timed};
@@ -22,6 +22,10 @@ use std::time::Duration;
 
 /// How often a physical compaction is looked at until it is done.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
+
+/// `etcdctl endpoint health` reads this key, and accepts no error but a denial. A partition that
+/// does not own the key therefore denies the read instead of redirecting it.
+const HEALTH_KEY: &str = "health";
 
 impl Call<'_> {
     /// Reads an interval and makes something of it, where that delays nobody: a long answer is
@@ -120,8 +124,13 @@ async fn range<T: Send + 'static>(
     let (client, service) = (call.client, &call.client.service);
     service.metrics.server.range_ops.inc();
     validate::range(&request)?;
+    let is_probe = matches!(&request.interval, Interval::Key(key) if key == HEALTH_KEY);
+    let is_foreign_probe = is_probe && scope.check_owned(&request.interval).is_err();
     scope.inbound(&mut request);
     service.before_read(request.serializable).await?;
+    if is_foreign_probe {
+        return Err(errors::PERMISSION_DENIED);
+    }
     let reader = client.reader(Request::Range(&request))?;
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
@@ -145,14 +154,18 @@ async fn write_put(
 ) -> Result<(Revision, PutResult), Status> {
     let service = &call.client.service;
     count_put(service, &put);
-    let admitted = scope.admit_write(service, quota::put_cost(&put)).await;
+    let cost = Cost {
+        quota_bytes: quota::put_cost(&put),
+        ..Cost::default()
+    };
+    let admitted = scope.admit_write(service, cost).await;
     stopwatch.resume_after(scope);
     if admitted.is_err() {
         // A full partition must not hide that the key belongs to another one.
         scope.check_owned(&Interval::Key(put.key.clone()))?;
     }
     let _pending = admitted?;
-    service.check_quota(quota::put_cost(&put)).await?;
+    service.check_quota(cost.quota_bytes).await?;
     validate::put(&put)?;
     scope.inbound(&mut put);
     let mut room = Room::default();
@@ -173,7 +186,15 @@ async fn write_delete(
     stopwatch: &mut Stopwatch<'_>,
     mut delete: DeleteRange,
 ) -> Result<(Revision, DeleteRangeResult), Status> {
-    call.client.service.metrics.server.delete_ops.inc();
+    let service = &call.client.service;
+    service.metrics.server.delete_ops.inc();
+    let cost = Cost {
+        bounds_bytes: quota::bounds_bytes(&delete),
+        ..Cost::default()
+    };
+    let admitted = scope.admit_write(service, cost).await;
+    stopwatch.resume_after(scope);
+    admitted?;
     validate::delete_range(&delete)?;
     scope.inbound(&mut delete);
     let mut room = Room::default();
@@ -199,16 +220,23 @@ async fn write_txn(
     mut txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
     let service = &call.client.service;
-    let cost_bytes = quota::txn_cost(&txn);
-    let admitted = scope.admit_write(service, cost_bytes).await;
+    let cost = Cost {
+        quota_bytes: quota::txn_cost(&txn),
+        bounds_bytes: quota::txn_bounds_bytes(&txn),
+        leases: 0,
+    };
+    let admitted = scope.admit_write(service, cost).await;
     stopwatch.resume_after(scope);
     let _pending = admitted?;
-    service.check_quota(cost_bytes).await?;
+    service.check_quota(cost.quota_bytes).await?;
     validate::txn(&txn, service.config.max_txn_ops)?;
     scope.inbound(&mut txn);
-    if let Some(reader) = service.handle.reader() {
-        reader.check_scans(&txn)?;
-    }
+    let scanned = service
+        .handle
+        .reader()
+        .map(|reader| scope.confine(reader).check_scans(&txn));
+    let scanned = scanned.transpose()?.unwrap_or_default();
+    scope.admit_response(scanned.compared_bytes).await?;
     stopwatch.enter(Phase::Room);
     let room = call.room_for_write(scope, &txn).await?;
     let applied = propose(call.client, charged(call, scope, stopwatch, Op::Txn(txn))).await?;
@@ -259,7 +287,9 @@ async fn read_txn(
     service.before_read(txn.is_serializable()).await?;
     stopwatch.enter(Phase::Read);
     let reader = client.reader(Request::Txn(&txn))?;
-    let is_short = reader.check_scans(&txn)? <= SHORT.keys;
+    let scanned = reader.check_scans(&txn)?;
+    scope.charge_response(scanned.compared_bytes, Prepaid::default());
+    let is_short = scanned.keys <= SHORT.keys && scanned.compared_bytes <= SHORT.bytes;
     let begin = move || Ok(reader.begin_txn(&txn)?);
     let (revision, unread) = if is_short {
         begin()

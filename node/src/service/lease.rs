@@ -2,6 +2,7 @@
 
 use super::call::Call;
 use super::errors::{self, Status};
+use super::keyspace::Cost;
 use super::kv::{mismatch, propose};
 use super::permissions::Request;
 use super::response::reserve;
@@ -35,10 +36,12 @@ impl Call<'_> {
     pub async fn grant(self, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, u64), Status> {
         let entered = self.enter(Request::Grant).await?;
         let service = &self.client.service;
-        let _pending = entered
-            .scope
-            .admit_write(service, quota::LEASE_BYTES)
-            .await?;
+        let cost = Cost {
+            quota_bytes: quota::LEASE_BYTES,
+            leases: 1,
+            ..Cost::default()
+        };
+        let _pending = entered.scope.admit_write(service, cost).await?;
         service.check_quota(quota::LEASE_BYTES).await?;
         if ttl > TTL_MAX {
             return Err(errors::LEASE_TTL_TOO_LARGE);
@@ -152,10 +155,7 @@ impl Call<'_> {
     /// The leases that this member knows.
     pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
         let entered = self.enter(Request::Leases).await?;
-        let mut reader = self.client.service.reader()?;
-        if let Some(keyspace) = entered.scope.keyspace() {
-            reader = Arc::new(reader.confined_to(Arc::clone(keyspace)));
-        }
+        let reader = entered.scope.confine(self.client.service.reader()?);
         // The state's budget includes this list, so it only waits for other large responses.
         let bytes = reader.visible_lease_ids().len() * ID_BYTES;
         let reserved = self.client.unsent.wait(bytes).await;

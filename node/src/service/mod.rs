@@ -58,6 +58,7 @@ pub use election::Claim;
 pub use errors::{Code, Status};
 pub use health::{Check, Probe};
 pub use inspect::{ListedClaim, ListedLease, Rights};
+pub(crate) use keyspace::Listed;
 pub use maintenance::Standing;
 pub(crate) use metrics::Open;
 pub use range_stream::Pages;

@@ -297,17 +297,10 @@ impl Client {
                 // Without a quorum, what is known here decides.
                 let _ = self.service.handle.read_barrier().await;
                 let checked = check().unwrap_or(Err(errors::STATE_NOT_OPEN));
-                checked.inspect_err(|_| self.join_keyspace())?
+                checked.inspect_err(|_| self.follow_keyspace())?
             }
         };
         Ok(self.scope(keyspace))
-    }
-
-    /// Counts a rejected connection as its keyspace's, so that it is closed if that has moved.
-    fn join_keyspace(&self) {
-        if let Some(reader) = self.service.handle.reader() {
-            self.scope(reader.keyspace_of(self.credentials.as_ref()));
-        }
     }
 }
 

@@ -28,6 +28,7 @@ impl Service {
         let obstacle = || match self.member().phase {
             Phase::Unjoined if self.config.starts_from_flags => Some(errors::STILL_JOINING),
             Phase::Joined if self.handle.reader().is_none() => Some(errors::STATE_NOT_OPEN),
+            Phase::Joined if self.awaits_leap() => Some(errors::NOT_CAUGHT_UP),
             _ => None,
         };
         let opened = async {
@@ -39,6 +40,13 @@ impl Service {
             Some(()) => Ok(()),
             None => obstacle().map_or(Ok(()), Err),
         }
+    }
+
+    /// Until a restored state has leaped, clients may have seen higher revisions than it has.
+    fn awaits_leap(&self) -> bool {
+        self.handle
+            .reader()
+            .is_some_and(|reader| reader.awaits_leap())
     }
 
     /// After a crash the state is behind what this member has served, until a leader reports how
@@ -75,6 +83,9 @@ impl Service {
     pub(super) async fn wake_up(&self) {
         let patience = self.peer_timeout();
         let outcome = within(&*self.clock, patience, self.handle.read_barrier()).await;
+        if self.awaits_leap() {
+            return;
+        }
         if outcome == Some(Ok(())) {
             self.has_caught_up.store(true, Ordering::Relaxed);
         }

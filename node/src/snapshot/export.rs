@@ -226,7 +226,7 @@ fn users(export: &Export) -> impl Iterator<Item = Row> {
     export.auth.user_names().into_iter().filter_map(|name| {
         let user = export.auth.user(&name).ok()?;
         // The roles of a keyspace's client have no effect here, and must not gain one in etcd.
-        let is_confined = export.keyspaces.of_client(&name).is_some();
+        let is_confined = export.keyspaces.confines(&name);
         let no_password = user.hash.is_none();
         let row = authpb::User {
             name: name.clone().into(),

@@ -8,6 +8,7 @@ mod directory;
 mod error;
 mod etcd;
 mod export;
+mod spool;
 mod staging;
 
 pub use error::Error;
@@ -19,6 +20,7 @@ pub use {
     etcd::Extras,
     export::write_etcd,
     quorate_kv::Store,
+    spool::Spool,
     staging::Staging,
 };
 

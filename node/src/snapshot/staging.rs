@@ -8,6 +8,7 @@ use crate::config::{InitialMember, InitialState, NodeConfig, Start};
 use quorate_backup::restore::{Destination, Standby};
 use quorate_base::env::real::{RealDisk, SystemRng};
 use quorate_base::env::{Disk, Rng};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_member::{
     HISTORY_DIR, Handover, LifecycleError, WAL_DIR, adopt_history, from_static_list,
 };
@@ -155,6 +156,8 @@ pub struct Staging {
     initial_cluster: Vec<InitialMember>,
     /// Distinguishes this restore from any other of the same data.
     life: String,
+    /// Whether the new cluster raises the revision to the time of its start.
+    pub follows_clock: bool,
     dir: DataDir,
     to: Destination,
     wal: Option<WalScratch>,
@@ -218,6 +221,7 @@ impl Staging {
             member: member.clone(),
             initial_cluster: initial_cluster.clone(),
             life,
+            follows_clock: false,
             to: Destination::new(disk, HISTORY_DIR, dir.boot_nonce()),
             dir,
             wal,
@@ -251,7 +255,9 @@ impl Staging {
         let (store, summary) = super::summarize(&self.to)?;
         let mut how = how(summary.revision.cast_unsigned());
         let (name, urls) = (&self.member.name, &self.member.advertise_peer_urls);
-        let token = format!("{} {source} {}", self.life, how.bump);
+        how.follows_clock = self.follows_clock && store.feature_level() >= FeatureLevel::LINEAGES;
+        let clock = if how.follows_clock { " clock" } else { "" };
+        let token = format!("{} {source} {}{clock}", self.life, how.bump);
         let new = from_static_list(name, urls, &self.initial_cluster, &token)
             .map_err(LifecycleError::from)?;
         how.bump = how.bump.min(BUMP_MAX);

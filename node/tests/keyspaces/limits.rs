@@ -1,6 +1,7 @@
 //! Tests that a keyspace's quota and rate limits stop its own clients and no others.
 
 use super::{Pool, encoded};
+use crate::lone::Lone;
 use futures_util::future::join_all;
 use quorate_api::{client, etcdserverpb as pb};
 use serde_json::json;
@@ -13,11 +14,18 @@ fn metric(pool: &Pool, family: &str, keyspace: &str) -> u64 {
     ))
 }
 
-fn as_shop<T>(pool: &Pool, message: T) -> tonic::Request<T> {
+pub(super) fn as_shop<T>(pool: &Pool, message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     let token = pool.shop.parse().expect("a token is ASCII");
     request.metadata_mut().insert("token", token);
     request
+}
+
+/// Writes the bytes that the write rate allows in addition to one second of it.
+fn use_up_the_burst(pool: &Pool) {
+    for _ in 0..2 {
+        assert_eq!(pool.put(&pool.shop, "z", vec![0; (3 << 18) - 257]), "");
+    }
 }
 
 /// Sends puts to different keys all at once, and returns how many have succeeded.
@@ -75,7 +83,11 @@ async fn a_rate_limit_rejects_a_flood_but_no_keep_alive_and_no_neighbor() {
         json!({"requests_per_second": 1}),
         json!({"write_bytes_per_second": 300}),
     ] {
+        let limits_bytes = limit["requests_per_second"].is_null();
         pool.save("shop", limit);
+        if limits_bytes {
+            use_up_the_burst(&pool);
+        }
         let served = flood(&pool, 200, 44, "etcdserver: too many requests").await;
         assert!((2..100).contains(&served), "{served}");
     }
@@ -94,18 +106,30 @@ async fn a_rate_limit_rejects_a_flood_but_no_keep_alive_and_no_neighbor() {
 }
 
 #[tokio::test]
-async fn a_small_request_is_charged_for_the_value_that_it_reads_or_copies() {
+async fn a_request_is_charged_for_what_it_reads_copies_or_stores() {
     let pool = Pool::new().await;
     assert_eq!(pool.put(&pool.shop, "a", vec![0; 1 << 20]), "");
     let (key, keep) = (
         json!({"key": "YQ=="}),
         json!({"key": "YQ==", "ignore_value": true}),
     );
+    let compare = json!({"compare": [{"key": "YQ==", "target": "VALUE", "value": ""}]});
+    let delete = json!({"key": encoded(vec![b'd'; 1 << 20])});
     for (limit, path, request) in [
         (json!({"write_bytes_per_second": 10_000}), "kv/put", keep),
         (json!({"requests_per_second": 1}), "kv/range", key),
+        (
+            json!({"write_bytes_per_second": 10_000}),
+            "kv/deleterange",
+            delete,
+        ),
+        (json!({"requests_per_second": 2}), "kv/txn", compare),
     ] {
+        let limits_bytes = limit["requests_per_second"].is_null();
         pool.save("shop", limit);
+        if limits_bytes {
+            use_up_the_burst(&pool);
+        }
         pool.ok(&pool.shop, path, request);
         assert_eq!(
             pool.put(&pool.shop, "b", ""),
@@ -154,4 +178,83 @@ async fn the_metrics_of_a_keyspace_end_with_it() {
             .http("GET /metrics HTTP/1.0", "")
             .contains("shop0")
     );
+}
+
+#[tokio::test]
+async fn one_large_put_does_not_fail_the_next_writes() {
+    let pool = Pool::new().await;
+    pool.save("shop", json!({"write_bytes_per_second": 256 << 10}));
+    for bytes in [1_000_000, 1, 1, 1] {
+        assert_eq!(pool.put(&pool.shop, "a", vec![0; bytes]), "");
+    }
+    assert_eq!(metric(&pool, "throttled_total", "shop"), 0);
+}
+
+#[tokio::test]
+async fn a_keyspace_whose_history_fills_the_cluster_is_rejected_before_its_neighbor() {
+    let data = tempfile::tempdir().unwrap();
+    let small =
+        |config: &mut quorate_node::NodeConfig| config.hot.quota_backend_bytes = Some(4 << 20);
+    let pool = Pool::of(Lone::configured(data, small).await).await;
+    pool.save("shop", json!({"quota_bytes": 1 << 20}));
+    for bytes in [100_000, 1000] {
+        while pool.put(&pool.shop, "a", vec![0; bytes]).is_empty() {}
+    }
+    assert_eq!(pool.put(&pool.shop, "a", vec![0; 1000]), NO_SPACE);
+    assert_eq!(pool.put(&pool.neighbor, "a", vec![0; 200_000]), "");
+    assert!(metric(&pool, "stored_bytes", "shop") > metric(&pool, "share_bytes", "shop"));
+    assert!(
+        pool.keyspace("shop")["full_reason"]
+            .as_str()
+            .unwrap()
+            .contains("share")
+    );
+    assert!(pool.keyspace("shop0")["full_reason"].is_null());
+
+    let revision =
+        pool.ok(&pool.root, "maintenance/status", json!({}))["header"]["revision"].take();
+    pool.ok(
+        &pool.root,
+        "kv/compaction",
+        json!({"revision": revision, "physical": true}),
+    );
+    assert_eq!(pool.put(&pool.shop, "a", vec![0; 100_000]), "");
+}
+
+#[tokio::test]
+async fn the_quota_limits_the_leases_by_their_memory() {
+    let pool = Pool::new().await;
+    pool.save("shop", json!({"quota_bytes": 2048}));
+    let is_granted =
+        |_: &u32| pool.post(&pool.shop, "lease/grant", json!({"TTL": 600}))["error"].is_null();
+    assert_eq!((0..10).filter(is_granted).count(), 4);
+    assert_eq!(metric(&pool, "leases", "shop"), 4);
+}
+
+#[tokio::test]
+async fn the_limits_of_a_transaction_do_not_grow_with_a_neighbor() {
+    let pool = Pool::new().await;
+    for token in [&pool.shop, &pool.neighbor] {
+        assert_eq!(pool.put(token, "a", vec![0; 1 << 20]), "");
+    }
+    for _ in 0..80 {
+        pool.ok(
+            &pool.neighbor,
+            "kv/put",
+            json!({"key": "YQ==", "ignore_value": true}),
+        );
+    }
+    let write = json!({"request_put": {"key": "Yg=="}});
+    let ranges = vec![json!({"request_range": {"key": "YQ=="}}); 70];
+    let compares = vec![json!({"key": "YQ==", "target": "VALUE", "result": "GREATER"}); 70];
+    for (txn, why) in [
+        (json!({"success": ranges}), "return more than"),
+        (
+            json!({"compare": compares, "success": [write]}),
+            "read more than",
+        ),
+    ] {
+        let message = pool.post(&pool.shop, "kv/txn", txn)["message"].to_string();
+        assert!(message.contains(why), "{message}");
+    }
 }

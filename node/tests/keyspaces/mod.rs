@@ -1,6 +1,7 @@
 //! Tests keyspaces through the gateway, gRPC and plain HTTP. `cargo xtask differential` compares a
 //! keyspace's responses with etcd's.
 
+mod departures;
 mod isolation;
 mod limits;
 mod routes;
@@ -25,7 +26,10 @@ fn encoded(bytes: impl AsRef<[u8]>) -> String {
 
 impl Pool {
     async fn new() -> Self {
-        let lone = Lone::new().await;
+        Self::of(Lone::new().await).await
+    }
+
+    async fn of(lone: Lone) -> Self {
         let mut pool = Self {
             lone,
             root: String::new(),

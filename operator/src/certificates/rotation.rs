@@ -16,6 +16,7 @@
 //! `TrustBoth` then does not wait, so a cluster whose certificates have all expired recovers.
 //!
 //! Applications cannot be queried, so they get a grace period instead (`Facts::held_until_s`).
+//! Keyspaces report their CAs, so a rotation waits for them (`Facts::held_for`).
 //!
 //! A crash at any point is harmless, because the phase, digests and serials record the progress.
 //!
@@ -121,6 +122,8 @@ pub struct Facts {
     /// A phase of a change of the authority is not left before, s since 1970: for those who take
     /// the files and report to nobody.
     pub held_until_s: i64,
+    /// The keyspaces whose clients the next phase would reject.
+    pub held_for: Vec<String>,
     pub request: Option<Request>,
 }
 
@@ -140,7 +143,7 @@ pub enum Step {
     /// nothing to do but look again.
     Wait {
         members: Vec<String>,
-        /// What for: `leaf`, `bundle` or `time`.
+        /// What for: `leaf`, `bundle`, `time`, or the `keyspaces` that `members` then names.
         what: &'static str,
     },
     /// Nothing until then, s since 1970.
@@ -288,6 +291,10 @@ fn settle(
     if leaves_a_phase && facts.now_s < facts.held_until_s {
         let members = Vec::new();
         let what = "time";
+        return Step::Wait { members, what };
+    }
+    if leaves_a_phase && !facts.held_for.is_empty() {
+        let (members, what) = (facts.held_for.clone(), "keyspaces");
         return Step::Wait { members, what };
     }
     then

@@ -266,6 +266,15 @@ fn rotation(of: Use, facts: &Facts) -> Option<Verdict> {
                     "WaitingForClients",
                     "for applications to load the new files".to_owned(),
                 ),
+                "keyspaces" => (
+                    "WaitingForClients",
+                    format!(
+                        "for {} KvKeyspaces that depend on the old CA, such as {}. Resume any \
+                         cluster of the pool that is paused or hibernated",
+                        members.len(),
+                        members[0]
+                    ),
+                ),
                 what => (
                     "WaitingForMember",
                     format!("until the new {what} is loaded by {}", members.join(", ")),

@@ -62,9 +62,14 @@ pub struct KvKeyspaceSpec {
     #[serde(default)]
     pub suspend: bool,
     /// Take over keyspaces of this name that already exist in the clusters, with their keys. Their
-    /// previous clients lose access.
+    /// previous clients lose access. It also lets a partition switch to its restored copy in
+    /// another cluster.
     #[serde(default)]
     pub adopt: bool,
+    /// Raise this number to issue a new certificate, and to reject all earlier ones immediately.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub credentials_revision: Option<u32>,
 }
 
 fn retain() -> RetentionPolicy {
@@ -145,9 +150,29 @@ pub struct KvKeyspaceStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(inner(length(max = 131_072)))]
     pub api_server_flags: Vec<String>,
+    /// The CAs in the Secret `<name>-credentials`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub credentials: Option<CredentialsStatus>,
     /// Conditions of the keyspace: `Ready`, `Moving`, `Reconciling` and `Stalled`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<ConditionStatus>,
+}
+
+/// The CAs that a keyspace's clients depend on, by their subjects.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase", default)]
+pub struct CredentialsStatus {
+    /// The CA of the certificate.
+    pub issuer: String,
+    /// The CA of the certificate before `issuerTime`. Clients may still use that certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_issuer: Option<String>,
+    /// Time at which the CA of the certificate last changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub issuer_time: Option<UnixMs>,
+    /// The CAs in `ca.crt`.
+    #[schemars(length(max = 64))]
+    pub trusted: Vec<String>,
 }
 
 /// The state of one partition.
@@ -190,6 +215,11 @@ pub const NO_KAMAJI: &str =
     "the format Kamaji contains the key of the CA, which would give access to every keyspace";
 
 pub(super) const KEYSPACE_RULES: &[CelRule] = &[
+    rule(
+        &["spec"],
+        "!has(oldSelf.credentialsRevision) || has(self.credentialsRevision) && self.credentialsRevision >= oldSelf.credentialsRevision",
+        "credentialsRevision cannot be lowered or removed, because earlier certificates would work again",
+    ),
     rule(
         &[],
         "oldSelf.hasValue() || self.metadata.name.matches('^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$')",

@@ -46,6 +46,8 @@ pub const ANNOTATION_TRANSFER_LEADER: &str = "quorate.dev/transfer-leader";
 pub const ANNOTATION_RECOVER_QUORUM: &str = "quorate.dev/recover-quorum";
 /// Annotation: promote a standby without contacting the bucket; the cluster's UUID.
 pub const ANNOTATION_FORCE_PROMOTION: &str = "quorate.dev/force-promotion";
+/// Annotation: delete a cluster although keyspaces use it, in order to replace it; `true`.
+pub const ANNOTATION_REPLACE_CLUSTER: &str = "quorate.dev/replace-cluster";
 /// Annotation: restart all pods, one by one; an RFC 3339 time.
 pub const ANNOTATION_RESTARTED_AT: &str = "quorate.dev/restarted-at";
 /// Annotation: renew a certificate or a CA, `leaf|ca,token=<any>[,grace=<duration>]`.

@@ -6,6 +6,7 @@
 //!
 //! Must not know: Kubernetes clients, certificates, how members are reached.
 
+mod credentials;
 mod deletion;
 pub mod moving;
 mod observed;
@@ -16,25 +17,19 @@ pub mod routing;
 mod status;
 mod validate;
 
+pub use credentials::{client_name, depends_on_old_ca, without_strays};
 pub use observed::{Cluster, Home, Observed};
-pub use placement::{clusters_named, placed, rediscovered};
-pub use plan::{Call, Plan, Problem, Reason, Step, plan};
-pub use status::status;
+pub use placement::{clusters_named, is_recorded, placed, rediscovered, uses};
+#[cfg(test)]
+pub use plan::Plan;
+pub use plan::{Call, Problem, Reason, Step, plan};
+pub use status::{status, warnings};
 pub use validate::validate;
 
 use kube::ResourceExt as _;
 use quorate_api::keyspace::v1 as pb;
 
 use crate::crd::{KvKeyspace, PartitionSpec};
-
-/// The common name of the keyspace's certificate. A later resource with the same name has another.
-/// A local keyspace has no UID, and its client is the user with its name.
-pub fn client_name(keyspace: &KvKeyspace) -> String {
-    match keyspace.uid() {
-        Some(uid) => format!("{}.keyspace.{uid}", keyspace.name_any()),
-        None => keyspace.name_any(),
-    }
-}
 
 /// Returns a partition's entry in the routing table.
 fn routed(partition: &PartitionSpec, endpoints: Vec<String>) -> pb::Partition {

@@ -4,10 +4,15 @@
 //! generation that was read. `docs/design/keyspace-moves.md` explains why this is safe.
 
 use quorate_api::keyspace::v1::cursor::Position;
-use quorate_api::keyspace::v1::move_request::{Empty, Prepare, Seal, Step};
+use quorate_api::keyspace::v1::move_request::{Empty, Prepare, Seal, Serve, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
 
-/// The target's revision starts this far above the source's, which keeps rising during the move.
+/// From this feature level on, a move is exact: it keeps the identity and the mod revisions.
+pub const EXACT_LEVEL: u32 = 4;
+/// An exact copy starts to serve this far above the revision of the sealed source. A response that
+/// was under way at the seal may carry a later revision.
+const MARGIN: i64 = 100_000;
+/// Any other copy starts this far above the source's revision, which keeps rising during the move.
 const LEAP: i64 = 1_000_000_000;
 /// The source is frozen after a round with at most this many pages of keys.
 const QUIET_PAGES_MAX: u32 = 2;
@@ -70,6 +75,30 @@ pub fn has_arrived(keyspace: &pb::Keyspace, id: u64) -> bool {
     keyspace.arrived_by == id && keyspace.stage() != Stage::Filling
 }
 
+/// Returns whether a target has everything that its source had when that was frozen.
+pub fn is_complete(target: &pb::Keyspace) -> bool {
+    let progress = target.progress.as_ref();
+    progress.is_some_and(|it| it.next.is_none() && it.frozen_generation != 0)
+}
+
+/// Returns whether the source was sealed after the last round of this target, and then removed.
+pub fn is_sealed_for(source: &pb::ListResponse, target: &pb::Keyspace) -> bool {
+    let frozen = target.progress.as_ref().map(|it| it.frozen_generation);
+    let is_seal =
+        |it: &pb::Tombstone| it.move_id == target.move_id && Some(it.generation) == frozen;
+    is_complete(target) && source.tombstones.iter().any(is_seal)
+}
+
+fn activation(source: &pb::ListResponse, to: &pb::Keyspace) -> Next {
+    Next::Target(match to.progress.as_ref().is_some_and(|it| it.exact) {
+        true => Step::Serve(Serve {
+            above_revision: source.revision + MARGIN,
+            above_all: false,
+        }),
+        false => Step::Activate(Empty {}),
+    })
+}
+
 fn failed(why: &str) -> Next {
     Next::Stop(Outcome::Failed(why.to_owned()))
 }
@@ -97,9 +126,13 @@ pub fn next(
         };
     }
     let Some(from) = from.filter(|it| it.stage() != Stage::Filling) else {
-        return failed(
-            "the source has no complete keyspace of this name. Check both clusters with `quorate keyspace list`",
-        );
+        return match to.filter(|to| to.move_id == order.id) {
+            Some(to) if is_sealed_for(source, to) => activation(source, to),
+            _ => failed(
+                "the source has no complete keyspace of this name. Restore the source, or run \
+                 `quorate keyspace activate --force` in the target if its copy is complete",
+            ),
+        };
     };
     let is_ours = |it: &pb::Keyspace| it.move_id == order.id;
     let (filling, is_wanted) = (to.filter(|it| is_ours(it)), order.is_wanted);
@@ -108,7 +141,8 @@ pub fn next(
         (Stage::Moved, Some(_)) if !is_ours(from) => Next::Target(Step::Discard(Empty {})),
         (Stage::Moved, None) => failed(
             "the keyspace has already left the source, and the target does not have it. Use the \
-             cluster that it has moved to. If that was the target, restore the target",
+             cluster that it has moved to. If that was the target, restore the target, or run \
+             `quorate keyspace activate --force` in the source",
         ),
         (Stage::Frozen, _) if !is_wanted || filling.is_none() => Next::Source(Step::Thaw(Empty {})),
         (Stage::Active, Some(_)) if !is_wanted => Next::Target(Step::Discard(Empty {})),
@@ -121,17 +155,20 @@ pub fn next(
             "the target already has a keyspace of this name, which may be another partition. \
              Choose another cluster",
         ),
-        (_, None) => Next::Target(prepare(source, from)),
-        (_, Some(to)) => fill(order, (source, from), to, is_caught_up),
+        (_, None) => Next::Target(prepare(source, from, target)),
+        (_, Some(to)) => fill(order, (source, from), (target, to), is_caught_up),
     }
 }
 
 /// Returns the step that starts the copy, or starts it again.
-pub fn prepare(source: &pb::ListResponse, from: &pb::Keyspace) -> Step {
+pub fn prepare(source: &pb::ListResponse, from: &pb::Keyspace, target: &pb::ListResponse) -> Step {
+    let exact = source.feature_level.min(target.feature_level) >= EXACT_LEVEL;
     Step::Prepare(Prepare {
-        revision: source.revision + LEAP,
+        revision: if exact { 0 } else { source.revision + LEAP },
+        identity: if exact { from.identity } else { 0 },
         bytes: from.used_bytes,
         progress: Some(pb::Progress {
+            exact,
             origin: mix(source.cluster_id, from.id),
             ..pb::Progress::default()
         }),
@@ -141,7 +178,7 @@ pub fn prepare(source: &pb::ListResponse, from: &pb::Keyspace) -> Step {
 fn fill(
     order: &Order,
     (source, from): (&pb::ListResponse, &pb::Keyspace),
-    to: &pb::Keyspace,
+    (target, to): (&pb::ListResponse, &pb::Keyspace),
     is_caught_up: bool,
 ) -> Next {
     let (progress, stage) = (to.progress.clone().unwrap_or_default(), from.stage());
@@ -149,18 +186,27 @@ fn fill(
         && progress.next.is_none()
         && progress.frozen_generation == from.generation;
     // The marker of the leap takes the revision before `created_revision`.
-    let below_revision = to.created_revision - 1;
+    let below_revision = if progress.exact {
+        i64::MAX
+    } else {
+        to.created_revision - 1
+    };
     let is_overtaken = stage != Stage::Moved && source.revision >= below_revision;
     let is_foreign =
         progress.origin != mix(source.cluster_id, from.id) && !(stage == Stage::Moved && is_final);
     if is_overtaken || is_foreign {
         return match stage {
             Stage::Frozen => Next::Source(Step::Thaw(Empty {})),
+            Stage::Active if is_foreign && is_complete(to) => failed(
+                "the source was restored during the move, so the target may have later writes. To \
+                 keep the source's data, cancel the move. To keep the target's, suspend the source, \
+                 and run `quorate keyspace activate --force` in the target",
+            ),
             // Two moves in opposite directions would otherwise overtake each other forever.
             Stage::Active if source.inbound_moves.iter().any(|id| *id < order.id) => {
                 waiting("another keyspace must first finish its move to the source")
             }
-            _ => Next::Target(prepare(source, from)),
+            _ => Next::Target(prepare(source, from, target)),
         };
     }
     if let Some(request) = configure(order, from, to) {
@@ -187,7 +233,7 @@ fn fill(
             below_revision,
             endpoints: order.endpoints.clone(),
         })),
-        Stage::Moved if is_final => Next::Target(Step::Activate(Empty {})),
+        Stage::Moved if is_final => activation(source, to),
         _ => Next::Copy(next_round(&progress, source.revision, from)),
     }
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use kube::ResourceExt as _;
 use quorate_api::keyspace::v1 as pb;
 
+use super::credentials::is_client_of;
 use super::plan::{Problem, Reason, problem};
-use super::{client_name, service_name};
-use crate::crd::{KvKeyspace, PartitionSpec};
+use super::service_name;
+use crate::crd::{CredentialsStatus, KvKeyspace, PartitionSpec};
 use crate::seen::Seen;
 
 #[derive(Clone, Debug, Default)]
@@ -17,6 +18,12 @@ pub struct Observed {
     pub homes: BTreeMap<String, Home>,
     /// The IDs of the Services and Secrets that differ from the rendered ones.
     pub objects_due: Vec<String>,
+    /// The IDs of those among them that belong to something else.
+    pub foreign_objects: Vec<String>,
+    /// The CAs in the stored credentials, without their history.
+    pub credentials: Option<CredentialsStatus>,
+    /// Whether the status was rebuilt from the clusters, so that all of them must respond.
+    pub needs_all_homes: bool,
     /// Whether the clusters trust no common CA, so that no certificate can be issued.
     pub lacks_signer: bool,
     /// Whether the resource is deleted with `--cascade=orphan`.
@@ -38,6 +45,12 @@ pub struct Cluster {
     pub is_deleting: bool,
     /// Whether its status shows that it has been bootstrapped.
     pub exists: bool,
+    /// `Hibernated` or `Standby`, if its spec keeps it from serving.
+    pub rest: Option<Reason>,
+    /// The subjects of the client CAs that it trusts.
+    pub trusted: Vec<String>,
+    /// The time that its clients get to load a new certificate.
+    pub grace_ms: i64,
     /// Its `spec.tls.client.authoritySecretName`.
     pub authority: Option<String>,
     /// The last revision in its archive, or `None` if it has no backup.
@@ -62,28 +75,36 @@ impl Observed {
 
     /// Returns the keyspace with the resource's name in a cluster, or why that is unknown.
     pub fn stored(&self, name: &str) -> Result<Option<&pb::Keyspace>, Problem> {
-        let why = match self.homes.get(name) {
+        let (why, rest) = match self.homes.get(name) {
             None | Some(Home::Missing) => {
                 let message =
                     format!("KvCluster {name} does not exist. Create it, or correct the name.");
                 return problem(Reason::ClusterNotFound, message);
             }
-            Some(Home::Unreadable(why)) => why,
+            Some(Home::Unreadable(why)) => (why, None),
             Some(Home::Found(found)) => match &found.listed {
                 Seen::Known(listed) => return Ok(listed.keyspaces.first()),
-                Seen::Unknown(why) => why,
+                Seen::Unknown(why) => (why, found.rest),
             },
         };
-        let message =
-            format!("KvCluster {name} is not available: {why}. Its status has the details.");
-        problem(Reason::Unreachable, message)
+        let message = match rest {
+            None => {
+                format!("KvCluster {name} is not available: {why}. Its status has the details.")
+            }
+            Some(Reason::Standby) => {
+                format!("KvCluster {name} is a standby. Promote it to serve this keyspace.")
+            }
+            Some(_) => format!("KvCluster {name} is hibernated. Wake it to serve this keyspace."),
+        };
+        problem(rest.unwrap_or(Reason::Unreachable), message)
     }
 
     /// Returns the keyspace in a cluster if it belongs to this resource.
     pub fn owned(&self, keyspace: &KvKeyspace, cluster: &str) -> Option<&pb::Keyspace> {
         let stored = self.stored(cluster).ok()??;
         let clients = &stored.settings.as_ref()?.clients;
-        clients.contains(&client_name(keyspace)).then_some(stored)
+        let is_owned = clients.iter().any(|it| is_client_of(keyspace, it));
+        is_owned.then_some(stored)
     }
 
     /// Returns the URLs of a partition that is in `cluster`.

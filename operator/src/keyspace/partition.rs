@@ -4,10 +4,12 @@ use kube::ResourceExt as _;
 use quorate_api::keyspace::v1::{self as pb, Stage};
 
 use super::Observed;
+use super::credentials::{followed, recent_issuer};
 use super::moving::Order;
-use super::placement::{id_of, name_of, occupant, recorded};
+use super::placement::{id_of, is_recorded, name_of, occupant, restored_copy};
 use super::plan::{Call, Decision, Problem, Reason, problem};
 use crate::crd::{KvKeyspace, PartitionSpec, PartitionStatus};
+use crate::ids::UnixMs;
 
 /// The time in which every node learns that a Service has other endpoints.
 const REDIRECT_MS: i64 = 60_000;
@@ -31,10 +33,7 @@ impl<'a> Partition<'a> {
 
     /// Returns whether the stored status already has this place.
     fn is_recorded(&self) -> bool {
-        let recorded = recorded(self.keyspace, &self.spec.name);
-        recorded.is_some_and(|it| {
-            it.cluster == self.place.cluster && it.moving_to == self.place.moving_to
-        })
+        is_recorded(self.keyspace, std::slice::from_ref(self.place))
     }
 
     fn check_pool(&self, name: &str) -> Result<(), Problem> {
@@ -93,9 +92,9 @@ impl<'a> Partition<'a> {
             _ => {
                 let message = format!(
                     "KvCluster {cluster} no longer has a usable copy of partition {}. Restore that \
-                     cluster from a backup. To use another copy or an empty partition instead, \
-                     delete this KvKeyspace with spec.whenDeleted Retain, and create it again with \
-                     spec.adopt set to true.",
+                     cluster from a backup. To use a copy in another cluster, name that cluster \
+                     in the partition, and set spec.adopt to true. To start empty, delete this \
+                     KvKeyspace with spec.whenDeleted Retain, and create it again with spec.adopt.",
                     self.spec.name
                 );
                 return problem(Reason::PartitionLost, message);
@@ -111,6 +110,18 @@ impl<'a> Partition<'a> {
             routes,
         };
         Ok(Some(Call::Set(cluster.clone(), request)))
+    }
+
+    /// Reports a partition that would reject a write.
+    pub fn check_space(&self) -> Decision {
+        let Some(full) = self.served().filter(|it| !it.full_reason.is_empty()) else {
+            return Ok(None);
+        };
+        let (partition, cluster, why) = (&self.spec.name, &self.place.cluster, &full.full_reason);
+        problem(
+            Reason::Full,
+            format!("Partition {partition} in KvCluster {cluster} rejects writes, because {why}."),
+        )
     }
 
     fn check_vacant(&self, cluster: &str) -> Result<(), Problem> {
@@ -203,6 +214,9 @@ impl<'a> Partition<'a> {
         if !self.is_recorded() || is_wanted && is_copying && !has_credentials {
             return Ok(None);
         }
+        if is_wanted && is_copying {
+            self.check_trust(to)?;
+        }
         let order = Order {
             name: self.keyspace.name_any(),
             id: id_of(self.place),
@@ -217,6 +231,30 @@ impl<'a> Partition<'a> {
         Ok(Some(Call::Move { from, to, order }))
     }
 
+    /// Gives clients the time to load a certificate that the target of their move accepts.
+    fn check_trust(&self, target: &str) -> Result<(), Problem> {
+        let grace_ms = self
+            .observed
+            .cluster(&self.place.cluster)
+            .map_or(0, |it| it.grace_ms);
+        let since = UnixMs(self.observed.now_ms.saturating_sub(grace_ms));
+        let credentials = followed(self.keyspace, self.observed).unwrap_or_default();
+        let is_trusted = |issuer: &String| {
+            self.observed
+                .cluster(target)
+                .is_some_and(|it| it.trusted.contains(issuer))
+        };
+        if recent_issuer(&credentials, since).is_none_or(is_trusted) {
+            return Ok(());
+        }
+        let until = credentials.issuer_time.unwrap_or(since).plus(grace_ms);
+        let message = format!(
+            "The move to KvCluster {target} starts at {until}. Until then, clients may still use a \
+             certificate that it rejects."
+        );
+        problem(Reason::Moving, message)
+    }
+
     fn explain_wait(&self) -> Result<(), Problem> {
         let (name, cluster) = (self.keyspace.name_any(), &self.spec.cluster);
         self.check_vacant(cluster)?;
@@ -225,7 +263,22 @@ impl<'a> Partition<'a> {
             .iter()
             .any(|it| it.former_clusters.contains(cluster));
         let message = match self.observed.stored(cluster)? {
+            None if self
+                .observed
+                .cluster(cluster)
+                .is_some_and(|it| it.is_deleting) =>
+            {
+                let message =
+                    format!("KvCluster {cluster} is being deleted. Choose another cluster.");
+                return problem(Reason::ClusterNotFound, message);
+            }
             None => return Ok(()),
+            Some(_) if restored_copy(self.keyspace, self.spec, self.observed).is_some() => format!(
+                "KvCluster {cluster} has a restored copy of partition {}. To switch to that copy, \
+                 set spec.adopt to true, and hibernate or delete KvCluster {}. To move the current \
+                 keys instead, run `quorate keyspace remove {name} --delete-keys` in {cluster} as root.",
+                self.spec.name, self.place.cluster
+            ),
             Some(copy) if is_former && copy.stage() == Stage::Moved => format!(
                 "KvCluster {cluster} still has the copy that an earlier move has left. It is \
                  removed when its clients have left and the new cluster's backup holds that move."

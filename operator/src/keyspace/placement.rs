@@ -9,6 +9,7 @@ use quorate_api::keyspace::v1::{self as pb, Stage};
 
 use super::Observed;
 use super::moving::{has_arrived, move_id};
+use super::plan::Reason;
 use crate::crd::{KvKeyspace, PartitionSpec, PartitionStatus};
 use crate::ids::UnixMs;
 
@@ -27,7 +28,24 @@ pub fn clusters_named(keyspace: &KvKeyspace) -> BTreeSet<String> {
     wanted.chain(recorded).cloned().collect()
 }
 
-pub(super) fn recorded<'a>(keyspace: &'a KvKeyspace, name: &str) -> Option<&'a PartitionStatus> {
+/// Returns whether a cluster has or receives a partition of a keyspace that is not being deleted.
+pub fn uses(keyspace: &KvKeyspace, cluster: &str) -> bool {
+    let places = keyspace
+        .status
+        .as_ref()
+        .map_or(&[][..], |it| &it.partitions);
+    keyspace.metadata.deletion_timestamp.is_none() && occupant(places, cluster).is_some()
+}
+
+/// Returns whether the stored status already names the clusters of these partitions.
+pub fn is_recorded(keyspace: &KvKeyspace, places: &[PartitionStatus]) -> bool {
+    places.iter().all(|place| {
+        let recorded = recorded(keyspace, &place.name);
+        recorded.is_some_and(|it| it.cluster == place.cluster && it.moving_to == place.moving_to)
+    })
+}
+
+fn recorded<'a>(keyspace: &'a KvKeyspace, name: &str) -> Option<&'a PartitionStatus> {
     let mut all = keyspace.status.iter().flat_map(|it| &it.partitions);
     all.find(|it| it.name == name)
 }
@@ -60,7 +78,10 @@ pub fn placed(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus
         let may_move = place.created
             && place.moving_to.is_none()
             && keyspace.metadata.deletion_timestamp.is_none()
-            && occupant(&places, &spec.cluster).is_none();
+            && occupant(&places, &spec.cluster).is_none()
+            && observed
+                .cluster(&spec.cluster)
+                .is_some_and(|it| !it.is_deleting);
         let source = observed.owned(keyspace, &place.cluster);
         let source = source.filter(|it| may_move && it.stage() == Stage::Active);
         if let Some(id) =
@@ -106,12 +127,58 @@ fn located(keyspace: &KvKeyspace, spec: &PartitionSpec, observed: &Observed) -> 
         place.cluster.clone_from(&spec.cluster);
     }
     follow_move(keyspace, spec, observed, &mut place);
+    follow_restore(keyspace, spec, observed, &mut place);
     let stored = observed.owned(keyspace, &place.cluster).filter(is_own);
     if let Some(stored) = stored.filter(|it| matches!(it.stage(), Stage::Active | Stage::Frozen)) {
         (place.created, place.keys, place.used_bytes) = (true, stored.keys, stored.used_bytes);
     }
     place.endpoint = observed.endpoints(keyspace, spec, &place.cluster).join(",");
     place
+}
+
+/// Returns the partition's own, active copy in the cluster that its spec names.
+pub(super) fn restored_copy<'a>(
+    keyspace: &KvKeyspace,
+    spec: &PartitionSpec,
+    observed: &'a Observed,
+) -> Option<&'a pb::Keyspace> {
+    let copy = observed.owned(keyspace, &spec.cluster)?;
+    (copy.stage() == Stage::Active && name_of(copy) == Some(&spec.name)).then_some(copy)
+}
+
+/// Switches to a copy in another cluster, if the recorded one is known not to serve the partition.
+/// A cluster that is only unreachable may still accept writes.
+fn follow_restore(
+    keyspace: &KvKeyspace,
+    spec: &PartitionSpec,
+    observed: &Observed,
+    place: &mut PartitionStatus,
+) {
+    let has_stopped = match observed.stored(&place.cluster) {
+        Ok(stored) => stored.is_none_or(|it| matches!(it.stage(), Stage::Moved | Stage::Filling)),
+        Err(problem) => matches!(problem.reason, Reason::ClusterNotFound | Reason::Hibernated),
+    };
+    let is_wanted = keyspace.spec.adopt && place.created && place.cluster != spec.cluster;
+    if is_wanted && has_stopped && restored_copy(keyspace, spec, observed).is_some() {
+        let target = place.moving_to.take();
+        place.move_id = None;
+        target.into_iter().for_each(|it| leave(place, it));
+        arrive(place, &spec.cluster, observed);
+    }
+}
+
+fn arrive(place: &mut PartitionStatus, cluster: &str, observed: &Observed) {
+    let from = std::mem::replace(&mut place.cluster, cluster.to_owned());
+    place.move_time = Some(UnixMs(observed.now_ms));
+    leave(place, from);
+}
+
+fn leave(place: &mut PartitionStatus, cluster: String) {
+    let former = &mut place.former_clusters;
+    former.retain(|it| *it != cluster);
+    former.insert(0, cluster);
+    former.retain(|it| *it != place.cluster);
+    former.truncate(FORMER_CLUSTERS_MAX);
 }
 
 /// Ends the recorded move if it has arrived or was canceled.
@@ -126,12 +193,7 @@ fn follow_move(
     };
     let (target, id) = (observed.stored(&to), id_of(place));
     if matches!(target, Ok(Some(it)) if has_arrived(it, id)) {
-        let from = std::mem::replace(&mut place.cluster, to.clone());
-        place.move_time = Some(UnixMs(observed.now_ms));
-        let former = &mut place.former_clusters;
-        former.retain(|it| *it != to && *it != from);
-        former.insert(0, from);
-        former.truncate(FORMER_CLUSTERS_MAX);
+        arrive(place, &to, observed);
     } else {
         let is_wanted = to == spec.cluster && keyspace.metadata.deletion_timestamp.is_none();
         let is_served =

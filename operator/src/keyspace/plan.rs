@@ -70,6 +70,10 @@ pub enum Reason {
     DuplicatePartition,
     ClusterOccupied,
     StepFailed,
+    Full,
+    Hibernated,
+    Standby,
+    NameConflict,
 }
 
 impl Reason {
@@ -90,6 +94,10 @@ impl Reason {
             Reason::DuplicatePartition => "DuplicatePartition",
             Reason::ClusterOccupied => "ClusterOccupied",
             Reason::StepFailed => "StepFailed",
+            Reason::Full => "Full",
+            Reason::Hibernated => "Hibernated",
+            Reason::Standby => "Standby",
+            Reason::NameConflict => "NameConflict",
         }
     }
 
@@ -102,6 +110,7 @@ impl Reason {
                 | Reason::AdoptionRequired
                 | Reason::PartitionLost
                 | Reason::DuplicatePartition
+                | Reason::NameConflict
         )
     }
 
@@ -161,7 +170,11 @@ pub fn plan(keyspace: &KvKeyspace, observed: &Observed) -> Plan {
         place,
     }));
     let mut plan = Plan::default();
+    for name in observed.homes.keys().filter(|_| observed.needs_all_homes) {
+        plan.add(observed.stored(name).map(|_| None));
+    }
     match (is_deleting, has_finalizer) {
+        _ if !plan.problems.is_empty() => {}
         (false, true) => maintain(keyspace, observed, &partitions, &mut plan),
         (false, false) => return Plan::of(Step::AddFinalizer),
         (true, false) => {}
@@ -187,8 +200,16 @@ fn maintain(
         Err(why) => return plan.add(problem(Reason::InvalidSpec, format!("{why}."))),
     };
     // The Services come first, because the clients of a moved partition wait for them.
-    plan.steps
-        .extend(observed.objects_due.iter().cloned().map(Step::EnsureObject));
+    for id in &observed.objects_due {
+        if observed.foreign_objects.contains(id) {
+            let message = format!(
+                "{id} exists and does not belong to this keyspace. Remove it, or choose another name."
+            );
+            plan.add(problem(Reason::NameConflict, message));
+        } else {
+            plan.steps.push(Step::EnsureObject(id.clone()));
+        }
+    }
     let endpoints = |it: &Partition<'_>| observed.endpoints(keyspace, it.spec, &it.place.cluster);
     let table = Vec::from_iter(partitions.iter().map(|it| routed(it.spec, endpoints(it))));
     let stored = Vec::from_iter(partitions.iter().map(Partition::served));
@@ -207,5 +228,8 @@ fn maintain(
         // A pass has time for one move.
         let is_first = !plan.steps.iter().any(Step::is_move);
         plan.add(partition.relocate().map(|call| call.filter(|_| is_first)));
+    }
+    for partition in partitions.iter().filter(|_| !keyspace.spec.suspend) {
+        plan.add(partition.check_space());
     }
 }

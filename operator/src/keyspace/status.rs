@@ -1,6 +1,7 @@
 //! Builds the status of a keyspace from what a pass has read and decided.
 
-use super::plan::{Plan, Reason};
+use super::credentials::followed;
+use super::plan::{Call, Plan, Reason, Step};
 use super::{Observed, credentials_name, placed};
 use crate::crd::{ConditionStatus, KvKeyspace, KvKeyspaceStatus, PartitionStatus};
 use crate::ids::UnixMs;
@@ -58,9 +59,60 @@ pub fn status(
         size: Some(show_bytes(partitions.iter().map(|it| it.used_bytes).sum())),
         partitions,
         api_server_flags,
+        credentials: followed(keyspace, observed),
         conditions: conditions.map(condition).into(),
     };
     (status, reason)
+}
+
+/// Returns the reasons and the messages of the events for a plan that may not be what a user meant.
+pub fn warnings(
+    keyspace: &KvKeyspace,
+    observed: &Observed,
+    plan: &Plan,
+) -> Vec<(&'static str, String)> {
+    let has_backup = |name: &str| {
+        observed
+            .cluster(name)
+            .is_some_and(|it| it.archived.is_some())
+    };
+    let warning = |step: &Step| match step {
+        Step::Call(call) => match &**call {
+            Call::Set(cluster, request) if request.generation == 0 && keyspace.spec.adopt => {
+                Some((
+                    "NothingToAdopt",
+                    format!(
+                        "spec.adopt is set, but KvCluster {cluster} has no keyspace of this name. The partition starts empty."
+                    ),
+                ))
+            }
+            Call::Move { from, to, order }
+                if order.is_wanted
+                    && has_backup(from)
+                    && !has_backup(to)
+                    && observed.stored(to) == Ok(None) =>
+            {
+                Some((
+                    "NoBackup",
+                    format!(
+                        "KvCluster {to} has no backup, unlike {from}. Set its spec.backup, or cancel the move."
+                    ),
+                ))
+            }
+            _ => None,
+        },
+        _ => None,
+    };
+    plan.steps.iter().filter_map(warning).collect()
+}
+
+/// Returns whether clients were served under this spec. Steps are then only maintenance.
+fn was_applied(keyspace: &KvKeyspace) -> bool {
+    let applied = [Reason::Ready, Reason::Suspended, Reason::Moving].map(|it| Some(it.name()));
+    keyspace.status.as_ref().is_some_and(|it| {
+        it.observed_generation == keyspace.metadata.generation
+            && applied.contains(&it.phase.as_deref())
+    })
 }
 
 fn summary(
@@ -69,7 +121,9 @@ fn summary(
     (places, observed): (&[PartitionStatus], &Observed),
 ) -> (Reason, String) {
     let stalling = plan.problems.iter().find(|it| it.reason.is_stalled());
-    if let Some(first) = stalling.or(plan.problems.first()) {
+    // A move that waits leaves the keyspace ready, so it must not hide another problem.
+    let unready = plan.problems.iter().find(|it| it.reason != Reason::Moving);
+    if let Some(first) = stalling.or(unready).or(plan.problems.first()) {
         let others = plan.problems.iter().filter(|it| *it != first);
         let messages = std::iter::once(first).chain(others).map(|it| &*it.message);
         return (first.reason, Vec::from_iter(messages).join(" "));
@@ -78,14 +132,28 @@ fn summary(
         (Reason::Deleting, "The keyspace is being deleted.")
     } else if let Some(message) = places.iter().find_map(|it| moving(it, observed)) {
         return (Reason::Moving, message);
-    } else if !plan.steps.is_empty() {
+    } else if !plan.steps.is_empty() && !was_applied(keyspace) {
         (Reason::Updating, "The spec is being applied.")
     } else if keyspace.spec.suspend {
         let message = "Clients are rejected while spec.suspend is true.";
         (Reason::Suspended, message)
     } else {
         let secret = credentials_name(keyspace);
-        let message = format!("Clients can connect with the certificate in Secret {secret}.");
+        let is_deleting = |it: &&PartitionStatus| {
+            observed
+                .cluster(&it.cluster)
+                .is_some_and(|it| it.is_deleting)
+        };
+        let warning = places.iter().find(is_deleting).map(|it| {
+            format!(
+                " KvCluster {} is being deleted, so move partition {}.",
+                it.cluster, it.name
+            )
+        });
+        let message = format!(
+            "Clients can connect with the certificate in Secret {secret}.{}",
+            warning.unwrap_or_default()
+        );
         return (Reason::Ready, message);
     };
     (reason, message.to_owned())

@@ -5,6 +5,7 @@
 //! `--cascade=orphan`, only the KvCluster is deleted.
 
 use super::{Decision, Facts, Note, Reason, Step, Verdict, note};
+use crate::crd::ANNOTATION_REPLACE_CLUSTER;
 use crate::desired::VolumePolicy;
 use crate::observed::{LifeState, Seen};
 
@@ -32,10 +33,16 @@ fn next(facts: &Facts) -> Result<Step, Note> {
             "The KvCluster is being deleted, and its members keep running.".to_owned(),
         ));
     }
-    check_keyspaces(&object.keyspaces).map_err(waiting)?;
     let slots = match &facts.observed.slots {
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return Err(waiting(format!("The pods could not be read: {why}."))),
+    };
+    // A deletion in the foreground removes the members regardless of their keyspaces.
+    let has_members = slots.count.is_some() || !slots.lives.is_empty();
+    let when_deleted = match check_keyspaces(&object.keyspaces) {
+        Err(why) if !object.is_replaced && has_members => return Err(waiting(why)),
+        Err(_) if !object.is_replaced => VolumePolicy::Retain,
+        _ => facts.desired.when_deleted,
     };
     if slots.count.is_some() {
         return Ok(Step::DeleteSlots);
@@ -53,6 +60,12 @@ fn next(facts: &Facts) -> Result<Step, Note> {
     if let Some(slot) = slots.lives.keys().find(|slot| facts.is_occupied(**slot)) {
         return Err(waiting(format!("{} is stopping.", facts.pod(*slot))));
     }
+    release_volumes(facts, when_deleted)
+}
+
+/// Deletes or releases the volumes, and then the object.
+fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, Note> {
+    let waiting = |message: String| note(Reason::Deleting, message);
     let volumes = match &facts.observed.volumes {
         Seen::Known(volumes) => volumes,
         Seen::Unknown(why) => {
@@ -69,7 +82,7 @@ fn next(facts: &Facts) -> Result<Step, Note> {
             continue;
         }
         let (slot, uid) = (*slot, volume.uid.clone());
-        match facts.desired.when_deleted {
+        match when_deleted {
             VolumePolicy::Delete if volume.deleting => {
                 return Err(waiting(format!(
                     "The volume of {} is being deleted.",
@@ -100,8 +113,9 @@ fn check_keyspaces(keyspaces: &Seen<Vec<String>>) -> Result<(), String> {
     match keyspaces {
         Seen::Known(names) if names.is_empty() => Ok(()),
         Seen::Known(names) => Err(format!(
-            "The members keep running until every KvKeyspace that uses this cluster is deleted. \
-             {} remain, such as: {}.",
+            "The members keep running until every KvKeyspace that uses this cluster is moved or \
+             deleted. {} remain, such as: {}. To replace the cluster underneath them, annotate it \
+             with {ANNOTATION_REPLACE_CLUSTER}=true.",
             names.len(),
             names[..names.len().min(KEYSPACES_SHOWN)].join(", ")
         )),

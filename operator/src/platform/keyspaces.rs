@@ -10,6 +10,7 @@ use quorate_api::limits::RESPONSE_BYTES_MAX;
 use tonic::{Code, Response, Status};
 
 use super::io::now;
+use super::keyspace_pass::Applied;
 use super::members::{Addresses, CHANGE_TIMEOUT, Client, Error, MEMBERSHIP_TIMEOUT, Members};
 use super::mover::{Mover, Side};
 use crate::ids::Slot;
@@ -98,20 +99,22 @@ impl<A: Addresses> Side for Contact<A> {
 pub(super) async fn apply<A: Addresses>(
     contacts: &mut BTreeMap<String, Contact<A>>,
     call: &Call,
-) -> Result<(), Error> {
+) -> Result<Applied, Error> {
     let unread = || Error::Conflict("the cluster was not read".to_owned());
     match call {
-        Call::Set(cluster, request) => {
-            contacts
-                .get_mut(cluster)
-                .ok_or_else(unread)?
-                .set(request.clone())
-                .await
-        }
+        Call::Set(cluster, request) => contacts
+            .get_mut(cluster)
+            .ok_or_else(unread)?
+            .set(request.clone())
+            .await
+            .map(|()| Applied::Done),
         Call::Remove(cluster, request) => {
             let remove = async |mut it: Client| it.remove_keyspace(request.clone()).await;
             let contact = contacts.get_mut(cluster).ok_or_else(unread)?;
-            contact.ask(CHANGE_TIMEOUT, remove).await.map(drop)
+            contact
+                .ask(CHANGE_TIMEOUT, remove)
+                .await
+                .map(|_| Applied::Done)
         }
         Call::Move { from, to, order } => {
             let (mut source, mut target) = (None, None);
@@ -133,7 +136,9 @@ pub(super) async fn apply<A: Addresses>(
             );
             let explained = |why| format!("The move from {from} to {to} cannot continue: {why}");
             match mover.run(|_, _| now().0 < until).await? {
-                Outcome::Moved | Outcome::Canceled | Outcome::Unfinished => Ok(()),
+                Outcome::Moved => Ok(Applied::Moved),
+                Outcome::Canceled => Ok(Applied::Done),
+                Outcome::Unfinished => Ok(Applied::Unfinished),
                 Outcome::Waiting(why) => Err(Error::NotYet(explained(why))),
                 Outcome::Failed(why) => Err(Error::Refused(explained(why))),
             }

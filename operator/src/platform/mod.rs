@@ -4,6 +4,7 @@ mod auth;
 mod backup;
 mod calls;
 pub(crate) mod io;
+pub(crate) mod keyspace_pass;
 mod keyspaces;
 pub mod kubernetes;
 pub mod local;

@@ -69,7 +69,7 @@ impl<S: Side> Mover<'_, S> {
             );
             let [from, to] =
                 [&source, &target].map(|it| it.keyspaces.first().cloned().unwrap_or_default());
-            let is_active = from.stage() == Stage::Active;
+            let is_active = !source.keyspaces.is_empty() && from.stage() == Stage::Active;
             *may_be_frozen |= !is_active;
             let is_readable = match next {
                 Next::Stop(outcome) => return Ok(outcome),
@@ -101,7 +101,7 @@ impl<S: Side> Mover<'_, S> {
                 // A compaction of the source has overtaken the copy.
                 self.thaw().await?;
                 self.target
-                    .step(self.request(&to, prepare(&source, &from)))
+                    .step(self.request(&to, prepare(&source, &from, &target)))
                     .await?;
             }
         }
@@ -119,6 +119,7 @@ impl<S: Side> Mover<'_, S> {
             revision: progress.revision,
             from: progress.next.take(),
             bytes_max: u64::MAX,
+            exact: progress.exact,
         };
         let read = self.source.export(request).await?;
         if read.unreadable {
@@ -140,6 +141,7 @@ impl<S: Side> Mover<'_, S> {
         let checksum_at = |revision| pb::ExportRequest {
             name: self.order.name.clone(),
             revision,
+            exact: progress.exact,
             ..pb::ExportRequest::default()
         };
         let (theirs, ours) = (checksum_at(progress.revision), checksum_at(0));

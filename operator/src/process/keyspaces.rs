@@ -8,8 +8,10 @@
 use std::convert::Infallible;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource as _;
 use kube::runtime::events::{Event, EventType, Recorder};
+use kube::runtime::reflector::ObjectRef;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::http::on;
@@ -17,22 +19,28 @@ use super::queue::{Ended, Key, Queue};
 use super::watch::{self, Sign};
 use super::worker::{EVENT_TIMEOUT, PASS_TIMEOUT, Tools, noted};
 use super::{BEAT, Settings, jitter};
+use crate::crd::KvCluster;
 use crate::keyspace::Reason;
 use crate::plan::Requeue;
+use crate::platform::keyspace_pass::Pass;
 use crate::platform::kubernetes::Error;
-use crate::platform::kubernetes::keyspace::{Keyspaces, Pass};
+use crate::platform::kubernetes::keyspace::{Keyspaces, Turns};
+
+/// Starts the name of a cluster in the queue. Its pass revokes revived tenants.
+const CLUSTER: &str = "kvcluster/";
 
 /// Runs until it is dropped, which is safe at any point.
 pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
     let selector = settings.selector.as_deref();
     let mut signs = watch::keyspace_signs(&tools.client, &settings.namespaces, selector);
     let mut queue = Queue::new(settings.concurrency);
+    let turns = &Turns::default();
     let mut passes = FuturesUnordered::new();
     let mut last_failure = String::new();
     loop {
         let now = Instant::now();
         while let Some(key) = queue.take(now) {
-            passes.push(async move { (pass(&key, tools).await, key) });
+            passes.push(async move { (pass(&key, tools, turns).await, key) });
         }
         let forget = |key: &Key| on(&tools.board, |shared| shared.metrics.keyspace(key, None));
         tokio::select! {
@@ -49,6 +57,13 @@ pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
                 }
                 Sign::Changed(key) | Sign::Left(key) => queue.touch(key, Instant::now()),
                 Sign::Part(cluster) => queue.touch_namespace(&cluster.namespace, Instant::now()),
+                Sign::Cluster(Key { namespace, name }) => {
+                    queue.touch_namespace(&namespace, Instant::now());
+                    let name = format!("{CLUSTER}{name}");
+                    queue.touch(Key { namespace, name }, Instant::now());
+                }
+                Sign::Owned(key) if queue.contains(&key) => queue.touch(key, Instant::now()),
+                Sign::Owned(_) => {}
                 Sign::Listed => last_failure.clear(),
                 // An installation without the CRD or its permissions still manages its clusters.
                 Sign::Failed(why) if why != last_failure => {
@@ -62,26 +77,33 @@ pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
     }
 }
 
-async fn pass(key: &Key, tools: &Tools) -> Ended {
+async fn pass(key: &Key, tools: &Tools, turns: &Turns) -> Ended {
     let keyspaces = Keyspaces {
         client: tools.client.clone(),
         namespace: key.namespace.clone(),
         domain: tools.domain.clone(),
         settings: tools.settings,
         clock: tools.clock.clone(),
+        turns: turns.clone(),
     };
-    let outcome = timeout(PASS_TIMEOUT, keyspaces.reconcile(&key.name)).await;
+    let work = async {
+        if let Some(cluster) = key.name.strip_prefix(CLUSTER) {
+            return revoke_strays(&keyspaces, cluster, tools).await;
+        }
+        let Some(pass) = keyspaces.reconcile(&key.name).await? else {
+            tracing::info!(keyspace = %key, "the keyspace was deleted");
+            return Ok(Ended::Gone);
+        };
+        report(key, tools, &pass).await;
+        Ok(Ended::Again(pass.requeue()))
+    };
     let too_long =
         || Error::Unanswered(format!("reconciliation took longer than {PASS_TIMEOUT:?}"));
-    match outcome.unwrap_or_else(|_| Err(too_long())) {
-        Ok(Some(pass)) => {
-            report(key, tools, &pass).await;
-            Ended::Again(pass.requeue())
-        }
-        Ok(None) => {
-            tracing::info!(keyspace = %key, "the keyspace was deleted");
-            Ended::Gone
-        }
+    match timeout(PASS_TIMEOUT, work)
+        .await
+        .unwrap_or_else(|_| Err(too_long()))
+    {
+        Ok(ended) => ended,
         Err(Error::Conflict(_)) => Ended::Again(Requeue::Soon),
         Err(error) => {
             let category = error.category();
@@ -92,40 +114,88 @@ async fn pass(key: &Key, tools: &Tools) -> Ended {
     }
 }
 
+async fn revoke_strays(
+    keyspaces: &Keyspaces,
+    cluster: &str,
+    tools: &Tools,
+) -> Result<Ended, Error> {
+    let Some((revoked, requeue)) = keyspaces.revoke_strays(cluster).await? else {
+        return Ok(Ended::Gone);
+    };
+    if !revoked.is_empty() {
+        let note = format!(
+            "Revoked certificates that no KvKeyspace has any more, perhaps after a restore. The \
+             keys stay. Keyspaces: {}.",
+            revoked.join(", ")
+        );
+        tracing::warn!(namespace = keyspaces.namespace, cluster, "{note}");
+        let regarding = ObjectRef::<KvCluster>::new(cluster).within(&keyspaces.namespace);
+        publish(
+            tools,
+            &regarding.into(),
+            EventType::Warning,
+            "TenantsRevoked",
+            &note,
+        )
+        .await;
+    }
+    Ok(Ended::Again(requeue))
+}
+
 async fn report(key: &Key, tools: &Tools, pass: &Pass) {
     on(&tools.board, |shared| {
         shared.metrics.keyspace(key, Some(pass.reason.name()));
         for (step, outcome) in &pass.steps {
-            shared.metrics.step(step.name(), outcome.is_err());
+            if !matches!(outcome, Err(Error::NotYet(_))) {
+                shared.metrics.step(step.name(), outcome.is_err());
+            }
         }
     });
     for (step, outcome) in &pass.steps {
         let (name, detail) = (step.name(), format!("{step:?}"));
         match outcome {
-            Ok(()) => tracing::info!(keyspace = %key, step = name, detail, "done"),
+            Ok(_) => tracing::info!(keyspace = %key, step = name, detail, "done"),
+            Err(Error::NotYet(_)) => {}
             Err(error) => tracing::warn!(keyspace = %key, step = name, %error, "the step failed"),
         }
+    }
+    let regarding = pass.keyspace.object_ref(&());
+    for (reason, note) in &pass.warnings {
+        publish(tools, &regarding, EventType::Warning, reason, note).await;
     }
     let before = pass.keyspace.status.as_ref();
     let is_new = before.is_none_or(|it| it.phase != pass.status.phase);
     if !is_new || pass.reason == Reason::Updating {
         return;
     }
-    let ready = pass.status.conditions.first();
+    let is_warning =
+        pass.reason.is_stalled() || matches!(pass.reason, Reason::StepFailed | Reason::Full);
+    let type_ = if is_warning {
+        EventType::Warning
+    } else {
+        EventType::Normal
+    };
+    let note = pass.status.conditions.first().map_or("", |it| &it.message);
+    publish(tools, &regarding, type_, pass.reason.name(), note).await;
+}
+
+async fn publish(
+    tools: &Tools,
+    regarding: &ObjectReference,
+    type_: EventType,
+    reason: &str,
+    note: &str,
+) {
     let event = Event {
-        type_: match pass.reason.is_stalled() || pass.reason == Reason::StepFailed {
-            true => EventType::Warning,
-            false => EventType::Normal,
-        },
-        reason: pass.reason.name().to_owned(),
-        note: ready.map(|it| noted(it.message.clone())),
+        type_,
+        reason: reason.to_owned(),
+        note: Some(noted(note.to_owned())),
         action: "Reconcile".to_owned(),
         secondary: None,
     };
     let recorder = Recorder::new(tools.client.clone(), tools.reporter.clone());
-    let regarding = pass.keyspace.object_ref(&());
-    let published = timeout(EVENT_TIMEOUT, recorder.publish(&event, &regarding)).await;
+    let published = timeout(EVENT_TIMEOUT, recorder.publish(&event, regarding)).await;
     if !matches!(published, Ok(Ok(()))) {
-        tracing::warn!(keyspace = %key, reason = event.reason, "event dropped");
+        tracing::warn!(object = regarding.name, reason, "event dropped");
     }
 }

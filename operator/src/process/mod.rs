@@ -236,7 +236,7 @@ fn take_in(
         Sign::Changed(key) => queue.touch(key, now),
         // What belongs to a cluster that is not ours wakes nobody.
         Sign::Part(key) if queue.contains(&key) => queue.touch(key, now),
-        Sign::Part(_) => {}
+        Sign::Part(_) | Sign::Owned(_) | Sign::Cluster(_) => {}
         // It may only have lost the label: then it must not be looked at again.
         Sign::Left(key) if settings.selector.is_some() => {
             queue.drop_key(&key);

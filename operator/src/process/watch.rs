@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 
 use super::queue::Key;
 use crate::crd::{KvCluster, KvKeyspace};
-use crate::platform::kubernetes::LABEL_CLUSTER;
+use crate::platform::kubernetes::{LABEL_CLUSTER, LABEL_KEYSPACE};
 
 #[derive(Debug)]
 pub enum Sign {
@@ -26,6 +26,10 @@ pub enum Sign {
     Changed(Key),
     /// Something of a cluster has changed.
     Part(Key),
+    /// An object of a keyspace has changed.
+    Owned(Key),
+    /// A cluster has changed, in the watches for keyspaces.
+    Cluster(Key),
     /// A cluster is gone, or is not selected any more.
     Left(Key),
     /// All clusters of one watch have been named: the API server answers and knows the resource.
@@ -42,9 +46,21 @@ pub fn signs(client: &Client, namespaces: &[String], selector: Option<&str>) -> 
     let mut signs = SelectAll::new();
     for scope in scopes(namespaces) {
         signs.push(resources::<KvCluster>(scoped(client, scope), selector));
-        signs.push(parts::<StatefulSet>(scoped(client, scope)));
-        signs.push(parts::<Pod>(scoped(client, scope)));
-        signs.push(parts::<PersistentVolumeClaim>(scoped(client, scope)));
+        signs.push(parts::<StatefulSet>(
+            scoped(client, scope),
+            LABEL_CLUSTER,
+            Sign::Part,
+        ));
+        signs.push(parts::<Pod>(
+            scoped(client, scope),
+            LABEL_CLUSTER,
+            Sign::Part,
+        ));
+        signs.push(parts::<PersistentVolumeClaim>(
+            scoped(client, scope),
+            LABEL_CLUSTER,
+            Sign::Part,
+        ));
     }
     signs
 }
@@ -55,7 +71,24 @@ pub fn keyspace_signs(client: &Client, namespaces: &[String], selector: Option<&
     let mut signs = SelectAll::new();
     for scope in scopes(namespaces) {
         signs.push(resources::<KvKeyspace>(scoped(client, scope), selector));
-        signs.push(parts::<Service>(scoped(client, scope)));
+        signs.push(parts::<Service>(
+            scoped(client, scope),
+            LABEL_CLUSTER,
+            Sign::Part,
+        ));
+        signs.push(parts::<Service>(
+            scoped(client, scope),
+            LABEL_KEYSPACE,
+            Sign::Owned,
+        ));
+        let clusters = resources::<KvCluster>(scoped(client, scope), selector);
+        let changes = clusters.filter_map(|sign| {
+            std::future::ready(match sign {
+                Sign::Changed(key) => Some(Sign::Cluster(key)),
+                _ => None,
+            })
+        });
+        signs.push(changes.boxed());
     }
     signs
 }
@@ -130,24 +163,28 @@ fn fingerprint(meta: &ObjectMeta) -> String {
     )
 }
 
-/// The objects of a cluster carry its name in a label.
-fn parts<K>(api: Api<PartialObjectMeta<K>>) -> BoxStream<'static, Sign>
+/// The objects of a cluster or of a keyspace carry its name in a label.
+fn parts<K>(
+    api: Api<PartialObjectMeta<K>>,
+    label: &'static str,
+    changed: fn(Key) -> Sign,
+) -> BoxStream<'static, Sign>
 where
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + Send + Sync + DeserializeOwned,
     K: 'static,
 {
-    let config = watcher::Config::default().labels(LABEL_CLUSTER);
+    let config = watcher::Config::default().labels(label);
     let events = watcher(api, config).default_backoff();
-    let signs = events.filter_map(|event| {
+    let signs = events.filter_map(move |event| {
         let sign = match event {
             Ok(
                 watcher::Event::Apply(object)
                 | watcher::Event::InitApply(object)
                 | watcher::Event::Delete(object),
             ) => {
-                let cluster = object.labels().get(LABEL_CLUSTER);
+                let owner = object.labels().get(label);
                 let namespace = object.namespace().unwrap_or_default();
-                cluster.map(|cluster| Sign::Part(key(&namespace, cluster)))
+                owner.map(|owner| changed(key(&namespace, owner)))
             }
             Ok(watcher::Event::Init | watcher::Event::InitDone) => None,
             Err(error) => {
@@ -207,7 +244,11 @@ mod tests {
             match signs.next().await.unwrap() {
                 Sign::Changed(key) => found.push(key.name),
                 Sign::Failed(why) => panic!("H53: {why}"),
-                Sign::Part(_) | Sign::Left(_) | Sign::Listed => {}
+                Sign::Part(_)
+                | Sign::Owned(_)
+                | Sign::Cluster(_)
+                | Sign::Left(_)
+                | Sign::Listed => {}
             }
         }
         assert_eq!(found, ["broken", "orders"]);

@@ -136,5 +136,6 @@ pub(super) fn awaited(inputs: &Inputs) -> Option<String> {
 /// Returns a message while the CronJob is wanted and has not been created.
 pub(super) fn unscheduled(inputs: &Inputs) -> Option<String> {
     let is_missing = status(inputs)?.verification? == VerificationStatus::default();
-    is_missing.then(|| "The CronJob that verifies the archive has not been created yet.".to_owned())
+    (is_missing && !inputs.observed.object.deleting)
+        .then(|| "The CronJob that verifies the archive has not been created yet.".to_owned())
 }

@@ -7,6 +7,7 @@ use super::conditions::{Finding, finding, life_in_trouble, noted, quorum_message
 use super::ready::{foreign_member, outdated_member, reconciling, unready_voter};
 use super::{Inputs, backup, evidence, room};
 use crate::plan::{Facts, Note, Reason, conflict};
+use crate::record::OperationKind;
 
 pub(super) const TYPES: [&str; 9] = [
     "BackupReady",
@@ -202,8 +203,14 @@ fn progressing(facts: &Facts, inputs: &Inputs) -> Verdict {
 
 fn scale_complete(facts: &Facts, inputs: &Inputs) -> Verdict {
     let (voters, wanted) = (facts.voters.len(), inputs.desired.replicas as usize);
+    let is_scaling = inputs.record.operation.as_ref().is_some_and(|operation| {
+        matches!(
+            operation.kind,
+            OperationKind::ScaleUp(_) | OperationKind::ScaleDown(_) | OperationKind::Replace(_)
+        )
+    });
     let (status, reason) = match voters.cmp(&wanted) {
-        std::cmp::Ordering::Equal if inputs.record.operation.is_none() => ("True", "Complete"),
+        std::cmp::Ordering::Equal if !is_scaling => ("True", "Complete"),
         std::cmp::Ordering::Greater => ("False", "ScalingDown"),
         _ => ("False", "ScalingUp"),
     };

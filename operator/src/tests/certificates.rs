@@ -101,6 +101,7 @@ impl Model {
                 })
                 .collect(),
             request: self.request,
+            held_for: Vec::new(),
             held_until_s: self.since_s + self.grace_days * DAY_S,
         }
     }

@@ -3,7 +3,7 @@
 use quorate_api::keyspace::v1 as pb;
 use serde_json::{Value, json};
 
-use crate::crd::{KvKeyspace, RetentionPolicy};
+use crate::crd::{CredentialsStatus, KvKeyspace, RetentionPolicy};
 use crate::ids::UnixMs;
 use crate::keyspace::*;
 use crate::seen::Seen;
@@ -11,7 +11,7 @@ use crate::sim::api::merge;
 
 const FIXTURE: &str = include_str!("../../tests/fixtures/kvkeyspace-v1alpha1.yaml");
 
-fn stored_with(change: Value) -> KvKeyspace {
+pub(super) fn stored_with(change: Value) -> KvKeyspace {
     let mut object: Value = serde_saphyr::from_str(FIXTURE).unwrap();
     merge(&mut object, &change);
     serde_json::from_value(object).unwrap()
@@ -19,10 +19,13 @@ fn stored_with(change: Value) -> KvKeyspace {
 
 const CLIENT: &str = "shop.keyspace.0b6f4e0e-7d0c-4c5e-9a51-3f1d2c8b7a64";
 
-fn cluster(cluster_id: u64, keyspace: Option<pb::Keyspace>) -> Home {
+pub(super) fn cluster(cluster_id: u64, keyspace: Option<pb::Keyspace>) -> Home {
     Home::Found(Box::new(Cluster {
         is_deleting: false,
         exists: true,
+        rest: None,
+        trusted: vec!["pool".to_owned()],
+        grace_ms: 1000,
         authority: Some("pool-ca".to_owned()),
         archived: None,
         endpoints: Vec::new(),
@@ -340,4 +343,107 @@ fn no_partition_commits_routes_before_all_have_prepared_them() {
         .unwrap()
         .routes;
     assert!(change([Some(&main), Some(&events)]).unwrap().commit);
+}
+
+#[test]
+fn h84_a_partition_switches_to_a_restored_copy_only_once_its_cluster_has_stopped() {
+    let unknown = |it: &mut Cluster| it.listed = Seen::Unknown("no member is ready".to_owned());
+    let hibernated = with_first(|it| {
+        unknown(it);
+        it.rest = Some(Reason::Hibernated);
+    });
+    for (mut observed, adopt, home, reason) in [
+        (serving(), true, "pool-a", Reason::ClusterOccupied),
+        (with_first(unknown), true, "pool-a", Reason::Unreachable),
+        (hibernated.clone(), false, "pool-a", Reason::Hibernated),
+        (hibernated, true, "pool-c", Reason::Ready),
+    ] {
+        put(&mut observed, "pool-c", pb::Stage::Active, 0);
+        let mut keyspace = stored_with(json!({"spec": {"adopt": adopt}}));
+        "pool-c".clone_into(&mut keyspace.spec.partitions[0].cluster);
+        assert_eq!(pass(&mut keyspace, &observed), (vec![], reason));
+        assert_eq!(placed(&keyspace, &observed)[0].cluster, home);
+    }
+}
+
+#[test]
+fn a_keyspace_that_rejects_writes_is_not_ready() {
+    let full = pb::Keyspace {
+        full_reason: "it has reached its quota".to_owned(),
+        ..row("main", 512 << 20)
+    };
+    let (mut keyspace, mut observed) = (stored_with(json!({})), serving());
+    observed
+        .homes
+        .insert("pool-a".to_owned(), cluster(1, Some(full)));
+    assert_eq!(pass(&mut keyspace, &observed), (vec![], Reason::Full));
+    let ready = keyspace.status.unwrap().conditions.remove(0);
+    assert_eq!(ready.status, "False");
+    assert!(
+        ready.message.contains("reached its quota"),
+        "{}",
+        ready.message
+    );
+}
+
+#[test]
+fn a_move_rejects_a_deleted_target_and_warns_of_one_without_a_backup() {
+    let mut observed = with_first(|it| it.archived = Some(1));
+    let (keyspace, _) = moving(&observed);
+    assert_eq!(
+        warnings(&keyspace, &observed, &plan(&keyspace, &observed))[0].0,
+        "NoBackup"
+    );
+    change(&mut observed, "pool-c", |it| it.is_deleting = true);
+    let mut keyspace = KvKeyspace {
+        spec: keyspace.spec,
+        ..stored_with(json!({}))
+    };
+    assert_eq!(
+        pass(&mut keyspace, &observed),
+        (vec![], Reason::ClusterNotFound)
+    );
+}
+
+#[test]
+fn a_move_waits_until_clients_have_a_certificate_that_its_target_accepts() {
+    let issued_by = |issuer: &str| {
+        Some(CredentialsStatus {
+            issuer: issuer.to_owned(),
+            ..CredentialsStatus::default()
+        })
+    };
+    let mut observed = Observed {
+        credentials: issued_by("own"),
+        ..serving()
+    };
+    let (mut keyspace, _) = moving(&observed);
+    observed.credentials = issued_by("pool");
+    assert_eq!(pass(&mut keyspace, &observed), (vec![], Reason::Moving));
+    observed.now_ms = 1000;
+    assert_eq!(
+        pass(&mut keyspace, &observed).0,
+        ["move pool-a pool-c true"]
+    );
+}
+
+#[test]
+fn only_certificates_that_no_resource_has_are_revoked() {
+    let (stored, current) = (row("main", 0), stored_with(json!({})));
+    let rotated = stored_with(json!({"spec": {"credentialsRevision": 2}}));
+    let successor = stored_with(json!({"metadata": {"uid": "other"}}));
+    let clients = |stored, resource, orphan| {
+        Some(without_strays(stored, resource, orphan)?.settings?.clients)
+    };
+    assert_eq!(clients(&stored, Some(&current), None), None);
+    assert_eq!(clients(&stored, None, Some(CLIENT)), None);
+    assert_eq!(clients(&stored, None, None), Some(vec![]));
+    assert_eq!(clients(&stored, Some(&successor), None), Some(vec![]));
+    assert_eq!(
+        clients(&stored, Some(&rotated), None),
+        Some(vec![format!("{CLIENT}.2")])
+    );
+    let mut by_hand = stored.clone();
+    by_hand.settings.as_mut().unwrap().clients = vec!["shop".to_owned()];
+    assert_eq!(clients(&by_hand, None, None), None);
 }

@@ -4,6 +4,7 @@
 mod certificates;
 mod convergence;
 mod fields;
+mod keyspace_crashes;
 mod keyspaces;
 mod kubernetes;
 mod manifests;

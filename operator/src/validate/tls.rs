@@ -139,10 +139,14 @@ pub(super) fn check_extra_names(spec: &KvClusterSpec, found: &mut Findings) {
 }
 
 /// Every cluster of a pool accepts the certificates of all its tenants, so it must check users.
-pub(super) fn check_shared_authority(spec: &KvClusterSpec, found: &mut Findings) {
+pub(super) fn check_shared_authority(name: &str, spec: &KvClusterSpec, found: &mut Findings) {
     let (path, client) = ("spec.tls.client.authoritySecretName", &spec.tls.client);
-    if client.authority_secret_name.is_none() {
+    let Some(shared) = &client.authority_secret_name else {
         return;
+    };
+    if matches!(shared.strip_prefix(name), Some("-client-ca" | "-peer-ca")) {
+        let problem = "names a Secret that holds this cluster's own CA; choose another name";
+        found.refuse(path, problem);
     }
     if client.mode != TlsMode::OperatorManaged || client.client_auth == ClientAuth::None {
         let problem = "needs mode OperatorManaged, and a clientAuth other than None";

@@ -96,7 +96,10 @@ impl Tenant<'_> {
         self.world.any_machine(tape).ask(move |client| async move {
             let call = client.call(Terms::default());
             let found = call.keyspaces(Some(name)).await.ok()?.keyspaces;
-            let op = op(name.into(), found.first().map_or(0, |it| it.0.generation));
+            let op = op(
+                name.into(),
+                found.first().map_or(0, |it| it.keyspace.generation),
+            );
             Some(call.change_keyspace(op).await.ok()?.created.0)
         })?
     }

@@ -1,20 +1,24 @@
 //! `quorate keyspace`: adds, lists, changes, suspends and removes keyspaces.
 
+mod listing;
 mod moving;
+mod restore;
 mod routing;
+mod transfer;
 mod usage;
+
+pub use restore::check_revert;
 
 use crate::client::{Client, needing_root};
 use crate::contexts::Contexts;
 use crate::endpoints::Endpoint;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
-use crate::output::{Printer, size};
+use crate::output::Printer;
 use clap::{Args, Subcommand};
 use quorate_api::client as api;
 use quorate_api::keyspace::v1 as pb;
 use quorate_api::units;
-use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 /// Options of `keyspace`.
@@ -26,6 +30,7 @@ Examples:
   quorate keyspace list
   quorate keyspace route shop --partition main=a --partition jobs=b:jobs/
   quorate keyspace move shop --context pool-a --to pool-c
+  quorate keyspace restore shop --at 1h
   quorate keyspace remove shop --delete-keys
 
 The clients of a keyspace see it as their own store. Root sees its keys under keyspaces/NAME/. \
@@ -49,7 +54,11 @@ enum Action {
         limits: Limits,
     },
     /// List the keyspaces with their usage and limits.
-    List,
+    List {
+        /// List the former clients instead, which are rejected whatever their roles.
+        #[arg(long)]
+        tombstones: bool,
+    },
     /// Change the clients or the limits of a keyspace. Other settings stay as they are.
     Set {
         #[command(flatten)]
@@ -57,7 +66,7 @@ enum Action {
         /// Confine this user name or certificate common name to the keyspace. Can be repeated.
         #[arg(long = "add-client", value_name = "NAME")]
         added: Vec<String>,
-        /// Remove a client from the keyspace. Can be repeated.
+        /// Remove a client from the keyspace, and reject it from now on. Can be repeated.
         #[arg(long = "remove-client", value_name = "NAME")]
         removed: Vec<String>,
         #[command(flatten)]
@@ -74,11 +83,25 @@ enum Action {
     Usage,
     /// Move a keyspace to another cluster while it is in use.
     Move(moving::MoveArgs),
+    /// Make the copy of a move serve its clients, when the other cluster has lost the keyspace.
+    Activate {
+        #[command(flatten)]
+        keyspace: Named,
+        /// Confirm that the other cluster will not serve it. Otherwise both accept writes.
+        #[arg(long, required = true)]
+        force: bool,
+    },
+    /// Return the keys of a keyspace to an earlier time.
+    Restore(restore::RestoreArgs),
+    /// Create a keyspace from an etcd snapshot.
+    Import(transfer::ImportArgs),
+    /// Write a keyspace as an etcd snapshot.
+    Export(transfer::ExportArgs),
     /// Reject the clients of a keyspace. Its keys stay, and its leases keep expiring.
     Suspend(Named),
     /// Serve the clients of a suspended keyspace again.
     Resume(Named),
-    /// Remove a keyspace and revoke its leases.
+    /// Remove a keyspace, revoke its leases, and reject its clients from now on.
     Remove {
         #[command(flatten)]
         keyspace: Named,
@@ -130,9 +153,13 @@ fn parse_size(text: &str) -> Result<u64, String> {
 pub async fn run(args: KeyspaceArgs, common: &Common) -> Result<(), Failure> {
     let client = Client::new(common)?;
     let changed = match args.action {
-        Action::List => {
-            let keyspaces = list(&client, "").await.map_err(needing_root)?.keyspaces;
-            return print(&Printer::new(common, Format::Table), &keyspaces);
+        Action::List { tombstones } => {
+            let listed = list(&client, "").await.map_err(needing_root)?;
+            let printer = Printer::new(common, Format::Table);
+            return match tombstones {
+                true => listing::tombstones(&printer, &listed.tombstones),
+                false => listing::keyspaces(&printer, &listed.keyspaces),
+            };
         }
         Action::Add {
             keyspace,
@@ -168,8 +195,12 @@ pub async fn run(args: KeyspaceArgs, common: &Common) -> Result<(), Failure> {
         Action::Routes { name } => return routing::show(name, common).await,
         Action::Usage => return usage::show(common).await,
         Action::Move(args) => return moving::run(args, common).await.map_err(needing_root),
-        Action::Suspend(keyspace) => set_suspended(&client, keyspace, true).await,
-        Action::Resume(keyspace) => set_suspended(&client, keyspace, false).await,
+        Action::Activate { keyspace, force: _ } => moving::activate(&client, &keyspace.name).await,
+        Action::Restore(args) => return restore::run(args, common).await.map_err(needing_root),
+        Action::Import(args) => transfer::import(args, common).await,
+        Action::Export(args) => return transfer::export(args, common).await.map_err(needing_root),
+        Action::Suspend(Named { name }) => set_suspended(&client, &name, true).await.map(drop),
+        Action::Resume(Named { name }) => set_suspended(&client, &name, false).await.map(drop),
         Action::Remove {
             keyspace,
             delete_keys,
@@ -242,12 +273,42 @@ async fn find(client: &Client, name: &str) -> Result<pb::Keyspace, Failure> {
     })
 }
 
-async fn set_suspended(client: &Client, keyspace: Named, suspended: bool) -> Result<(), Failure> {
-    edit(client, keyspace, |settings| {
-        settings.suspended = suspended;
-        Ok(())
-    })
-    .await
+/// Returns the keyspace as it was before.
+async fn set_suspended(
+    client: &Client,
+    name: &str,
+    suspended: bool,
+) -> Result<pb::Keyspace, Failure> {
+    let keyspace = find(client, name).await?;
+    require_active(&keyspace)?;
+    let settings = pb::Settings {
+        suspended,
+        ..keyspace.settings.clone().unwrap_or_default()
+    };
+    save(client, name.to_owned(), keyspace.generation, settings).await?;
+    Ok(keyspace)
+}
+
+fn require_active(keyspace: &pb::Keyspace) -> Result<(), Failure> {
+    let why = match keyspace.stage() {
+        pb::Stage::Active => return Ok(()),
+        pb::Stage::Filling if keyspace.move_id == transfer::IMPORT_ID => {
+            "is being imported. Finish `quorate keyspace import` first"
+        }
+        pb::Stage::Filling | pb::Stage::Frozen => {
+            "is moving. Finish the move with `quorate keyspace move` first"
+        }
+        pb::Stage::Moved => "has moved. Use the cluster that it has moved to",
+    };
+    Err(Failure::refused(format!(
+        "keyspace {} {why}.",
+        keyspace.name
+    )))
+}
+
+/// Returns the prefix under which root sees the keys of a keyspace.
+fn stored_prefix(name: &str) -> String {
+    format!("keyspaces/{name}/")
 }
 
 /// Reads the settings, changes them, and saves them unless another request has changed them.
@@ -291,65 +352,4 @@ async fn remove(client: &Client, Named { name }: Named, delete_keys: bool) -> Re
     };
     let call = async |channel| api::keyspaces(channel).remove(request).await;
     client.write("removing the keyspace", call).await.map(drop)
-}
-
-fn print(printer: &Printer, keyspaces: &[pb::Keyspace]) -> Result<(), Failure> {
-    let heading = [
-        "NAME",
-        "STATE",
-        "KEYS",
-        "LEASES",
-        "SIZE",
-        "QUOTA",
-        "REQUESTS/S",
-        "WRITES/S",
-        "CLIENTS",
-    ];
-    let (rows, documents): (_, Vec<Value>) = keyspaces.iter().map(describe).unzip();
-    printer.records(&heading, rows, &json!({ "keyspaces": documents }))
-}
-
-/// Returns the table row and the JSON object of a keyspace.
-fn describe(keyspace: &pb::Keyspace) -> (Vec<String>, Value) {
-    let settings = keyspace.settings.clone().unwrap_or_default();
-    let bytes = |bytes: u64| size(i64::try_from(bytes).unwrap_or(i64::MAX));
-    let limit = |limit: u64, shown: String| if limit == 0 { "-".to_owned() } else { shown };
-    let state = match keyspace.stage() {
-        pb::Stage::Active if settings.suspended => "suspended",
-        pb::Stage::Active => "active",
-        pb::Stage::Filling => "filling",
-        pb::Stage::Frozen => "frozen",
-        pb::Stage::Moved => "moved",
-    };
-    let row = vec![
-        keyspace.name.clone(),
-        state.to_owned(),
-        keyspace.keys.to_string(),
-        keyspace.leases.to_string(),
-        bytes(keyspace.used_bytes),
-        limit(settings.quota_bytes, bytes(settings.quota_bytes)),
-        limit(
-            settings.requests_per_second,
-            settings.requests_per_second.to_string(),
-        ),
-        limit(
-            settings.write_bytes_per_second,
-            bytes(settings.write_bytes_per_second),
-        ),
-        settings.clients.join(","),
-    ];
-    let document = json!({
-        "name": keyspace.name,
-        "state": state,
-        "generation": keyspace.generation,
-        "clients": settings.clients,
-        "keys": keyspace.keys,
-        "leases": keyspace.leases,
-        "used_bytes": keyspace.used_bytes,
-        "quota_bytes": settings.quota_bytes,
-        "requests_per_second": settings.requests_per_second,
-        "write_bytes_per_second": settings.write_bytes_per_second,
-        "compact_revision": keyspace.compact_revision,
-    });
-    (row, document)
 }

@@ -1,13 +1,17 @@
-//! `quorate keyspace move`: moves a keyspace to another cluster, as the operator does.
+//! `quorate keyspace move` and `activate`: move a keyspace to another cluster, as the operator
+//! does, and end a move that cannot finish.
 
 use std::time::Duration;
 
 use clap::Args;
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::AuthUserListRequest;
-use quorate_api::keyspace::v1 as pb;
+use quorate_api::keyspace::v1::move_request::{Empty, Serve, Step};
+use quorate_api::keyspace::v1::{self as pb, Stage};
 use quorate_api::routes;
-use quorate_operator::partitions::{Mover, Order, Outcome, Side, move_id};
+use quorate_operator::partitions::{
+    EXACT_LEVEL, Mover, Order, Outcome, Side, is_complete, move_id,
+};
 
 use super::{Named, client_of, find, list, set};
 use crate::client::Client;
@@ -40,9 +44,24 @@ pub struct MoveArgs {
     cancel: bool,
 }
 
-pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
+/// Returns the options with a default timeout that suits a call which reads a whole keyspace.
+pub(super) fn patient(common: &Common) -> Common {
     let mut common = common.clone();
     common.timeout.get_or_insert(CALL_TIMEOUT);
+    common
+}
+
+pub(super) fn require_level(cluster: &pb::ListResponse, action: &str) -> Result<(), Failure> {
+    match cluster.feature_level >= EXACT_LEVEL {
+        true => Ok(()),
+        false => Err(Failure::refused(format!(
+            "{action} needs feature level {EXACT_LEVEL}. Upgrade every member, and run `quorate feature-level raise`."
+        ))),
+    }
+}
+
+pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
+    let common = patient(common);
     let (name, mut source) = (args.keyspace.name, Client::new(&common)?);
     let (mut target, endpoints) = client_of(&args.to, &common)?;
     routes::check_endpoints(&endpoints)
@@ -54,12 +73,36 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
              or --endpoints, and another cluster with --to.",
         ));
     }
-    let stored = find(&source, &name).await?;
-    if stored.stage() == pb::Stage::Active && !args.cancel {
+    // The source may have been restored or removed since the move began.
+    let begun = to
+        .keyspaces
+        .first()
+        .filter(|copy| match from.keyspaces.first() {
+            Some(original) => {
+                copy.stage() == Stage::Filling
+                    && copy.identity != 0
+                    && copy.identity == original.identity
+            }
+            None => {
+                copy.stage() == Stage::Filling
+                    || from
+                        .tombstones
+                        .iter()
+                        .any(|it| it.move_id == copy.arrived_by.max(1))
+            }
+        });
+    let stored = match (from.keyspaces.first(), begun) {
+        (Some(stored), _) | (None, Some(stored)) => stored.clone(),
+        (None, None) => find(&source, &name).await?,
+    };
+    if stored.stage() == Stage::Active && !args.cancel {
         check_users(&stored, [&source, &target], &args.to).await?;
     }
     let order = Order {
-        id: move_id(from.cluster_id, &stored, to.cluster_id),
+        id: begun.map_or_else(
+            || move_id(from.cluster_id, &stored, to.cluster_id),
+            |it| it.arrived_by,
+        ),
         name,
         is_wanted: !args.cancel,
         endpoints,
@@ -67,11 +110,64 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
     let outcome = drive(&order, &mut source, &mut target).await;
     let repeat = "Run the same command to continue the move, or add --cancel";
     match outcome.map_err(|failure| failure.and(repeat))? {
+        Outcome::Moved if from.keyspaces.is_empty() => {}
         Outcome::Moved => advise(&stored, &common, &args.to),
         Outcome::Failed(why) => return Err(Failure::refused(format!("{why}."))),
+        Outcome::Canceled
+            if to
+                .keyspaces
+                .iter()
+                .any(|it| it.stage() == Stage::Filling && it.move_id != order.id) =>
+        {
+            return Err(Failure::refused(format!(
+                "the unfinished copy in {} belongs to another move. To delete it, run `quorate \
+                 keyspace remove {} --delete-keys` there.",
+                args.to, order.name
+            )));
+        }
         _ => {}
     }
     Printer::new(&common, Format::Simple).done()
+}
+
+/// Makes a copy serve without asking the other cluster of its move.
+pub async fn activate(client: &Client, name: &str) -> Result<(), Failure> {
+    let (keyspace, cluster) = (find(client, name).await?, list(client, name).await?);
+    let why = match keyspace.stage() {
+        Stage::Active => Some("is already active"),
+        Stage::Frozen => Some("is frozen for a moment. It serves again unless its move finishes"),
+        Stage::Filling if !is_complete(&keyspace) => {
+            Some("is an incomplete copy. Finish its move or its import, or remove it")
+        }
+        Stage::Filling | Stage::Moved => None,
+    };
+    if let Some(why) = why {
+        return Err(Failure::refused(format!("keyspace {name} {why}.")));
+    }
+    let action = match require_level(&cluster, "activating the copy that a move has left") {
+        Err(_) if keyspace.stage() == Stage::Filling => Step::Activate(Empty {}),
+        level => level.map(|()| {
+            Step::Serve(Serve {
+                above_revision: 0,
+                above_all: true,
+            })
+        })?,
+    };
+    let request = pb::MoveRequest {
+        name: name.to_owned(),
+        generation: keyspace.generation,
+        move_id: keyspace.move_id,
+        step: Some(action),
+    };
+    step(client, request).await.map(drop)
+}
+
+pub(super) async fn step(
+    client: &Client,
+    request: pb::MoveRequest,
+) -> Result<pb::MoveResponse, Failure> {
+    let call = async |channel| api::keyspaces(channel).r#move(request).await;
+    client.again().write("moving the keyspace", call).await
 }
 
 /// A move copies no users, so a client that logs in with a password would be locked out.
@@ -159,10 +255,6 @@ impl Side for Client {
     }
 
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), Failure> {
-        let call = async |channel| api::keyspaces(channel).r#move(request).await;
-        self.again()
-            .write("moving the keyspace", call)
-            .await
-            .map(drop)
+        step(self, request).await.map(drop)
     }
 }

@@ -118,7 +118,7 @@ fn is_within(file: &Path, source: &Path) -> bool {
     resolved.next().is_some_and(|it| it.starts_with(source))
 }
 
-fn finish(part: Part, file: &Path, common: &Common) -> Result<(), Failure> {
+pub fn finish(part: Part, file: &Path, common: &Common) -> Result<(), Failure> {
     let replaces = file.exists();
     let bytes = part.finish().map_err(|error| failed(file, &error))?;
     if replaces {
@@ -181,7 +181,7 @@ async fn convert(
     written.map_err(|error| failed(file, &error))
 }
 
-fn write(
+pub fn write(
     store: &Store,
     file: &Path,
     format: Format,

@@ -1,8 +1,8 @@
 //! `quorate snapshot`: saves, exports or inspects a snapshot, or restores a data directory.
 
-mod export;
-mod part;
-mod source;
+pub(super) mod export;
+pub(super) mod part;
+pub(super) mod source;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
@@ -94,14 +94,14 @@ struct RestoreArgs {
     #[arg(long, value_name = "TEXT")]
     initial_cluster_token: Option<String>,
     /// Increase the revision by this amount and compact the history, so that clients with later
-    /// revisions reload their state. 0 keeps the revision and the history.
+    /// revisions reload their state. 0 keeps the revision and the history [default: one billion,
+    /// and at least to the time at which the cluster starts, in microseconds].
     #[arg(
         long,
         value_name = "N",
-        default_value_t = BUMP_DEFAULT,
         value_parser = clap::value_parser!(u64).range(..=BUMP_MAX)
     )]
-    bump_revision: u64,
+    bump_revision: Option<u64>,
     /// Accepted for compatibility with etcdutl. --bump-revision always compacts the history.
     #[arg(
         long,
@@ -190,7 +190,7 @@ impl RestoreArgs {
             let location = source
                 .access
                 .location(&source.file.to_string_lossy(), true)?;
-            let staging = source.stage(&member, true)?;
+            let staging = self.stage(&member, true)?;
             let to = staging.destination().clone();
             let restored = standby::follow(location, self.point.timeline.clone(), to).await?;
             return self.finish(staging, &restored);
@@ -202,17 +202,17 @@ impl RestoreArgs {
         let opener = match found {
             Found::File(..) if self.follow => return Err(source::needs_archive()),
             Found::Directory => {
-                let staging = source.stage(&member, false)?;
+                let staging = self.stage(&member, false)?;
                 let store = source.salvage(staging.destination().clone()).await?;
                 let position = format!("{} {}", store.applied(), store.digest());
                 drop(store);
-                let how = |revision| restore::handover(None, revision, self.bump_revision);
+                let how = |revision| restore::handover(None, revision, self.bump());
                 let restored = staging.finish(&position, how);
                 return restored.map_err(|error| failed(&source.file, &error));
             }
             Found::File(file, _scratch) => {
                 return source.read(&file, "Restoring", |it| {
-                    let restored = it.restore_in(source.stage(&member, false)?, self.bump_revision);
+                    let restored = it.restore_in(self.stage(&member, false)?, self.bump());
                     restored.map_err(|error| failed(&source.file, &error))
                 });
             }
@@ -223,7 +223,7 @@ impl RestoreArgs {
             }
             Found::Archive(opener) => opener,
         };
-        let staging = source.stage(&member, false)?;
+        let staging = self.stage(&member, false)?;
         let to = staging.destination().clone();
         let wanted = self.point.selector();
         let job = move |observer: restore::Observer<'_>| {
@@ -232,10 +232,20 @@ impl RestoreArgs {
         self.finish(staging, &archive::work("Restoring", job).await?)
     }
 
+    fn bump(&self) -> u64 {
+        self.bump_revision.unwrap_or(BUMP_DEFAULT)
+    }
+
+    fn stage(&self, member: &NodeConfig, is_standby: bool) -> Result<Staging, Failure> {
+        let mut staging = self.source.stage(member, is_standby)?;
+        staging.follows_clock = self.bump_revision.is_none();
+        Ok(staging)
+    }
+
     fn finish(&self, staging: Staging, restored: &Restored) -> Result<Summary, Failure> {
         let spinner = progress::spinner("Creating the member");
         let position = restored.point.position.to_string();
-        let summary = staging.finish(&position, |_| restored.handover(self.bump_revision));
+        let summary = staging.finish(&position, |_| restored.handover(self.bump()));
         spinner.finish_and_clear();
         let summary = summary.map_err(|error| failed(&self.source.file, &error))?;
         archive::describe(if self.follow { "Promoted" } else { "Restored" }, restored);
@@ -245,7 +255,7 @@ impl RestoreArgs {
     fn member(&self) -> Result<NodeConfig, Failure> {
         if self
             .mark_compacted
-            .is_some_and(|it| it != (self.bump_revision > 0))
+            .is_some_and(|it| it != (self.bump() > 0))
         {
             return Err(Failure::usage(
                 "--mark-compacted and --bump-revision conflict. Use --mark-compacted with a \

@@ -134,7 +134,7 @@ fn lose_all_disks_and_restore(sh: &Shell, cluster: &mut Cluster, archive: &str) 
         std::fs::remove_dir_all(cluster.data(slot)).expect("it exists");
         let identity = cluster.identity(slot).join(" ");
         let restored = sh.json(&format!(
-            "snapshot restore {archive} {identity} --initial-cluster-token=2"
+            "snapshot restore {archive} {identity} --initial-cluster-token=2 --bump-revision=1000000000"
         ));
         assert_eq!(
             (&restored["leases"], &restored["users"]),

@@ -176,7 +176,10 @@ impl Restorer {
         if !was_taken {
             Standby::tidy(&self.to).inspect_err(|_| self.state.lock().is_taken = false)?;
         }
-        Ok(restored.handover(BUMP_DEFAULT))
+        Ok(Handover {
+            follows_clock: true,
+            ..restored.handover(BUMP_DEFAULT)
+        })
     }
 
     /// Notes that the cluster exists, and that its member has the data.

@@ -115,6 +115,7 @@ pub fn handover(timeline: Option<TimelineName>, revision: u64, bump: u64) -> Han
     let backup_record = record.to_string();
     Handover {
         bump,
+        follows_clock: false,
         backup_record,
     }
 }

@@ -20,13 +20,16 @@
 //! The versions of a key must be inserted in increasing order. This module must not know about
 //! locks, requests or disks.
 
+mod ledger;
 mod tree;
 
 #[cfg(test)]
 mod tests;
 
-use super::memory::{KEY_BYTES, VERSION_BYTES};
+use super::keyspace::Footprint;
+use super::memory::{KEY_BYTES, OWNER_BYTES, VERSION_BYTES};
 use super::types::Interval;
+use ledger::Ledger;
 use quorate_storage::revision_log::Location;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -274,12 +277,20 @@ pub struct Index {
     deletions: BTreeMap<(i64, u32), Location>,
     /// The estimated memory of the keys, and of the versions that have a record.
     stored_bytes: u64,
+    ledger: Ledger,
 }
 
 impl Index {
     /// Returns the estimated memory, including that for deleting every key.
     pub fn memory_bytes(&self) -> u64 {
-        self.stored_bytes + (self.live() + self.deletions.len() as u64) * VERSION_BYTES
+        self.stored_bytes
+            + (self.live() + self.deletions.len() as u64) * VERSION_BYTES
+            + self.ledger.owners() * OWNER_BYTES
+    }
+
+    /// Returns what the keys under `keyspaces/NAME/` and their history take.
+    pub fn footprint(&self, name: &[u8]) -> Footprint {
+        self.ledger.get(name)
     }
 
     /// Keys that exist now.
@@ -301,8 +312,16 @@ impl Index {
         key: &[u8],
         make: impl FnOnce(Option<&Version>) -> Version,
     ) -> Option<Version> {
-        let before = self.tree.upsert(key, make);
-        self.stored_bytes += VERSION_BYTES + before.map_or(KEY_BYTES + key.len() as u64, |_| 0);
+        let mut disk_bytes = 0;
+        let before = self.tree.upsert(key, |latest| {
+            let version = make(latest);
+            disk_bytes = version.location.disk_bytes();
+            version
+        });
+        let added = VERSION_BYTES + before.map_or(KEY_BYTES + key.len() as u64, |_| 0);
+        self.stored_bytes += added;
+        self.ledger
+            .change(key, disk_bytes.into(), added.cast_signed());
         before
     }
 
@@ -318,6 +337,8 @@ impl Index {
         let deletion = Version::deletion(main, sub, Location::SHARED);
         self.tree.delete(start, end, &deletion);
         self.deletions.insert((main, sub), location);
+        self.ledger
+            .add_deletion(start, (main, sub), location.disk_bytes());
     }
 
     /// Where the record of a version lies.
@@ -328,20 +349,27 @@ impl Index {
 
     /// Removes what a compaction at `revision` does not keep of `key`, and tells where it lay.
     pub fn prune(&mut self, key: &[u8], revision: i64, removed: &mut Vec<Location>) {
+        let (mut disk_bytes, mut memory_bytes) = (0, 0);
         self.tree.edit(key, |versions| {
             let is_empty = versions.prune(revision, &mut |version| {
-                self.stored_bytes -=
-                    u64::from(version.location != Location::SHARED) * VERSION_BYTES;
+                if version.location != Location::SHARED {
+                    disk_bytes += i64::from(version.location.disk_bytes());
+                    memory_bytes += VERSION_BYTES;
+                }
                 removed.push(version.location);
             });
-            self.stored_bytes -= u64::from(is_empty) * (KEY_BYTES + key.len() as u64);
+            memory_bytes += u64::from(is_empty) * (KEY_BYTES + key.len() as u64);
             is_empty
         });
+        self.stored_bytes -= memory_bytes;
+        self.ledger
+            .change(key, -disk_bytes, -memory_bytes.cast_signed());
     }
 
     /// Forgets deletions of intervals once [`Index::prune`] has seen to all keys, and tells where
     /// their records lay.
     pub fn prune_deletions(&mut self, revision: i64) -> impl Iterator<Item = Location> + use<> {
+        self.ledger.prune_deletions(revision);
         let kept = self.deletions.split_off(&(revision, 0));
         std::mem::replace(&mut self.deletions, kept).into_values()
     }
@@ -370,7 +398,9 @@ impl Index {
         let mut found = false;
         self.tree.edit(key, |versions| {
             if let Some(version) = versions.find_mut(main, sub) {
-                version.location = location;
+                let before = std::mem::replace(&mut version.location, location);
+                let growth = i64::from(location.disk_bytes()) - i64::from(before.disk_bytes());
+                self.ledger.change(key, growth, 0);
                 found = true;
             }
             false

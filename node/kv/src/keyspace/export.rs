@@ -30,16 +30,17 @@ pub struct Changes {
 type Changed = (Bytes, Option<Version>);
 
 impl Reader {
-    /// Reads changes from the stored key `from` on, until they exceed `bytes_max`. Returns the key
-    /// at which the next page starts, if there is one.
+    /// Reads changes from the stored key `from` on, until they exceed `bytes_max`. Also returns
+    /// their mod revisions, and the key at which the next page starts, if there is one.
     pub fn export_keys(
         &self,
         keyspace: &Keyspace,
         changes: Changes,
         (from, bytes_max): (&Bytes, u64),
-    ) -> Result<(Page, Option<Bytes>), Error> {
+    ) -> Result<(Page, Vec<Revision>, Option<Bytes>), Error> {
         let (mut entries, mut bytes, mut next) = (Vec::<Entry>::new(), 0, None);
-        let rest = self.visit_changes(keyspace, changes, (from, PAGE_CHUNKS_MAX), |entry| {
+        let (mut revisions, bounds) = (Vec::new(), (from, PAGE_CHUNKS_MAX));
+        let rest = self.visit_changes(keyspace, changes, bounds, |entry, modified| {
             bytes += entry.bytes();
             let is_full = bytes > bytes_max || entries.len() == PAGE_ITEMS_MAX;
             if let Some(last) = entries.last().filter(|_| is_full) {
@@ -47,6 +48,7 @@ impl Reader {
                 return ControlFlow::Break(());
             }
             entries.push(entry);
+            revisions.push(modified);
             ControlFlow::Continue(())
         })?;
         let page = Page {
@@ -54,7 +56,7 @@ impl Reader {
             entries,
             lease_span: None,
         };
-        Ok((page, next.or(rest)))
+        Ok((page, revisions, next.or(rest)))
     }
 
     /// Reads the current leases from the ID `from` on. Returns the start of the next page too.
@@ -72,21 +74,33 @@ impl Reader {
         (page, next)
     }
 
-    /// Returns a checksum of everything that a move preserves of the keys at a revision.
-    pub fn keyspace_checksum(&self, keyspace: &Keyspace, revision: Revision) -> Result<u32, Error> {
+    /// Returns a checksum of everything that a move preserves of the keys at a revision. An exact
+    /// move also preserves their mod revisions.
+    pub fn keyspace_checksum(
+        &self,
+        keyspace: &Keyspace,
+        revision: Revision,
+        is_exact: bool,
+    ) -> Result<u32, Error> {
         let (since, mut checksum) = (Revision(0), 0);
         let all = (&Bytes::new(), usize::MAX);
-        self.visit_changes(keyspace, Changes { since, revision }, all, |entry| {
-            let lengths = [&entry.key, &entry.value].map(|it| it.len() as i64);
-            for number in lengths
-                .into_iter()
-                .chain([entry.created.0, entry.version, entry.lease.0])
-            {
-                checksum = crc32c_append(checksum, &number.to_le_bytes());
-            }
-            checksum = crc32c_append(crc32c_append(checksum, &entry.key), &entry.value);
-            ControlFlow::Continue(())
-        })?;
+        self.visit_changes(
+            keyspace,
+            Changes { since, revision },
+            all,
+            |entry, modified| {
+                let lengths = [&entry.key, &entry.value].map(|it| it.len() as i64);
+                for number in lengths
+                    .into_iter()
+                    .chain([entry.created.0, entry.version, entry.lease.0])
+                    .chain(is_exact.then_some(modified.0))
+                {
+                    checksum = crc32c_append(checksum, &number.to_le_bytes());
+                }
+                checksum = crc32c_append(crc32c_append(checksum, &entry.key), &entry.value);
+                ControlFlow::Continue(())
+            },
+        )?;
         Ok(checksum)
     }
 
@@ -96,7 +110,7 @@ impl Reader {
         keyspace: &Keyspace,
         Changes { since, revision }: Changes,
         (from, chunks_max): (&Bytes, usize),
-        mut visit: impl FnMut(Entry) -> ControlFlow<()>,
+        mut visit: impl FnMut(Entry, Revision) -> ControlFlow<()>,
     ) -> Result<Option<Bytes>, Error> {
         let log_pin = self.shared.log.pin();
         let state = self.shared.state.read();
@@ -118,7 +132,8 @@ impl Reader {
                     (entry.value, entry.lease) = range::read(&log_pin, &version)?;
                     (entry.created, entry.version) = (Revision(version.create), version.version);
                 }
-                if visit(entry).is_break() {
+                let modified = version.map_or(0, |it| keyspace.lineage.origins.shown(it.main));
+                if visit(entry, Revision(modified)).is_break() {
                     return Ok(None);
                 }
             }

@@ -5,19 +5,24 @@
 //! `docs/design/keyspaces.md` explains the design.
 
 mod export;
+mod lineage;
 mod moves;
 mod reads;
 mod routes;
+mod rows;
 #[cfg(test)]
 mod tests;
 mod types;
 
 pub use export::Changes;
+pub(crate) use lineage::identity_of;
+pub use lineage::{Lineage, Origins, Tombstone};
 pub use moves::{Entry, MoveStep, Page, Stage};
 pub use routes::{Partition, RouteChange, Routing, Span, Table};
+pub(crate) use rows::{Row, Rows};
 pub use types::*;
 
-use quorate_base::codec::codec;
+use crate::types::Interval;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -29,18 +34,49 @@ pub struct Keyspaces {
     by_client: Arc<BTreeMap<Arc<str>, Arc<str>>>,
     /// The keyspaces that are not [`Stage::Active`], by ID.
     moving: BTreeMap<u64, Arc<Keyspace>>,
+    /// The former clients, by name. None of them is in `by_client`.
+    pub(crate) tombstones: Arc<BTreeMap<Arc<str>, Tombstone>>,
     /// Counts the changes to the settings of all keyspaces, so that no generation is used twice.
     pub(crate) generation: u64,
 }
 
-/// The name of a row in the revision log.
-pub(crate) enum Row {
-    Generation,
-    Keyspace(Arc<str>),
+/// Returns `NAME` for a key under `keyspaces/NAME/`, whether or not that keyspace exists.
+pub(crate) fn owner_of(key: &[u8]) -> Option<&[u8]> {
+    let rest = key.strip_prefix(ROOT_PREFIX.as_bytes())?;
+    let mut name = rest.iter().take(NAME_BYTES_MAX + 1);
+    Some(&rest[..name.position(|byte| *byte == b'/')?])
 }
 
-codec! {
-    enum Row { 0 = Generation, 1 = Keyspace(name) }
+/// The keyspaces whose keys a range can contain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Owner<'a> {
+    None,
+    One(&'a [u8]),
+    Several,
+}
+
+impl<'a> Owner<'a> {
+    pub(crate) fn of_key(key: &'a [u8]) -> Self {
+        owner_of(key).map_or(Self::None, Self::One)
+    }
+}
+
+pub(crate) fn owner_of_range(range: &Interval) -> Owner<'_> {
+    let name = owner_of(range.start());
+    let ends_inside = |end: &[u8]| {
+        let name = name.unwrap_or_default();
+        let rest = end.strip_prefix(ROOT_PREFIX.as_bytes());
+        matches!(
+            rest.and_then(|it| it.strip_prefix(name)),
+            Some([b'/', ..] | b"0")
+        )
+    };
+    match (name, range) {
+        (_, Interval::Key(key)) => Owner::of_key(key),
+        (Some(name), Interval::Between { end, .. }) if ends_inside(end) => Owner::One(name),
+        _ if range.overlaps(&Interval::prefix(ROOT_PREFIX.into())) => Owner::Several,
+        _ => Owner::None,
+    }
 }
 
 impl Keyspaces {
@@ -69,6 +105,31 @@ impl Keyspaces {
         self.by_name.get(self.by_client.get(client)?)
     }
 
+    /// Returns the tombstone of a former client.
+    pub fn tombstone(&self, client: &str) -> Option<&Tombstone> {
+        self.tombstones.get(client)
+    }
+
+    /// Returns all former clients with their tombstones, ordered by name.
+    pub fn tombstones(&self) -> impl Iterator<Item = (&Arc<str>, &Tombstone)> {
+        self.tombstones.iter()
+    }
+
+    /// Returns whether the roles of a user are void, because it has a keyspace or a tombstone.
+    pub fn confines(&self, client: &str) -> bool {
+        self.by_client.contains_key(client) || self.tombstones.contains_key(client)
+    }
+
+    /// Returns a keyspace that is not active and has keys in `range`.
+    pub(crate) fn moving_in(&self, range: &Interval) -> Option<&Arc<Keyspace>> {
+        match owner_of_range(range) {
+            Owner::None => None,
+            Owner::One(name) => self.get(std::str::from_utf8(name).ok()?),
+            Owner::Several => self.moving().find(|it| range.overlaps(&it.keys())),
+        }
+        .filter(|it| it.stage != Stage::Active && range.overlaps(&it.keys()))
+    }
+
     /// Returns the current state of `keyspace`, or `None` if it was removed.
     pub fn current(&self, keyspace: &Keyspace) -> Option<&Arc<Keyspace>> {
         self.get(&keyspace.name).filter(|it| it.id == keyspace.id)
@@ -86,9 +147,7 @@ impl Keyspaces {
 
     /// Returns the keyspace that a stored key belongs to.
     pub(crate) fn of_key(&self, key: &[u8]) -> Option<&Arc<Keyspace>> {
-        let rest = key.strip_prefix(ROOT_PREFIX.as_bytes())?;
-        let name = rest.split(|byte| *byte == b'/').next()?;
-        let keyspace = self.get(std::str::from_utf8(name).ok()?)?;
+        let keyspace = self.get(std::str::from_utf8(owner_of(key)?).ok()?)?;
         keyspace.strip(key).map(|_| keyspace)
     }
 

@@ -90,6 +90,27 @@ pub enum MoveStep {
     Activate,
     /// Removes the target.
     Discard,
+    /// Like [`MoveStep::Prepare`], for an exact copy, which keeps the identity and the mod revisions.
+    PrepareExact {
+        /// The identity of the source.
+        identity: u64,
+        /// The first value of [`Stage::Filling`].
+        progress: Bytes,
+    },
+    /// Applies a page to an exact copy.
+    ImportExact {
+        /// The keys and leases.
+        page: Page,
+        /// The mod revision of each entry.
+        modified: Vec<Revision>,
+        /// The next value of [`Stage::Filling`].
+        progress: Bytes,
+    },
+    /// Makes a target, or a copy that a move has left behind, active.
+    Serve {
+        /// The store's revision rises above this.
+        above: Revision,
+    },
 }
 
 codec! {
@@ -111,6 +132,19 @@ codec! {
         4 = Seal { below, endpoints },
         5 = Activate,
         6 = Discard,
+        7 = PrepareExact { identity, progress },
+        8 = ImportExact { page, modified, progress },
+        9 = Serve { above },
+    }
+}
+
+impl MoveStep {
+    /// Returns the keys that the step copies.
+    pub(crate) fn entries(&self) -> &[Entry] {
+        match self {
+            Self::Import { page, .. } | Self::ImportExact { page, .. } => &page.entries,
+            _ => &[],
+        }
     }
 }
 

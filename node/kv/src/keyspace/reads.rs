@@ -1,9 +1,10 @@
 //! Readers that are confined to a keyspace, and the space that a keyspace uses.
 
-use super::{Keyspace, Keyspaces, Usage};
+use super::{Footprint, Keyspace, Keyspaces, Origins, Usage};
 use crate::auth::{AuthError, Credentials};
 use crate::error::Error;
 use crate::index::Survey;
+use crate::memory;
 use crate::quota::LEASE_BYTES;
 use crate::reader::Reader;
 use crate::state::State;
@@ -40,6 +41,22 @@ impl Reader {
     /// Returns the space that a keyspace uses, in logarithmic time.
     pub fn usage(&self, keyspace: &Keyspace) -> Usage {
         usage(&self.shared.state.read(), keyspace)
+    }
+
+    /// Returns what a keyspace takes from the cluster, in logarithmic time.
+    pub fn footprint(&self, keyspace: &Keyspace) -> Footprint {
+        let state = self.shared.state.read();
+        let leases = state.leases.count_owned(keyspace.id);
+        let keys = state.index.footprint(keyspace.name.as_bytes());
+        Footprint {
+            stored_bytes: keys.stored_bytes + leases * LEASE_BYTES,
+            memory_bytes: keys.memory_bytes + leases * (memory::LEASE_BYTES + memory::ROW_BYTES),
+        }
+    }
+
+    /// Returns the mod revisions that this reader's clients see for copied keys.
+    pub(crate) fn origins(&self) -> Origins {
+        Origins::of(self.keyspace.as_deref())
     }
 
     /// Runs a read at `revision`, within the limits of this reader's keyspace.

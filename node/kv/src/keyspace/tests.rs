@@ -15,6 +15,7 @@ fn keyspace(name: &str) -> Keyspace {
         routing: Arc::default(),
         stage: Stage::Active,
         arrived_by: 0,
+        lineage: Lineage::default(),
         compacted: Revision(-1),
     }
 }
@@ -26,6 +27,16 @@ fn keys() -> impl Strategy<Value = Bytes> {
 }
 
 proptest! {
+    #[test]
+    fn the_owner_of_a_range_owns_every_key_in_it(start in keys(), end in keys(), key in keys()) {
+        let range = Interval::Between { start, end };
+        match owner_of_range(&range) {
+            Owner::One(name) if range.contains(&key) => prop_assert_eq!(owner_of(&key), Some(name)),
+            Owner::None => prop_assert!(!range.contains(&key)),
+            Owner::One(_) | Owner::Several => {}
+        }
+    }
+
     #[test]
     fn a_covered_range_has_only_keys_of_the_keyspace(start in keys(), end in keys(), key in keys()) {
         let keyspace = keyspace("a");

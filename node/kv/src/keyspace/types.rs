@@ -1,6 +1,6 @@
 //! Keyspaces as plain values, and the commands that change them.
 
-use super::{MoveStep, RouteChange, Routing, Stage};
+use super::{Lineage, MoveStep, RouteChange, Routing, Stage, identity_of};
 use crate::auth::ROOT;
 use crate::error::Error;
 use crate::types::{Interval, LeaseId, Revision};
@@ -16,7 +16,9 @@ pub const ROOT_PREFIX: &str = "keyspaces/";
 pub const KEYSPACES_MAX: usize = 4096;
 /// The most clients of one keyspace.
 pub const CLIENTS_MAX: usize = 64;
-const NAME_BYTES_MAX: usize = 63;
+/// Beyond this number of tombstones, the oldest ones of names that are not users are dropped.
+pub const TOMBSTONES_MAX: usize = 16_384;
+pub(super) const NAME_BYTES_MAX: usize = 63;
 const CLIENT_BYTES_MAX: usize = 256;
 
 /// The limits of a keyspace. A limit of 0 means that there is none.
@@ -72,6 +74,8 @@ pub struct Keyspace {
     pub stage: Stage,
     /// The move that created it, or 0.
     pub arrived_by: u64,
+    /// Its identity and the mod revisions of its copied keys.
+    pub lineage: Lineage,
 }
 
 /// A replicated change to a keyspace.
@@ -128,6 +132,15 @@ pub struct Usage {
     pub bytes: u64,
 }
 
+/// What a keyspace takes from its cluster, including the history that is not compacted yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Footprint {
+    /// The bytes of its records in the revision log.
+    pub stored_bytes: u64,
+    /// The estimated memory of its keys, versions and leases.
+    pub memory_bytes: u64,
+}
+
 /// The reason why a keyspace was not changed, or why it rejects a client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
@@ -172,9 +185,10 @@ pub enum KeyspaceError {
     #[error("authentication cannot be disabled while keyspaces exist: remove them first")]
     AuthRequired,
     #[error(
-        "keyspaces require feature level {}, and this cluster is at level {}: upgrade every \
-         member, and run `quorate feature-level raise`",
-        FeatureLevel::KEYSPACES,
+        "{} feature level {}, and this cluster is at level {}: upgrade every member, and run \
+         `quorate feature-level raise`",
+        if .0.0 < FeatureLevel::KEYSPACES.0 { "keyspaces require" } else { "this step requires" },
+        if .0.0 < FeatureLevel::KEYSPACES.0 { FeatureLevel::KEYSPACES } else { FeatureLevel::LINEAGES },
         .0
     )]
     Level(FeatureLevel),
@@ -221,7 +235,7 @@ codec! {
     enum Serving { 0 = Active, 1 = Suspended }
     struct Settings { clients, limits, serving }
     struct Keyspace {
-        name, id, generation, settings, created, compacted, routing, stage, arrived_by
+        name, id, generation, settings, created, compacted, routing, stage, arrived_by, lineage
     }
 
     enum KeyspaceOp {
@@ -238,6 +252,19 @@ pub fn prefix(name: &str) -> Bytes {
 }
 
 impl KeyspaceOp {
+    /// Returns the feature level from which every member can decode this command.
+    pub fn level(&self) -> FeatureLevel {
+        let Self::Move { step, .. } = self else {
+            return FeatureLevel::KEYSPACES;
+        };
+        match **step {
+            MoveStep::PrepareExact { .. }
+            | MoveStep::ImportExact { .. }
+            | MoveStep::Serve { .. } => FeatureLevel::LINEAGES,
+            _ => FeatureLevel::KEYSPACES,
+        }
+    }
+
     /// Checks the names, which needs no state.
     pub fn validate(&self) -> Result<(), KeyspaceError> {
         let (Self::Set { name, .. }
@@ -268,6 +295,12 @@ impl KeyspaceOp {
 }
 
 impl Keyspace {
+    /// Returns the number that a move and a restore preserve. Another keyspace has another one.
+    pub fn identity(&self) -> u64 {
+        let derived = || identity_of(&[self.id, self.created.0.cast_unsigned()]);
+        self.lineage.identity.unwrap_or_else(derived)
+    }
+
     /// Checks that the keyspace serves its clients.
     pub fn check_serving(&self) -> Result<(), KeyspaceError> {
         match (&self.stage, self.settings.serving) {

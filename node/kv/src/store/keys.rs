@@ -3,11 +3,11 @@
 use super::{Stop, Store};
 use crate::command::{Command, Compact, Response};
 use crate::error::{Error, Fatal};
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, Origins};
 use crate::provenance::Made;
 use crate::state::ResponsePin;
 use crate::txn::{self, Check, Run};
-use crate::types::{DeleteRange, Put, REVISION_MAX, Revision, Txn, TxnOpResult};
+use crate::types::{DeleteRange, Put, REVISION_MAX, Revision, Txn, TxnOpResult, revision_by};
 use crate::unread::Unread;
 use crate::walk::View;
 use bytes::Bytes;
@@ -41,9 +41,11 @@ impl Store {
         answer: bool,
         keyspace: Option<&Keyspace>,
     ) -> Result<(i64, Response), Stop> {
-        let path = txn::choose(&self.shared, txn, View::Own)?;
+        let origins = Origins::of(keyspace);
+        let path = txn::choose(&self.shared, txn, View::Own, &origins)?;
         Check::new(&self.shared, keyspace).txn(txn, &path)?;
         self.run(made, answer, |run| {
+            run.origins = origins;
             run.txn(txn, &path).map(TxnOpResult::Txn)
         })
     }
@@ -57,7 +59,11 @@ impl Store {
     ) -> Result<(i64, Response), Stop> {
         let (result, revision, reads) = {
             let (change, reads) = (self.change(made), answer.then(Vec::new));
-            let mut run = Run { change, reads };
+            let mut run = Run {
+                change,
+                reads,
+                origins: Origins::default(),
+            };
             (
                 write(&mut run)?,
                 run.change.publish(),
@@ -97,6 +103,21 @@ impl Store {
             let key = Bytes::from_static(b"\0quorate/revision");
             self.leap(&key, above.min(Revision(REVISION_MAX)), command);
         }
+    }
+
+    /// Passes every revision that the lost cluster can have reached, and makes watchers start over.
+    pub(super) fn leap_after_restore(&mut self, command: &Command) {
+        let before = self.revision();
+        self.raise_revision(revision_by(command.stamp_ms), command);
+        if self.revision() > before {
+            let compact = Compact {
+                revision: Revision(self.revision()),
+                physical: false,
+            };
+            let made = self.made(command);
+            assert!(self.compact(compact, made).is_ok(), "the revision is new");
+        }
+        self.await_leap(false);
     }
 
     /// Checks that a compaction is after the last one and not in the future. Returns the current

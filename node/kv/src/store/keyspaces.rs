@@ -4,8 +4,8 @@ use super::Store;
 use crate::command::{Command, Response};
 use crate::error::Error;
 use crate::keyspace::{
-    self, KEYSPACES_MAX, Keyspace, KeyspaceError, KeyspaceOp, Keyspaces, RouteChange, Routing, Row,
-    Settings, Span, Stage, Table,
+    self, KEYSPACES_MAX, Keyspace, KeyspaceError, KeyspaceOp, Keyspaces, Lineage, RouteChange,
+    Routing, Row, Settings, Span, Stage, Table, identity_of,
 };
 use crate::types::{Interval, Revision};
 use crate::walk::{Direction, View, Walk};
@@ -25,7 +25,7 @@ impl Store {
         op: &KeyspaceOp,
         command: &Command,
     ) -> Result<Response, Error> {
-        if self.feature_level() < FeatureLevel::KEYSPACES {
+        if self.feature_level() < op.level() {
             return Err(KeyspaceError::Level(self.feature_level()).into());
         }
         op.validate()?;
@@ -40,6 +40,10 @@ impl Store {
                 let mut keyspace = self.with_settings(&table, name, *generation, settings)?;
                 if let Some(change) = routes {
                     keyspace.routing = Arc::new(self.rerouted(&keyspace, change)?);
+                }
+                if *generation == 0 && self.feature_level() >= FeatureLevel::LINEAGES {
+                    let numbers = [command.stamp_ms, command.request.member, keyspace.id];
+                    self.save_identity(&mut keyspace, Some(identity_of(&numbers)));
                 }
                 let keyspace = Arc::new(keyspace);
                 self.save_keyspace(name, Some(Arc::clone(&keyspace)));
@@ -186,6 +190,7 @@ impl Store {
             routing: Arc::default(),
             stage: Stage::Active,
             arrived_by: 0,
+            lineage: Lineage::default(),
         })
     }
 
@@ -196,11 +201,13 @@ impl Store {
 
     pub(super) fn remove_keyspace(&mut self, keyspace: &Keyspace, command: &Command) {
         self.save_keyspace(&keyspace.name, None);
-        self.empty_keyspace(keyspace, command);
+        self.empty_keyspace(&mut keyspace.clone(), command);
     }
 
-    /// Deletes the keys in one revision. A keyspace's leases have no keys outside its prefix.
-    pub(super) fn empty_keyspace(&mut self, keyspace: &Keyspace, command: &Command) {
+    /// Deletes the keys in one revision, and the leases and the lineage. A keyspace's leases have no
+    /// keys outside its prefix.
+    pub(super) fn empty_keyspace(&mut self, keyspace: &mut Keyspace, command: &Command) {
+        self.forget_lineage(keyspace);
         let made = self.made(command);
         let mut change = self.change(made);
         change.delete(&Interval::prefix(keyspace.prefix()));
@@ -226,6 +233,7 @@ impl Store {
         }
         let row = Row::Keyspace(Arc::clone(name));
         self.save_row(MetaKind::Keyspace, &row, keyspace.as_ref());
+        self.update_tombstones(&mut table, name, keyspace.as_deref());
         table.set(name, keyspace);
         self.shared.keyspaces.store(Arc::new(table));
     }

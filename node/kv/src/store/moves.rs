@@ -7,6 +7,7 @@ use crate::command::{Command, Op};
 use crate::error::Error;
 use crate::keyspace::{Entry, Keyspace, KeyspaceError, Keyspaces, MoveStep, Page, Stage};
 use crate::leases::{Lease, LeaseOp};
+use crate::provenance::Made;
 use crate::types::{LeaseId, REVISION_MAX, Revision};
 use bytes::Bytes;
 use quorate_raft::mark;
@@ -17,14 +18,21 @@ impl Store {
     /// Rejects a write to a keyspace that is not active, even from root. It would be lost.
     pub(super) fn check_not_moving(&self, op: &Op) -> Result<(), KeyspaceError> {
         let table = self.shared.keyspaces.load();
-        let changes = |keyspace: &&Arc<Keyspace>| match op {
-            Op::Lease(LeaseOp::Revoke(id)) => self.lease(*id, Some(keyspace)).is_ok(),
-            _ => {
-                let keys = keyspace.keys();
-                !Access::of(op).all_ranges(&mut |range, writes| !(writes && range.overlaps(&keys)))
+        let mut changed = None;
+        match op {
+            _ if table.moving().len() == 0 => {}
+            Op::Lease(LeaseOp::Revoke(id)) => {
+                let lease = self.lease(*id, None).ok();
+                changed = lease.and_then(|it| table.moving_with_id(it.owner));
             }
-        };
-        match table.moving().find(changes) {
+            _ => {
+                Access::of(op).all_ranges(&mut |range, writes| {
+                    changed = writes.then(|| table.moving_in(range)).flatten();
+                    changed.is_none()
+                });
+            }
+        }
+        match changed {
             Some(keyspace) => Err(KeyspaceError::InMove(Arc::clone(&keyspace.name))),
             None => Ok(()),
         }
@@ -41,10 +49,8 @@ impl Store {
     ) -> Result<Arc<Keyspace>, Error> {
         let generation = table.generation + 1;
         let mut keyspace = match (step, expected) {
-            (MoveStep::Prepare { progress, .. }, 0) => Keyspace {
-                stage: Stage::Filling {
-                    progress: progress.clone(),
-                },
+            (MoveStep::Prepare { .. } | MoveStep::PrepareExact { .. }, 0) => Keyspace {
+                stage: filling(&Bytes::new()),
                 arrived_by: move_id,
                 ..self.new_keyspace(table, name, generation)?
             },
@@ -55,17 +61,27 @@ impl Store {
         match step {
             MoveStep::Prepare { revision, progress } => {
                 mark!("keyspace: a move starts again", expected != 0);
-                self.empty_keyspace(&keyspace, command);
+                self.empty_keyspace(&mut keyspace, command);
                 keyspace.created = self.leap(&keyspace.prefix(), *revision, command);
-                keyspace.stage = Stage::Filling {
-                    progress: progress.clone(),
-                };
+                keyspace.stage = filling(progress);
+            }
+            MoveStep::PrepareExact { identity, progress } => {
+                mark!("keyspace: a move starts again", expected != 0);
+                self.empty_keyspace(&mut keyspace, command);
+                self.save_identity(&mut keyspace, Some(*identity));
+                keyspace.stage = filling(progress);
             }
             MoveStep::Import { page, progress } => {
-                self.import(&keyspace, page, command)?;
-                keyspace.stage = Stage::Filling {
-                    progress: progress.clone(),
-                };
+                self.import(&mut keyspace, page, None, command)?;
+                keyspace.stage = filling(progress);
+            }
+            MoveStep::ImportExact {
+                page,
+                modified,
+                progress,
+            } => {
+                self.import(&mut keyspace, page, Some(modified), command)?;
+                keyspace.stage = filling(progress);
             }
             MoveStep::Freeze => keyspace.stage = Stage::Frozen { move_id },
             MoveStep::Seal { endpoints, .. } => {
@@ -74,12 +90,8 @@ impl Store {
                     (Stage::Moved { move_id, endpoints }, expected);
             }
             MoveStep::Thaw => self.resume(&mut keyspace),
-            MoveStep::Activate => {
-                // A backup holds the activation once it holds this revision.
-                keyspace.created = self.leap(&keyspace.prefix(), Revision(0), command);
-                keyspace.compacted = keyspace.created;
-                self.resume(&mut keyspace);
-            }
+            MoveStep::Activate => self.activate(&mut keyspace, Revision(0), command),
+            MoveStep::Serve { above } => self.activate(&mut keyspace, *above, command),
             MoveStep::Discard => {
                 self.remove_keyspace(&keyspace, command);
                 return Ok(Arc::new(keyspace));
@@ -88,6 +100,17 @@ impl Store {
         let keyspace = Arc::new(keyspace);
         self.save_keyspace(name, Some(Arc::clone(&keyspace)));
         Ok(keyspace)
+    }
+
+    fn activate(&mut self, keyspace: &mut Keyspace, above: Revision, command: &Command) {
+        if matches!(keyspace.stage, Stage::Moved { .. }) {
+            // A derived identity would change with `created`.
+            self.save_identity(keyspace, Some(keyspace.identity()));
+        }
+        // A backup holds the activation once it holds this revision.
+        keyspace.created = self.leap(&keyspace.prefix(), above, command);
+        keyspace.compacted = keyspace.created;
+        self.resume(keyspace);
     }
 
     fn check_step(
@@ -99,14 +122,28 @@ impl Store {
         let is_target =
             matches!(keyspace.stage, Stage::Filling { .. }) && keyspace.arrived_by == id;
         let is_frozen = keyspace.stage == Stage::Frozen { move_id: id };
+        let is_exact = keyspace.lineage.identity.is_some();
+        let is_valid = match step {
+            MoveStep::Prepare { revision, .. } => revision.0 <= REVISION_MAX && id != 0,
+            MoveStep::PrepareExact { .. } => id != 0,
+            MoveStep::Import { .. } | MoveStep::Activate => !(is_target && is_exact),
+            MoveStep::ImportExact { .. } => is_exact || !is_target,
+            MoveStep::Serve { above } => above.0 <= REVISION_MAX,
+            MoveStep::Freeze | MoveStep::Thaw | MoveStep::Seal { .. } | MoveStep::Discard => true,
+        };
+        if !is_valid {
+            return Err(KeyspaceError::InvalidStep);
+        }
         let is_expected = match step {
-            MoveStep::Prepare { revision, .. } if revision.0 > REVISION_MAX || id == 0 => {
-                return Err(KeyspaceError::InvalidStep);
-            }
             MoveStep::Prepare { .. }
+            | MoveStep::PrepareExact { .. }
             | MoveStep::Import { .. }
+            | MoveStep::ImportExact { .. }
             | MoveStep::Activate
             | MoveStep::Discard => is_target,
+            MoveStep::Serve { .. } => {
+                is_target || matches!(keyspace.stage, Stage::Moved { move_id, .. } if move_id == id)
+            }
             MoveStep::Freeze => keyspace.stage == Stage::Active,
             MoveStep::Thaw => is_frozen,
             MoveStep::Seal { below, .. } => is_frozen && self.revision() < below.0,
@@ -145,9 +182,16 @@ impl Store {
         }
     }
 
-    fn import(&mut self, keyspace: &Keyspace, page: &Page, command: &Command) -> Result<(), Error> {
+    /// `modified` has the mod revisions of the entries, if the copy is exact.
+    fn import(
+        &mut self,
+        keyspace: &mut Keyspace,
+        page: &Page,
+        modified: Option<&[Revision]>,
+        command: &Command,
+    ) -> Result<(), Error> {
         let listed = BTreeSet::from_iter(page.leases.iter().map(|(id, _)| *id));
-        self.check_page(keyspace, page, &listed)?;
+        self.check_page(keyspace, page, modified, &listed)?;
         for &(id, ttl) in &page.leases {
             if !self.lease(id, None).is_ok_and(|it| it.ttl == ttl) {
                 let lease = Lease {
@@ -161,8 +205,17 @@ impl Store {
         }
         let made = self.made(command);
         let mut change = self.change(made);
-        page.entries.iter().for_each(|entry| change.import(entry));
+        let together = page
+            .entries
+            .iter()
+            .filter(|it| modified.is_none() || it.version == 0);
+        together.for_each(|entry| change.import(entry));
         change.publish();
+        self.import_exactly(
+            keyspace,
+            page.entries.iter().zip(modified.unwrap_or_default()),
+            made,
+        );
         let Some((first, last)) = page.lease_span else {
             return Ok(());
         };
@@ -180,20 +233,50 @@ impl Store {
         Ok(())
     }
 
+    /// Stores each key at a revision of its own, which is not below its mod revision.
+    fn import_exactly<'a>(
+        &mut self,
+        keyspace: &mut Keyspace,
+        entries: impl Iterator<Item = (&'a Entry, &'a Revision)>,
+        made: Made,
+    ) {
+        let (entries, modified): (Vec<&Entry>, Vec<Revision>) =
+            entries.filter(|(entry, _)| entry.version > 0).unzip();
+        let Some(highest) = modified.iter().max() else {
+            return;
+        };
+        let first = highest.0.max(self.revision() + 1);
+        for entry in entries {
+            let mut change = self.change(made);
+            change.leap_to(first);
+            change.import(entry);
+            change.publish();
+        }
+        self.save_origins(keyspace, Revision(first), modified);
+    }
+
     fn check_page(
         &self,
         keyspace: &Keyspace,
         page: &Page,
+        modified: Option<&[Revision]>,
         listed: &BTreeSet<LeaseId>,
     ) -> Result<(), KeyspaceError> {
-        let is_valid = |entry: &Entry| {
+        let is_valid = |(at, entry): (usize, &Entry)| {
+            let newest = modified.map_or(Some(self.revision()), |all| Some(all.get(at)?.0));
+            let newest = newest
+                .filter(|it| modified.is_none() || *it <= REVISION_MAX)
+                .unwrap_or(0);
             keyspace.strip(&entry.key).is_some()
                 && (entry.lease.0 == 0 || listed.contains(&entry.lease))
                 && (0..REVISION_MAX).contains(&entry.version)
-                && (entry.version == 0 || (1..=self.revision()).contains(&entry.created.0))
+                && (entry.version == 0 || (1..=newest).contains(&entry.created.0))
         };
         let is_ordered = page.entries.is_sorted_by(|a, b| a.key < b.key);
-        if !is_ordered || !page.entries.iter().all(is_valid) || listed.contains(&LeaseId(0)) {
+        if !is_ordered
+            || !page.entries.iter().enumerate().all(is_valid)
+            || listed.contains(&LeaseId(0))
+        {
             return Err(KeyspaceError::InvalidStep);
         }
         let is_taken = |id: &&LeaseId| {
@@ -204,5 +287,11 @@ impl Store {
             .iter()
             .find(is_taken)
             .map_or(Ok(()), |id| Err(KeyspaceError::LeaseTaken(*id)))
+    }
+}
+
+fn filling(progress: &Bytes) -> Stage {
+    Stage::Filling {
+        progress: progress.clone(),
     }
 }

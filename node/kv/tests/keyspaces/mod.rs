@@ -1,5 +1,6 @@
 //! Tests that the store confines a keyspace's clients without the help of the service.
 
+mod lineages;
 mod moves;
 
 use crate::large_delete::open;

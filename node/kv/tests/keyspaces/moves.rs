@@ -6,11 +6,11 @@ use quorate_kv::keyspace::{Changes, Entry, Keyspace, MoveStep, Page};
 const LEAP: Revision = Revision(1_000_000_000);
 
 impl Cluster {
-    fn keyspace(&self) -> Arc<Keyspace> {
+    pub(super) fn keyspace(&self) -> Arc<Keyspace> {
         Arc::clone(self.store.reader().keyspaces().get("a").expect("it exists"))
     }
 
-    fn step(&mut self, step: MoveStep) -> Result<(), Error> {
+    pub(super) fn step(&mut self, step: MoveStep) -> Result<(), Error> {
         let op = KeyspaceOp::Move {
             name: "a".into(),
             generation: self.generation("a"),
@@ -34,7 +34,7 @@ impl Cluster {
     fn checksum(&self) -> Result<u32, Error> {
         self.store
             .reader()
-            .keyspace_checksum(&self.keyspace(), Revision(0))
+            .keyspace_checksum(&self.keyspace(), Revision(0), false)
     }
 }
 
@@ -53,7 +53,7 @@ fn copy(source: &Cluster, target: &mut Cluster, since: Revision) -> Result<Revis
     let (revision, mut next) = (reader.revision(), Some(Bytes::new()));
     while let Some(from) = next {
         let page;
-        (page, next) = reader.export_keys(&keyspace, Changes { since, revision }, (&from, 1))?;
+        (page, _, next) = reader.export_keys(&keyspace, Changes { since, revision }, (&from, 1))?;
         target.import(page)?;
     }
     target.import(reader.export_leases(&keyspace, LeaseId(i64::MIN)).0)?;

@@ -108,6 +108,8 @@ impl Core {
             Some(me) if me.name != *name || me.client_urls != *urls => {}
             // Under repair it is said again in any case: an entry of our own is the proof.
             Some(_) | None if self.wants_proof() => {}
+            // A restored state needs a command to raise its revision.
+            Some(_) if self.store.awaits_leap() => {}
             Some(_) | None => return,
         }
         let op = MemberOp::Publish {

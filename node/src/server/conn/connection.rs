@@ -203,7 +203,7 @@ where
         };
         let dismissed = async {
             tokio::select! {
-                () = connection.client.dismissed() => {}
+                _ = connection.client.dismissed() => {}
                 _ = connection.context.dismissal() => {}
             }
             permit.closing().cancel();

@@ -3,15 +3,15 @@
 use super::keyspace_moves::{export, step};
 use super::methods::KeyspaceRpc;
 use super::protobuf::{decode, encode};
-use crate::service::{Call, Status};
+use crate::service::{Call, Listed, Status};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_api::keyspace::v1 as pb;
 use quorate_api::routes;
 use quorate_kv::Interval;
 use quorate_kv::keyspace::{
-    self as stored, Keyspace, KeyspaceOp, Limits, Partition, RouteChange, Serving, Settings, Stage,
-    Table, Usage,
+    self as stored, KeyspaceOp, Limits, Partition, RouteChange, Serving, Settings, Stage, Table,
+    Tombstone,
 };
 use std::sync::Arc;
 
@@ -34,12 +34,16 @@ pub async fn answer(call: Call<'_>, rpc: KeyspaceRpc, message: Bytes) -> Result<
 pub async fn list(call: Call<'_>, request: pb::ListRequest) -> Result<pb::ListResponse, Status> {
     let name = Some(&*request.name).filter(|it| !it.is_empty());
     let found = call.keyspaces(name).await?;
-    let keyspaces = found
-        .keyspaces
-        .iter()
-        .map(|(it, usage)| keyspace(it, *usage));
+    let tombstone = |(client, tombstone): (Arc<str>, Tombstone)| pb::Tombstone {
+        client: client.to_string(),
+        keyspace: tombstone.keyspace.to_string(),
+        generation: tombstone.generation,
+        move_id: tombstone.moved.map_or(0, |(id, _)| id),
+    };
     Ok(pb::ListResponse {
-        keyspaces: keyspaces.collect(),
+        keyspaces: found.keyspaces.iter().map(keyspace).collect(),
+        tombstones: found.tombstones.into_iter().map(tombstone).collect(),
+        feature_level: found.feature_level.0,
         cluster_id: found.cluster_id,
         revision: found.revision.0,
         inbound_moves: found.inbound_moves,
@@ -140,7 +144,13 @@ fn settings(settings: pb::Settings) -> Settings {
     }
 }
 
-fn keyspace(keyspace: &Keyspace, usage: Usage) -> pb::Keyspace {
+fn keyspace(listed: &Listed) -> pb::Keyspace {
+    let Listed {
+        keyspace,
+        usage,
+        share,
+        full_reason,
+    } = listed;
     let Settings {
         clients,
         limits,
@@ -157,6 +167,10 @@ fn keyspace(keyspace: &Keyspace, usage: Usage) -> pb::Keyspace {
     };
     pb::Keyspace {
         id: keyspace.id,
+        identity: keyspace.identity(),
+        stored_bytes: share.used.stored_bytes,
+        share_bytes: share.allowed.stored_bytes,
+        full_reason: full_reason.clone().unwrap_or_default(),
         routes: keyspace.routing.table.as_ref().map(routes_message),
         next_routes: keyspace.routing.next.as_ref().map(routes_message),
         stage: stage.into(),

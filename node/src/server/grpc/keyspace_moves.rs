@@ -36,14 +36,17 @@ fn read(
 ) -> Result<pb::ExportResponse, kv::Error> {
     let (since, revision) = (Revision(request.since), Revision(request.revision));
     let mut response = pb::ExportResponse::default();
+    let mut modified = Vec::new();
     let (page, next) = match request.from.and_then(|it| it.position) {
         None => {
-            response.checksum = reader.keyspace_checksum(keyspace, revision)?;
+            response.checksum = reader.keyspace_checksum(keyspace, revision, request.exact)?;
             return Ok(response);
         }
         Some(Position::Key(from)) => {
             let bounds = (&from, request.bytes_max.min(PAGE_BYTES_MAX));
-            let (page, next) = reader.export_keys(keyspace, Changes { since, revision }, bounds)?;
+            let (page, next);
+            (page, modified, next) =
+                reader.export_keys(keyspace, Changes { since, revision }, bounds)?;
             (
                 page,
                 Some(next.map_or(Position::Lease(i64::MIN), Position::Key)),
@@ -54,7 +57,10 @@ fn read(
             (page, next.map(|id| Position::Lease(id.0)))
         }
     };
-    response.page = Some(page_message(page));
+    let entries = &mut response.page.insert(page_message(page)).entries;
+    for (entry, modified) in entries.iter_mut().zip(modified).filter(|_| request.exact) {
+        entry.mod_revision = modified.0;
+    }
     response.next = next.map(|it| pb::Cursor { position: Some(it) });
     Ok(response)
 }
@@ -67,15 +73,35 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
         None => return Err(call.invalid_change(KeyspaceError::InvalidStep).await),
         Some(Step::Prepare(prepare)) => {
             bytes = prepare.bytes;
-            MoveStep::Prepare {
-                revision: Revision(prepare.revision),
-                progress: encoded(prepare.progress),
+            let (revision, progress) = (Revision(prepare.revision), encoded(prepare.progress));
+            match prepare.identity {
+                0 => MoveStep::Prepare { revision, progress },
+                identity => MoveStep::PrepareExact { identity, progress },
             }
         }
-        Some(Step::Import(import)) => MoveStep::Import {
-            page: page(import.page.unwrap_or_default()),
-            progress: encoded(import.progress),
-        },
+        Some(Step::Import(import)) => {
+            let is_exact = import.progress.as_ref().is_some_and(|it| it.exact);
+            let message = import.page.unwrap_or_default();
+            let modified = message
+                .entries
+                .iter()
+                .map(|it| Revision(it.mod_revision))
+                .collect();
+            let (page, progress) = (page(message), encoded(import.progress));
+            match is_exact {
+                true => MoveStep::ImportExact {
+                    page,
+                    modified,
+                    progress,
+                },
+                false => MoveStep::Import { page, progress },
+            }
+        }
+        Some(Step::Serve(serve)) => {
+            let floor = serve.above_all.then(|| call.unreached_revision());
+            let above = Revision(serve.above_revision).max(floor.unwrap_or_default());
+            MoveStep::Serve { above }
+        }
         Some(Step::Freeze(_)) => MoveStep::Freeze,
         Some(Step::Thaw(_)) => MoveStep::Thaw,
         Some(Step::Seal(seal)) => {
@@ -96,8 +122,8 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
         move_id: request.move_id,
         step: Arc::new(step),
     };
-    call.move_keyspace(op, bytes).await?;
-    Ok(pb::MoveResponse {})
+    let generation = call.move_keyspace(op, bytes).await?.generation;
+    Ok(pb::MoveResponse { generation })
 }
 
 fn page(page: pb::Page) -> Page {
@@ -128,6 +154,7 @@ fn page_message(page: Page) -> pb::Page {
         create_revision: it.created.0,
         version: it.version,
         lease: it.lease.0,
+        mod_revision: 0,
     };
     let lease = |(id, ttl): (LeaseId, u64)| pb::Lease { id: id.0, ttl };
     let span = |(first, last): (LeaseId, LeaseId)| pb::LeaseSpan {

@@ -77,7 +77,11 @@ impl Streamed {
         let leader_lost = this.client.call(terms).open_stream()?;
         let answers = match rpc {
             Rpc::Watch => this.watch(requests)?,
-            Rpc::LeaseKeepAlive => whole(this.keep_alive(requests)),
+            Rpc::LeaseKeepAlive => {
+                // The lease would otherwise expire in the cluster that its keyspace has moved to.
+                let departed = this.client.dismissed();
+                unless(whole(this.keep_alive(requests)), departed)
+            }
             Rpc::RangeStream => whole(this.range(only(&mut requests).await?)?),
             Rpc::Observe => whole(this.observe(only(&mut requests).await?)),
             _ => {

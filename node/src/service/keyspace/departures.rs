@@ -3,6 +3,7 @@
 //! An idle client would otherwise not notice that its keys are now in another partition or cluster.
 //! A connection is closed because a Kubernetes Service redirects only new ones.
 
+use super::departure;
 use crate::service::call::{Client, Service};
 use crate::service::errors::{self, Status};
 use quorate_base::env::locks::Mutex;
@@ -11,13 +12,13 @@ use quorate_kv::keyspace::{Keyspace, Keyspaces, Stage};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The connections of one keyspace.
 #[derive(Default)]
-pub(super) struct Connections(Mutex<Vec<Weak<Notify>>>);
+pub(super) struct Connections(Mutex<Vec<Weak<CancellationToken>>>);
 
 impl Connections {
     pub(super) fn add(&self, client: &Client) {
@@ -34,34 +35,69 @@ impl Connections {
         let all = std::mem::take(&mut *self.0.lock());
         all.iter()
             .filter_map(Weak::upgrade)
-            .for_each(|it| it.notify_one());
+            .for_each(|it| it.cancel());
     }
 }
 
 impl Client {
-    /// Returns when the connection should be closed, because its keyspace has left this cluster.
-    pub(crate) async fn dismissed(&self) {
-        self.dismissal.notified().await;
+    /// Completes when the connection should be closed, because its keyspace has left this cluster.
+    /// The result ends its streams.
+    pub(crate) fn dismissed(&self) -> impl Future<Output = Status> + Send + use<> {
+        let dismissal = Arc::clone(&self.dismissal);
+        async move {
+            dismissal.cancelled().await;
+            departure(&[])
+        }
+    }
+
+    /// Notes that a request was rejected. The connection is closed once its keyspace has moved.
+    pub(in crate::service) fn follow_keyspace(&self) {
+        let (Some(reader), Some(credentials)) = (self.service.handle.reader(), &self.credentials)
+        else {
+            return;
+        };
+        let table = reader.keyspaces();
+        self.scope(table.of_client(&credentials.user).cloned());
+        if table
+            .tombstone(&credentials.user)
+            .is_some_and(|it| it.moved.is_some())
+        {
+            self.dismissal.cancel();
+        }
     }
 }
 
-/// Checks that a watch stream can continue, which was opened when its keyspace was `before`.
-pub(in crate::service) fn check_stream(
-    before: &Keyspace,
-    now: Option<&Keyspace>,
-) -> Result<(), Status> {
-    let now = now
-        .filter(|it| it.id == before.id)
-        .ok_or(errors::KEYSPACE_CHANGED)?;
-    now.check_serving().map_err(|error| Status::from(&error))?;
-    let is_same =
-        Arc::ptr_eq(&now.routing, &before.routing) || now.routing.owned == before.routing.owned;
-    is_same.then_some(()).ok_or(errors::KEYSPACE_CHANGED)
+/// The user of a watch stream, and the keyspace that it had when the stream was admitted.
+#[derive(Clone)]
+pub(in crate::service) struct Tenancy {
+    pub user: Arc<str>,
+    pub keyspace: Option<Arc<Keyspace>>,
+}
+
+impl Tenancy {
+    /// Checks that the stream can continue, and returns the current state of its keyspace.
+    pub(in crate::service) fn check<'a>(
+        &self,
+        table: &'a Keyspaces,
+    ) -> Result<Option<&'a Arc<Keyspace>>, Status> {
+        if let Some(tombstone) = table.tombstone(&self.user).filter(|it| it.moved.is_some()) {
+            return Err(tombstone.rejection().into());
+        }
+        let (before, now) = match (&self.keyspace, table.of_client(&self.user)) {
+            (None, None) if !table.confines(&self.user) => return Ok(None),
+            (Some(before), Some(now)) if before.id == now.id => (before, now),
+            _ => return Err(errors::KEYSPACE_CHANGED),
+        };
+        now.check_serving().map_err(|error| Status::from(&error))?;
+        let is_same =
+            Arc::ptr_eq(&now.routing, &before.routing) || now.routing.owned == before.routing.owned;
+        is_same.then_some(Some(now)).ok_or(errors::KEYSPACE_CHANGED)
+    }
 }
 
 impl Service {
     /// Starts the one thread that checks all keyspaces. It ends with the service.
-    pub(super) fn follow_departures(self: &Arc<Self>) {
+    pub(in crate::service) fn follow_departures(self: &Arc<Self>) {
         if self.follows_departures.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -87,12 +123,12 @@ impl Service {
     fn end_departed(&self, table: &Keyspaces, is_new: bool) {
         self.with_hub(|hub| {
             // A stream may have been admitted by a later table than this one.
-            let check = |before: &Keyspace| match table.is_older_than(before) {
-                true => None,
-                false => Some(check_stream(
-                    before,
-                    table.get(&before.name).map(Arc::as_ref),
-                )),
+            let check = |stream: &Tenancy| {
+                let is_later = stream
+                    .keyspace
+                    .as_ref()
+                    .is_some_and(|it| table.is_older_than(it));
+                (!is_later).then(|| stream.check(table).map(drop))
             };
             hub.check_keyspaces(is_new, check);
         });

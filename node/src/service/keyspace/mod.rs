@@ -2,27 +2,29 @@
 //!
 //! Two independent checks confine a client. `view` adds the keyspace's prefix to the request and
 //! strips it from the response. `kv/access.rs` then allows only keys with that prefix, so a mistake
-//! in `view` rejects a request and leaks nothing. `tenant` and `rate` enforce the limits. `routes`,
+//! in `view` rejects a request and leaks nothing. `tenant`, `rate` and `share` enforce the limits. `routes`,
 //! `moves` and `departures` serve keyspaces that have several partitions or change their cluster.
 
 mod departures;
+mod listing;
 mod moves;
 mod rate;
 mod routes;
+mod share;
 mod tenant;
 mod view;
 
-pub(super) use departures::check_stream;
+pub(super) use departures::Tenancy;
+pub(crate) use listing::Listed;
 pub(super) use routes::{departure, rejection};
-pub(super) use tenant::{Prepaid, Tenant, Tenants};
+pub(super) use tenant::{Cost, Prepaid, Tenant, Tenants};
 
 use super::call::Call;
 use super::errors::{Code, Status};
 use super::kv::{mismatch, propose};
 use super::permissions::Request;
-use quorate_base::feature_level::FeatureLevel;
-use quorate_kv::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, MoveStep, Stage, Usage};
-use quorate_kv::{self as kv, Op, Reader, Response, Revision};
+use quorate_kv::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, MoveStep};
+use quorate_kv::{self as kv, Op, Response};
 use std::sync::Arc;
 
 /// The keyspace of one request. Every method does nothing for a caller that has none.
@@ -35,41 +37,7 @@ impl Scope {
     }
 }
 
-/// Keyspaces with the space that each one uses, and the state of their cluster.
-pub struct Listing {
-    /// Ordered by name.
-    pub keyspaces: Vec<(Arc<Keyspace>, Usage)>,
-    /// The ID of the cluster.
-    pub cluster_id: u64,
-    /// The store's revision after the keyspaces were read.
-    pub revision: Revision,
-    /// The moves that are filling a keyspace of this cluster.
-    pub inbound_moves: Vec<u64>,
-}
-
 impl Call<'_> {
-    /// Lists the keyspace with this name, or all keyspaces.
-    pub async fn keyspaces(self, name: Option<&str>) -> Result<Listing, Status> {
-        let _room = self.enter(Request::KeyspaceListing).await?;
-        let reader = self.client.fresh_reader(Request::KeyspaceListing).await?;
-        let name = name.map(str::to_owned);
-        let measure = move || loop {
-            let listing = list(&reader, name.as_deref());
-            // A move compares the usage of a frozen keyspace, so a thaw must not come in between.
-            let table = reader.keyspaces();
-            let has_thawed = |(it, _): &(Arc<Keyspace>, Usage)| {
-                matches!(it.stage, Stage::Frozen { .. })
-                    && table
-                        .get(&it.name)
-                        .is_none_or(|now| now.generation != it.generation)
-            };
-            if !listing.keyspaces.iter().any(has_thawed) {
-                return Ok(listing);
-            }
-        };
-        self.client.offload(measure).await
-    }
-
     /// Creates, changes or removes a keyspace, and returns it.
     pub async fn change_keyspace(self, op: KeyspaceOp) -> Result<Arc<Keyspace>, Status> {
         self.manage_keyspace(op, || Ok(())).await
@@ -96,7 +64,7 @@ impl Call<'_> {
             .fresh_reader(Request::KeyspaceManagement)
             .await?;
         let level = reader.members().feature_level;
-        if level < FeatureLevel::KEYSPACES {
+        if level < op.level() {
             return Err(kv::Error::from(KeyspaceError::Level(level)).into());
         }
         check()?;
@@ -112,23 +80,6 @@ impl Call<'_> {
     }
 }
 
-fn list(reader: &Reader, name: Option<&str>) -> Listing {
-    let table = reader.keyspaces();
-    let measured = |it: &Arc<Keyspace>| (Arc::clone(it), reader.usage(it));
-    let filling = table
-        .moving()
-        .filter(|it| matches!(it.stage, Stage::Filling { .. }));
-    Listing {
-        keyspaces: match name {
-            None => table.all().map(measured).collect(),
-            Some(name) => table.get(name).map(measured).into_iter().collect(),
-        },
-        cluster_id: reader.members().cluster.id,
-        revision: reader.revision(),
-        inbound_moves: filling.map(|it| it.arrived_by).collect(),
-    }
-}
-
 /// Returns the log message for a change. The pages of a move have none.
 fn described(op: &KeyspaceOp) -> Option<&'static str> {
     Some(match op {
@@ -136,12 +87,16 @@ fn described(op: &KeyspaceOp) -> Option<&'static str> {
         KeyspaceOp::Remove { .. } => "removed a keyspace",
         KeyspaceOp::Compact { .. } => return None,
         KeyspaceOp::Move { step, .. } => match **step {
-            MoveStep::Prepare { .. } => "started to move a keyspace to this cluster",
-            MoveStep::Import { .. } => return None,
+            MoveStep::Prepare { .. } | MoveStep::PrepareExact { .. } => {
+                "started to move a keyspace to this cluster"
+            }
+            MoveStep::Import { .. } | MoveStep::ImportExact { .. } => return None,
             MoveStep::Freeze => "froze a keyspace to move it",
             MoveStep::Thaw => "thawed a keyspace",
             MoveStep::Seal { .. } => "moved a keyspace to another cluster",
-            MoveStep::Activate => "activated a keyspace that has moved to this cluster",
+            MoveStep::Activate | MoveStep::Serve { .. } => {
+                "activated a keyspace that has moved to this cluster"
+            }
             MoveStep::Discard => "canceled the move of a keyspace to this cluster",
         },
     })

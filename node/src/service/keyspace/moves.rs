@@ -28,11 +28,16 @@ impl Call<'_> {
         self.client.offload(read).await
     }
 
+    /// Returns a revision that no cluster can have reached by now.
+    pub(crate) fn unreached_revision(self) -> kv::Revision {
+        kv::revision_by(self.client.service.unix_ms())
+    }
+
     /// Takes a step of a move. `bytes` is the size that must fit before a target is prepared.
     pub async fn move_keyspace(self, op: KeyspaceOp, bytes: u64) -> Result<Arc<Keyspace>, Status> {
         let service = &self.client.service;
         let needed = bytes.max(quota::cost(&Op::Keyspace(op.clone())));
-        let is_start = matches!(&op, KeyspaceOp::Move { step, .. } if matches!(**step, MoveStep::Prepare { .. }));
+        let is_start = matches!(&op, KeyspaceOp::Move { step, .. } if matches!(**step, MoveStep::Prepare { .. } | MoveStep::PrepareExact { .. }));
         self.manage_keyspace(op, || service.check_target(needed, is_start))
             .await
     }

@@ -1,4 +1,4 @@
-//! A token bucket that holds one second of its rate.
+//! A token bucket that holds one second of its rate, and a fixed amount more.
 //!
 //! It stores the time at which it is full again. A request can take more than the bucket holds, and
 //! later requests wait for the difference, so that no request is too large ever to pass.
@@ -13,14 +13,34 @@ const DEBT_NS_MAX: u64 = 60 * SECOND_NS;
 pub(super) struct Bucket {
     per_second: u64,
     full_at_ns: u64,
+    extra: u64,
 }
 
 impl Bucket {
+    /// Returns a bucket that holds `extra` in addition to one second of its rate.
+    pub(super) fn with_extra(extra: u64) -> Self {
+        Self {
+            extra,
+            ..Self::default()
+        }
+    }
+
+    /// Returns how many nanoseconds remain until the bucket is no longer overdrawn.
+    pub(super) fn wait_ns(&mut self, per_second: u64, now_ns: u64) -> u64 {
+        self.follow(per_second);
+        self.full_at_ns
+            .saturating_sub(now_ns + SECOND_NS + self.duration_ns(self.extra))
+    }
+
+    fn duration_ns(&self, amount: u64) -> u64 {
+        let total_ns = amount.saturating_mul(SECOND_NS);
+        total_ns.checked_div(self.per_second).unwrap_or(0)
+    }
+
     /// Takes `amount`, and returns how many nanoseconds the request must wait. Returns `None`, and
     /// takes nothing, if that is longer than [`WAIT_NS_MAX`]. A rate of 0 is unlimited.
     pub(super) fn take(&mut self, amount: u64, per_second: u64, now_ns: u64) -> Option<u64> {
-        self.follow(per_second);
-        let wait_ns = self.full_at_ns.saturating_sub(now_ns + SECOND_NS);
+        let wait_ns = self.wait_ns(per_second, now_ns);
         (wait_ns <= WAIT_NS_MAX).then(|| {
             self.charge(amount, per_second, now_ns);
             wait_ns
@@ -30,12 +50,11 @@ impl Bucket {
     /// Takes `amount` for work that is already done.
     pub(super) fn charge(&mut self, amount: u64, per_second: u64, now_ns: u64) {
         self.follow(per_second);
-        let cost_ns = amount.saturating_mul(SECOND_NS).checked_div(per_second);
         let full_at_ns = self
             .full_at_ns
             .max(now_ns)
-            .saturating_add(cost_ns.unwrap_or(0));
-        self.full_at_ns = full_at_ns.min(now_ns + DEBT_NS_MAX);
+            .saturating_add(self.duration_ns(amount));
+        self.full_at_ns = full_at_ns.min(now_ns + self.duration_ns(self.extra) + DEBT_NS_MAX);
     }
 
     /// A new rate starts with a full bucket, so that raising a limit takes effect immediately.
@@ -77,6 +96,15 @@ mod tests {
         assert_eq!(bucket.take(1, 1000, 4000 * MS), Some(0));
         bucket.charge(u64::MAX, 1000, 4000 * MS);
         assert_eq!(bucket.take(1, 1000, 63_000 * MS), Some(0));
+    }
+
+    #[test]
+    fn a_request_of_the_extra_size_delays_no_other_one() {
+        let mut bucket = Bucket::with_extra(1_000_000);
+        assert_eq!(bucket.take(1_000_000, 1000, 0), Some(0));
+        assert_eq!(bucket.take(1000, 1000, 0), Some(0));
+        assert_eq!(bucket.take(1_000_000, 1000, 0), Some(0));
+        assert_eq!(bucket.take(1, 1000, 0), None);
     }
 
     #[test]

@@ -23,6 +23,12 @@ use tokio::sync::Semaphore;
 const RESPONSE_BYTES_PER_REQUEST: u64 = 64 << 10;
 /// More requests of one keyspace do not wait to be rejected, because they occupy admission slots.
 const WAITING_MAX: usize = 1024;
+/// A keyspace may have one lease for each of these bytes of its quota, which is a lease's memory.
+const QUOTA_BYTES_PER_LEASE: u64 = 512;
+/// Deletes with shorter bounds are accepted even from a keyspace that exceeds its share.
+const FREE_BOUNDS_BYTES: u64 = 16 << 10;
+/// A watch stream that waits for its rate checks this often whether the rate has changed.
+const EVENTS_WAIT_NS_MAX: u64 = 100_000_000;
 /// For this long after a limit has affected a request, the console shows that.
 const RECENT_NS: u64 = 10_000_000_000;
 
@@ -32,6 +38,8 @@ pub(in crate::service) struct Tenant {
     clock: Arc<dyn Clock>,
     requests: Mutex<Bucket>,
     written: Mutex<Bucket>,
+    /// Counts the bytes that watchers receive, and the history that is read for them.
+    watched: Mutex<Bucket>,
     waiting: Semaphore,
     /// The quota cost of the writes that are not applied yet.
     pending_bytes: AtomicU64,
@@ -41,12 +49,22 @@ pub(in crate::service) struct Tenant {
     pub(super) connections: Connections,
     requests_total: IntCounter,
     throttled_total: IntCounter,
+    watched_total: IntCounter,
     /// The last limit that has delayed or rejected a request, and the monotonic time of that.
     limited: Mutex<Option<(&'static str, u64)>>,
 }
 
 /// The tenants by keyspace name.
 pub(in crate::service) type Tenants = Mutex<BTreeMap<Arc<str>, Arc<Tenant>>>;
+
+/// What a write may add to the store.
+#[derive(Clone, Copy, Default)]
+pub(in crate::service) struct Cost {
+    pub quota_bytes: u64,
+    /// The bounds of deletions, which add to the history but not to the quota.
+    pub bounds_bytes: u64,
+    pub leases: u64,
+}
 
 /// Counts a write toward the quota until it is applied.
 pub(in crate::service) struct Pending(Arc<Tenant>, u64);
@@ -142,31 +160,60 @@ impl Scope {
         Ok(Prepaid(amount * RESPONSE_BYTES_PER_REQUEST))
     }
 
-    /// Applies the quota and the write rate to a write that may add `cost_bytes`.
+    /// Applies the quota, the share and the write rate to a write.
     pub(in crate::service) async fn admit_write(
         &self,
         service: &Service,
-        cost_bytes: u64,
+        cost: Cost,
     ) -> Result<Option<Pending>, Status> {
-        let Some((keyspace, tenant)) = self.0.as_ref().filter(|_| cost_bytes > 0) else {
+        let bytes = cost.quota_bytes + cost.bounds_bytes;
+        let Some((keyspace, tenant)) = self.0.as_ref().filter(|_| bytes > 0) else {
             return Ok(None);
         };
         let admit = async {
-            let mut pending = reserve_quota(&*service.reader()?, keyspace, tenant, cost_bytes);
+            let mut pending = service.reserve_space(keyspace, tenant, cost)?;
             if pending.is_none() {
                 // This member may not have applied a delete or a new quota yet.
                 service.handle.read_barrier().await?;
-                pending = reserve_quota(&*service.reader()?, keyspace, tenant, cost_bytes);
+                pending = service.reserve_space(keyspace, tenant, cost)?;
             }
             let Some(pending) = pending else {
                 tenant.note_limit("quota");
                 return Err(errors::keyspace_full());
             };
             let per_second = keyspace.settings.limits.write_bytes_per_second;
-            tenant.pace(&tenant.written, cost_bytes, per_second).await?;
+            tenant.pace(&tenant.written, bytes, per_second).await?;
             Ok(Some(pending))
         };
         Box::pin(admit).await
+    }
+
+    /// Waits until the keyspace's watchers are within their rate. Events are delayed, never dropped.
+    pub(in crate::service) async fn pace_watchers(&self, service: &Service) {
+        let Some((keyspace, tenant)) = &self.0 else {
+            return;
+        };
+        let remaining_ns = || {
+            let (per_second, now_ns) = (watch_rate(service, keyspace), tenant.clock.monotonic_ns());
+            tenant.watched.lock().wait_ns(per_second, now_ns)
+        };
+        while let wait_ns @ 1.. = remaining_ns() {
+            tenant.note_limit("rate");
+            let wait = Duration::from_nanos(wait_ns.min(EVENTS_WAIT_NS_MAX));
+            tenant.clock.timer(wait).await;
+        }
+    }
+
+    /// Counts bytes that were sent to a watcher, or that were read from the history for one.
+    pub(in crate::service) fn charge_watchers(&self, service: &Service, bytes: usize) {
+        if let Some((keyspace, tenant)) = &self.0 {
+            let (per_second, now_ns) = (watch_rate(service, keyspace), tenant.clock.monotonic_ns());
+            tenant.watched_total.inc_by(bytes as u64);
+            tenant
+                .watched
+                .lock()
+                .charge(bytes as u64, per_second, now_ns);
+        }
     }
 
     /// Counts the stored values that a translated write copies with `ignore_value`. A small request
@@ -222,26 +269,45 @@ fn copied_by_txn(reader: &Reader, txn: &Txn) -> u64 {
     branch(&txn.success).max(branch(&txn.failure))
 }
 
-fn reserve_quota(
-    reader: &Reader,
-    keyspace: &Keyspace,
-    tenant: &Arc<Tenant>,
-    cost_bytes: u64,
-) -> Option<Pending> {
-    let others = tenant
-        .pending_bytes
-        .fetch_add(cost_bytes, Ordering::Relaxed);
-    let pending = Pending(Arc::clone(tenant), cost_bytes);
-    let table = reader.keyspaces();
-    let quota_bytes = table
-        .current(keyspace)
-        .map_or(0, |it| it.settings.limits.quota_bytes);
-    let fits =
-        quota_bytes == 0 || reader.usage(keyspace).bytes + others + cost_bytes <= quota_bytes;
-    fits.then_some(pending)
+/// Returns the bytes per second for all watchers of a keyspace. A stream outlives a change of limits.
+fn watch_rate(service: &Service, keyspace: &Keyspace) -> u64 {
+    let table = service.handle.reader().map(|reader| reader.keyspaces());
+    let current = table.as_ref().and_then(|table| table.current(keyspace));
+    let limits = current.map_or(keyspace.settings.limits, |it| it.settings.limits);
+    limits
+        .requests_per_second
+        .saturating_mul(RESPONSE_BYTES_PER_REQUEST)
 }
 
 impl Service {
+    /// Returns `None` if the write does not fit into the keyspace's quota or its share.
+    fn reserve_space(
+        &self,
+        keyspace: &Keyspace,
+        tenant: &Arc<Tenant>,
+        cost: Cost,
+    ) -> Result<Option<Pending>, Status> {
+        let (reader, bytes) = (self.reader()?, cost.quota_bytes);
+        let added_bytes = bytes + tenant.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let pending = Pending(Arc::clone(tenant), bytes);
+        let table = reader.keyspaces();
+        let Some(keyspace) = table.current(keyspace) else {
+            return Ok(Some(pending));
+        };
+        let quota_bytes = keyspace.settings.limits.quota_bytes;
+        let is_within_quota = quota_bytes == 0 || bytes == 0 || {
+            let usage = reader.usage(keyspace);
+            usage.bytes + added_bytes <= quota_bytes
+                && (cost.leases == 0
+                    || (usage.leases + cost.leases) * QUOTA_BYTES_PER_LEASE <= quota_bytes)
+        };
+        let is_within_share = bytes == 0 && cost.bounds_bytes <= FREE_BOUNDS_BYTES
+            || self.share(&reader, keyspace).allows(added_bytes + cost.bounds_bytes)
+            // A full cluster gives its own error, and raises its alarm.
+            || self.shortage_for(bytes).is_some();
+        Ok((is_within_quota && is_within_share).then_some(pending))
+    }
+
     fn tenant(&self, keyspace: &Keyspace) -> Arc<Tenant> {
         let mut tenants = self.tenants.lock();
         if let Some(tenant) = tenants
@@ -260,7 +326,9 @@ impl Service {
             id: keyspace.id,
             clock: Arc::clone(&self.clock),
             requests: Mutex::default(),
-            written: Mutex::default(),
+            written: Mutex::new(Bucket::with_extra(self.config.request_bytes_max as u64)),
+            watched: Mutex::default(),
+            watched_total: metrics.keyspace_watched_bytes.with_label_values(&label),
             waiting: Semaphore::new(WAITING_MAX),
             pending_bytes: AtomicU64::new(0),
             held: Default::default(),
@@ -284,9 +352,15 @@ impl Service {
         let metrics = &self.metrics.server;
         for (name, tenant) in tenants.extract_if(.., |name, it| table.has_removed(name, it.id)) {
             tenant.connections.dismiss();
-            // Both series exist, because they were created with the tenant.
-            let _ = metrics.keyspace_requests.remove_label_values(&[&*name]);
-            let _ = metrics.keyspace_throttled.remove_label_values(&[&*name]);
+            let counters = [
+                &metrics.keyspace_requests,
+                &metrics.keyspace_throttled,
+                &metrics.keyspace_watched_bytes,
+            ];
+            // The series exist, because they were created with the tenant.
+            counters
+                .iter()
+                .for_each(|counter| _ = counter.remove_label_values(&[&*name]));
         }
     }
 
@@ -309,6 +383,9 @@ impl Service {
             &metrics.keyspace_keys,
             &metrics.keyspace_quota_bytes,
             &metrics.keyspace_watchers,
+            &metrics.keyspace_leases,
+            &metrics.keyspace_stored_bytes,
+            &metrics.keyspace_share_bytes,
         ];
         gauges.iter().for_each(|gauge| gauge.reset());
         for keyspace in table.all() {
@@ -317,11 +394,17 @@ impl Service {
             let usage = reader.usage(keyspace);
             let watchers = watchers.get(&keyspace.id).copied().unwrap_or(0);
             let quota_bytes = keyspace.settings.limits.quota_bytes;
-            for (gauge, value) in
-                gauges
-                    .iter()
-                    .zip([usage.bytes, usage.keys, quota_bytes, watchers])
-            {
+            let share = self.share(reader, keyspace);
+            let values = [
+                usage.bytes,
+                usage.keys,
+                quota_bytes,
+                watchers,
+                usage.leases,
+                share.used.stored_bytes,
+                share.allowed.stored_bytes,
+            ];
+            for (gauge, value) in gauges.iter().zip(values) {
                 let value = i64::try_from(value).unwrap_or(i64::MAX);
                 gauge.with_label_values(&[&*keyspace.name]).set(value);
             }

@@ -8,8 +8,8 @@ use crate::service::watch::types::{SharedEvent, Watch, WatchPayload, WatchRespon
 use bytes::Bytes;
 use quorate_kv::keyspace::{Keyspace, ROOT_PREFIX};
 use quorate_kv::{
-    Browse, DeleteRange, Event, Interval, KeyValue, Page, Put, RangeRequest, RangeResult, Revision,
-    Txn, TxnOp, TxnOpResult,
+    Browse, DeleteRange, Event, Interval, KeyValue, Page, Put, RangeRequest, RangeResult, Reader,
+    Revision, Txn, TxnOp, TxnOpResult,
 };
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(in crate::service) trait Inbound {
     fn add_prefix(&mut self, keyspace: &Keyspace);
 }
 
-/// A response whose keys lose the prefix.
+/// A response whose keys lose the prefix, and get the mod revisions that they had before a move.
 pub(in crate::service) trait Outbound {
     /// Returns the size of the keys and values. Fails on a key that is outside the keyspace.
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status>;
@@ -35,6 +35,14 @@ impl Scope {
     /// Translates a response to the client's keys, and counts its size toward the request rate.
     pub(in crate::service) fn outbound<T: Outbound>(&self, response: T) -> Result<T, Status> {
         self.outbound_prepaid(response, Prepaid::default())
+    }
+
+    /// Returns the state as the keyspace's clients may see it.
+    pub(in crate::service) fn confine(&self, reader: Arc<Reader>) -> Arc<Reader> {
+        match self.keyspace() {
+            Some(keyspace) => Arc::new(reader.confined_to(Arc::clone(keyspace))),
+            None => reader,
+        }
     }
 
     /// Translates a piece of a response whose size has been counted already.
@@ -156,6 +164,7 @@ impl Outbound for Bytes {
 
 impl Outbound for KeyValue {
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status> {
+        self.mod_revision.0 = keyspace.lineage.origins.shown(self.mod_revision.0);
         Ok(self.key.remove_prefix(keyspace)? + self.value.len() as u64)
     }
 }
@@ -197,13 +206,16 @@ impl Outbound for Event {
 
 impl Outbound for Page {
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status> {
+        for child in &mut self.children {
+            child.mod_revision.0 = keyspace.lineage.origins.shown(child.mod_revision.0);
+        }
         let keys = self.children.iter_mut().map(|child| &mut child.key);
         let keys = keys.chain(&mut self.next);
         keys.map(|key| key.remove_prefix(keyspace)).sum()
     }
 }
 
-/// Events do not count toward the request rate, because the write rate already bounds them.
+/// Events do not count toward the request rate, because watchers have a rate of their own.
 impl Outbound for WatchResponse {
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status> {
         if let WatchPayload::Events { events, .. } = &mut self.news {

@@ -9,11 +9,10 @@ use super::outbox::{Item, Outbox, Replay, Taken};
 use super::types::{EventList, NO_WATCHER, Watch, WatchPayload, WatchResponse};
 use crate::service::budget::{Held, Share};
 use crate::service::errors::Status;
+use crate::service::keyspace::Tenancy;
 use bytes::Bytes;
-use quorate_kv::keyspace::Keyspace;
 use quorate_kv::{Event, Interval, Revision};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 /// The memory of a watcher and its group, besides the keys.
@@ -42,8 +41,8 @@ pub struct Stream {
     held: Held,
     /// When it last reported progress unasked.
     reported_ms: u64,
-    /// Its client's keyspace when the stream was admitted.
-    keyspace: Option<Arc<Keyspace>>,
+    /// Set by its first watcher, if the client has a name.
+    tenancy: Option<Tenancy>,
 }
 
 impl Stream {
@@ -54,7 +53,7 @@ impl Stream {
             next_id: 0,
             held,
             reported_ms: now_ms,
-            keyspace: None,
+            tenancy: None,
         }
     }
 }
@@ -116,10 +115,8 @@ impl Hub {
         ]
     }
 
-    pub fn set_keyspace(&mut self, stream: u64, keyspace: &Arc<Keyspace>) {
-        self.stream(stream)
-            .keyspace
-            .get_or_insert_with(|| Arc::clone(keyspace));
+    pub fn set_tenancy(&mut self, stream: u64, tenancy: Tenancy) {
+        self.stream(stream).tenancy.get_or_insert(tenancy);
         self.has_unchecked = true;
     }
 
@@ -127,13 +124,13 @@ impl Hub {
     pub fn check_keyspaces(
         &mut self,
         have_changed: bool,
-        check: impl Fn(&Keyspace) -> Option<Result<(), Status>>,
+        check: impl Fn(&Tenancy) -> Option<Result<(), Status>>,
     ) {
         if !std::mem::take(&mut self.has_unchecked) && !have_changed {
             return;
         }
         for (number, stream) in &mut self.streams {
-            match stream.keyspace.as_deref().map(&check) {
+            match stream.tenancy.as_ref().map(&check) {
                 Some(Some(Err(error))) => {
                     stream.outbox.error.get_or_insert(error);
                     self.touched.insert(*number);
@@ -148,7 +145,7 @@ impl Hub {
     pub fn watchers_by_keyspace(&self) -> BTreeMap<u64, u64> {
         let mut counts = BTreeMap::new();
         for stream in self.streams.values() {
-            if let Some(keyspace) = &stream.keyspace {
+            if let Some(keyspace) = stream.tenancy.as_ref().and_then(|it| it.keyspace.as_ref()) {
                 *counts.entry(keyspace.id).or_default() += stream.ids.len() as u64;
             }
         }

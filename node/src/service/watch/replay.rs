@@ -23,12 +23,14 @@ pub struct LargeRevision {
     pub bytes: usize,
 }
 
-/// Reads revisions from `from` to at most `to`, while their events fit into `bytes_max`.
+/// Reads revisions from `from` to at most `to`, while their events fit into `bytes_max`. It adds
+/// the size of the events that it reads and the watcher does not want to `skipped_bytes`.
 pub fn read(
     reader: &Reader,
     watch: &Watch,
     (from, to): (Revision, Revision),
     bytes_max: usize,
+    skipped_bytes: &mut usize,
 ) -> Result<Replayed, kv::Error> {
     let mut cursor = reader.cursor(from)?;
     let (mut events, mut bytes, mut revisions) = (Vec::new(), 0, 0);
@@ -40,7 +42,7 @@ pub fn read(
         if revisions == REPLAY_REVISIONS_MAX || !cursor.advance(to) {
             break;
         }
-        let (found, count, found_bytes) = wanted(&cursor, watch, bytes_max - bytes)?;
+        let (found, count, found_bytes) = wanted(&cursor, watch, bytes_max - bytes, skipped_bytes)?;
         if found_bytes > bytes_max - bytes {
             let has_progressed = before >= from;
             return Ok(match has_progressed {
@@ -71,6 +73,7 @@ fn wanted(
     cursor: &Cursor,
     watch: &Watch,
     bytes_max: usize,
+    skipped_bytes: &mut usize,
 ) -> Result<(Vec<Event>, usize, usize), kv::Error> {
     let (mut events, mut count, mut bytes) = (Vec::new(), 0, 0);
     let mut add = |event: Event| {
@@ -85,6 +88,8 @@ fn wanted(
             if bytes <= bytes_max {
                 events.push(event);
             }
+        } else {
+            *skipped_bytes += event.bytes();
         }
     };
     cursor.writes(|write| match write {

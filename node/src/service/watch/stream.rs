@@ -12,11 +12,11 @@ use super::types::{NO_WATCHER, SharedEvent, Watch, WatchPayload, WatchResponse};
 use crate::service::budget::{Held, Share};
 use crate::service::call::{Call, Client, Service};
 use crate::service::errors::{self, Code, Status};
-use crate::service::keyspace::Prepaid;
-use crate::service::keyspace::{Scope, check_stream};
+use crate::service::keyspace::{Scope, Tenancy};
 use crate::service::permissions::Request;
 use crate::service::response::{List, Lists, PIECE_BYTES, Source};
 use quorate_base::env::threads::spawn;
+use quorate_kv::auth::ROOT;
 use quorate_kv::{self as kv, Event, PLACEHOLDER, Reader, Revision};
 use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};
@@ -134,28 +134,43 @@ impl WatchStream {
         if id(self.scope.get_or_init(|| scope.clone())) != id(&scope) {
             return Err(errors::KEYSPACE_CHANGED);
         }
-        let Some(first) = self.scope.get().and_then(Scope::keyspace) else {
-            return Ok(());
-        };
-        if client.is_metered {
-            scope.admit_request().await?;
+        if scope.keyspace().is_some() {
+            if client.is_metered {
+                scope.admit_request().await?;
+            }
+            scope.inbound(watch);
+            client.authorize(&*client.service.reader()?, Request::Watch(&watch.interval))?;
         }
-        scope.inbound(watch);
-        client.authorize(&*client.service.reader()?, Request::Watch(&watch.interval))?;
-        (client.service.hub.lock()).set_keyspace(self.number, first);
+        if let Some(tenancy) = self.tenancy() {
+            client.service.hub.lock().set_tenancy(self.number, tenancy);
+            client.service.follow_departures();
+        }
         Ok(())
     }
 
+    /// Returns `None` before the first watcher, and for a client that no keyspace can confine.
+    fn tenancy(&self) -> Option<Tenancy> {
+        let credentials = self
+            .client
+            .credentials
+            .as_ref()
+            .filter(|it| &*it.user != ROOT)?;
+        Some(Tenancy {
+            user: Arc::clone(&credentials.user),
+            keyspace: self.scope.get()?.keyspace().cloned(),
+        })
+    }
+
     /// Returns the state as this stream's client may see it. Unlike a permission, a keyspace is
-    /// checked for as long as the stream lasts, because its prefix can pass to another tenant.
+    /// checked for as long as the stream lasts, because a client can join or leave one.
     fn confine(&self, reader: Arc<Reader>) -> Result<Arc<Reader>, Status> {
-        let Some(own) = self.scope.get().and_then(Scope::keyspace) else {
+        let Some(tenancy) = self.tenancy() else {
             return Ok(reader);
         };
-        let current = reader.keyspace_of(self.client.credentials.as_ref());
-        check_stream(own, current.as_deref())?;
-        let current = current.ok_or(errors::KEYSPACE_CHANGED)?;
-        Ok(Arc::new(reader.confined_to(current)))
+        Ok(match tenancy.check(&reader.keyspaces())? {
+            Some(current) => Arc::new(reader.confined_to(Arc::clone(current))),
+            None => reader,
+        })
     }
 
     /// Ends a watcher, if there is one of this ID.
@@ -186,6 +201,9 @@ impl WatchStream {
     async fn next_with(&self, takes_pieces: bool) -> Result<(Vec<WatchResponse>, Lists), Status> {
         let (service, unsent) = (&self.client.service, &self.client.unsent);
         loop {
+            if let Some(scope) = self.scope.get() {
+                scope.pace_watchers(service).await;
+            }
             let next = poll_fn(|task| {
                 let current = service.watched_revision();
                 service
@@ -214,8 +232,9 @@ impl WatchStream {
                 continue;
             }
             let scope = self.scope.get().filter(|it| it.keyspace().is_some());
-            if scope.is_some() {
-                self.confine(service.reader()?)?;
+            match (service.reader(), scope) {
+                (Err(_), None) => {}
+                (reader, _) => drop(self.confine(reader?)?),
             }
             if !lists.lists.is_empty() {
                 return Ok((responses, lists));
@@ -223,7 +242,11 @@ impl WatchStream {
             let events = responses.iter().map(|it| it.events().len() as u64);
             service.metrics.server.events.inc_by(events.sum());
             return match scope {
-                Some(scope) => Ok((scope.outbound(responses)?, lists)),
+                Some(scope) => {
+                    let events = responses.iter().flat_map(WatchResponse::events);
+                    scope.charge_watchers(service, events.map(|it| it.event.bytes()).sum());
+                    Ok((scope.outbound(responses)?, lists))
+                }
                 None => Ok((responses, lists)),
             };
         }
@@ -248,7 +271,7 @@ impl WatchStream {
             Ok(Replayed::Large(large)) => {
                 service.metrics.server.events.inc_by(large.count as u64);
                 let scope = self.scope.get().cloned().unwrap_or_default();
-                scope.charge_response(large.bytes as u64, Prepaid::default());
+                scope.charge_watchers(service, large.bytes);
                 let source = Source::Events(large.events, watch);
                 lists
                     .lists
@@ -300,12 +323,15 @@ impl WatchStream {
             };
             let reader = self.confine(reader)?;
             let read = move || {
-                Ok((
-                    replay::read(&reader, &watch, revisions, bytes_max),
-                    reserved,
-                ))
+                let mut skipped_bytes = 0;
+                let read = replay::read(&reader, &watch, revisions, bytes_max, &mut skipped_bytes);
+                Ok(((read, reserved), skipped_bytes))
             };
-            match self.client.offload(read).await? {
+            let (read, skipped_bytes) = self.client.offload(read).await?;
+            if let Some(scope) = self.scope.get() {
+                scope.charge_watchers(service, skipped_bytes);
+            }
+            match read {
                 (Ok(Replayed::Large(large)), reserved) => {
                     drop(reserved);
                     if takes_pieces && large.bytes > whole_bytes_max {

@@ -58,6 +58,8 @@ fn decode<T: serde::de::DeserializeOwned>(value: &serde_json::Value) -> serde_js
     serde_json::from_str(&value.to_string())
 }
 
+pub use objects::keyspace::LABEL_KEYSPACE;
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The world is not as the step assumed; the next pass reads it again.

@@ -24,7 +24,8 @@ use super::unused::Pods;
 use super::{Error, lives, slots};
 use crate::certificates::{Asked, Encryption, Problem};
 use crate::crd::{
-    ANNOTATION_RESTARTED_AT, ANNOTATION_ROTATE_CERTIFICATES, FINALIZER, KvCluster, TlsMode, TlsSpec,
+    ANNOTATION_REPLACE_CLUSTER, ANNOTATION_RESTARTED_AT, ANNOTATION_ROTATE_CERTIFICATES, FINALIZER,
+    KvCluster, TlsMode, TlsSpec,
 };
 use crate::ids::{ObjectUid, Slot, UnixMs};
 use crate::observed::{
@@ -72,6 +73,7 @@ impl Kubernetes {
         let tls = self
             .tls_in_force((&names, &cluster.spec.tls), &mut secrets, there, now_s)
             .await;
+        let secrets = self.hold_rotation(&cluster, secrets, now_s).await;
         let lives = (&slots, &pods, &nodes);
         let encryption = encryption(&secrets, (&cluster, &names, &tls), (&record, lives), now_s);
         let membership = self.read_membership(&record, &slots, &nodes).await;
@@ -537,6 +539,10 @@ fn object_view(object: &KvCluster, left: bool, keyspaces: Seen<Vec<String>>) -> 
         orphans: deleting && (orphans || left),
         finalizer: object.finalizers().iter().any(|name| name == FINALIZER),
         keyspaces,
+        is_replaced: object
+            .annotations()
+            .get(ANNOTATION_REPLACE_CLUSTER)
+            .is_some_and(|it| it == "true"),
         requests_stay: false,
         unreadable: None,
     }

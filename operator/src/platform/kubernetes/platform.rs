@@ -24,7 +24,7 @@ use crate::observed::Seen;
 use crate::plan::Step;
 use crate::platform::members::Members;
 use crate::reconcile::Platform;
-use crate::validate::SettingsCheck;
+use crate::validate::{FieldError, SettingsCheck};
 
 pub struct Kubernetes {
     pub(super) client: Client,
@@ -158,6 +158,10 @@ impl Platform for Kubernetes {
 
     async fn read(&self) -> Result<Option<KvCluster>, Error> {
         self.read_cluster().await
+    }
+
+    async fn objection(&self, cluster: &KvCluster) -> Result<Option<FieldError>, Error> {
+        self.abandoned_tenant(cluster).await
     }
 
     async fn observe(&mut self, cluster: KvCluster) -> Result<Observation, Error> {

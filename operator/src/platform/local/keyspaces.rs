@@ -12,12 +12,14 @@ use tokio::time::{Instant, sleep};
 
 use super::manifest::{self as local_manifest, Manifest};
 use super::{Ended, Ports, Until};
-use crate::crd::{FINALIZER, KvClusterStatus, KvKeyspace, RetentionPolicy};
-use crate::keyspace::{self, Cluster, Home, Observed, Problem, Reason, Step};
+use crate::crd::{FINALIZER, KvClusterStatus, KvKeyspace, KvKeyspaceStatus, RetentionPolicy};
+use crate::keyspace::{self, Cluster, Home, Observed, Reason, Step};
 use crate::manifest;
 use crate::platform::io::now;
+use crate::platform::keyspace_pass::{Applied, Host, reconcile};
 use crate::platform::keyspaces::{Contact, apply};
-use crate::platform::members::{Error, Members};
+use crate::platform::kubernetes::Error;
+use crate::platform::members::Members;
 use crate::seen::Seen;
 
 const SOON: Duration = Duration::from_millis(50);
@@ -65,9 +67,12 @@ pub(super) fn read(manifest: &Manifest, clusters: &[String]) -> Result<Vec<KvKey
 
 fn check(keyspace: &KvKeyspace, manifest: &Manifest, clusters: &[String]) -> Result<(), String> {
     let (name, spec) = (keyspace.name_any(), &keyspace.spec);
-    if !spec.client_secrets.is_empty() || spec.when_deleted == RetentionPolicy::Delete {
+    if !spec.client_secrets.is_empty()
+        || spec.credentials_revision.is_some()
+        || spec.when_deleted == RetentionPolicy::Delete
+    {
         return Err(
-            "spec.clientSecrets and `whenDeleted: Delete` need Kubernetes; remove them".into(),
+            "spec.credentialsRevision, spec.clientSecrets and `whenDeleted: Delete` need Kubernetes; remove them".into(),
         );
     }
     keyspace::validate(keyspace)?;
@@ -134,52 +139,73 @@ async fn pass(
     clusters: &BTreeMap<String, Sighting>,
     report: &mut impl FnMut(KeyspaceProgress<'_>),
 ) -> Option<String> {
-    let (name, mut keyspace) = (keyspace.name_any(), keyspace.clone());
-    let (mut observed, mut contacts) = (Observed::default(), BTreeMap::new());
-    for (cluster, sighting) in clusters {
-        let (home, contact) = observe(cluster, sighting, &name).await;
-        observed.homes.insert(cluster.clone(), home);
-        contacts.insert(cluster.clone(), contact);
-    }
-    let mut plan = keyspace::Plan::default();
-    plan.problems
-        .extend(clusters.keys().filter_map(|it| observed.stored(it).err()));
-    if plan.problems.is_empty() {
-        keyspace.status.get_or_insert_default().partitions = keyspace::rediscovered(&observed);
-        if keyspace::validate(&keyspace).is_ok() {
-            // This stands for the pass that records a new partition or a move.
-            keyspace.status.get_or_insert_default().partitions =
-                keyspace::placed(&keyspace, &observed);
-        }
-        plan = keyspace::plan(&keyspace, &observed);
-    }
-    let mut tell = |plan: &keyspace::Plan| {
-        let (status, reason) = keyspace::status(&keyspace, (&observed, plan), now());
-        let message = status.conditions.first().filter(|_| !reason.is_settled());
-        let message = message.map(|it| it.message.clone());
-        report(KeyspaceProgress::Keyspace(
-            &name,
-            &status,
-            message.as_deref(),
-        ));
-        message
+    let contacts = BTreeMap::new();
+    let mut host = LocalHost {
+        clusters,
+        contacts,
+        report,
     };
-    if plan.steps.iter().any(Step::is_move) {
-        tell(&plan);
-    }
-    for step in plan.steps.clone() {
-        let Step::Call(call) = step else { continue };
-        let (reason, message) = match apply(&mut contacts, &call).await {
-            Ok(()) => continue,
-            Err(Error::NotYet(why)) => (Reason::Moving, format!("{why}.")),
-            Err(error) => (Reason::StepFailed, format!("{error}.")),
-        };
-        plan.problems.push(Problem { reason, message });
-    }
-    if !plan.problems.is_empty() {
+    let pass = match reconcile(&mut host, keyspace.clone()).await {
+        Ok(pass) => pass?,
+        Err(error) => return Some(error.to_string()),
+    };
+    if !pass.reason.is_settled() && !pass.steps.iter().any(|(_, outcome)| outcome.is_ok()) {
         sleep(IDLE).await;
     }
-    tell(&plan)
+    unsettled(&pass.status).map(str::to_owned)
+}
+
+/// Returns the message of the condition `Ready`, unless the keyspace matches its spec.
+fn unsettled(status: &KvKeyspaceStatus) -> Option<&str> {
+    let settled = [Reason::Ready, Reason::Suspended].map(Reason::name);
+    let ready = status.conditions.first()?;
+    (!settled.contains(&&*ready.reason)).then_some(&ready.message)
+}
+
+struct LocalHost<'a, R> {
+    clusters: &'a BTreeMap<String, Sighting>,
+    contacts: BTreeMap<String, Contact<Ports>>,
+    report: &'a mut R,
+}
+
+impl<R: FnMut(KeyspaceProgress<'_>)> Host for LocalHost<'_, R> {
+    async fn observe(&mut self, keyspace: &mut KvKeyspace) -> Result<Observed, Error> {
+        let mut observed = Observed {
+            needs_all_homes: true,
+            now_ms: now().0,
+            ..Observed::default()
+        };
+        for (cluster, sighting) in self.clusters {
+            let (home, contact) = observe(cluster, sighting, &keyspace.name_any()).await;
+            observed.homes.insert(cluster.clone(), home);
+            self.contacts.insert(cluster.clone(), contact);
+        }
+        keyspace.status = Some(KvKeyspaceStatus {
+            partitions: keyspace::rediscovered(&observed),
+            ..KvKeyspaceStatus::default()
+        });
+        Ok(observed)
+    }
+
+    async fn apply(&mut self, _: &mut KvKeyspace, step: &Step) -> Result<Applied, Error> {
+        match step {
+            Step::Call(call) => Ok(apply(&mut self.contacts, call).await?),
+            other => Err(Error::Refused(format!(
+                "the step {} needs Kubernetes",
+                other.name()
+            ))),
+        }
+    }
+
+    async fn publish(
+        &mut self,
+        keyspace: &mut KvKeyspace,
+        status: &KvKeyspaceStatus,
+    ) -> Result<(), Error> {
+        let name = keyspace.name_any();
+        (self.report)(KeyspaceProgress::Keyspace(&name, status, unsettled(status)));
+        Ok(())
+    }
 }
 
 async fn observe(name: &str, sighting: &Sighting, keyspace: &str) -> (Home, Contact<Ports>) {
@@ -207,6 +233,9 @@ async fn observe(name: &str, sighting: &Sighting, keyspace: &str) -> (Home, Cont
     let cluster = Cluster {
         is_deleting: false,
         exists: true,
+        rest: None,
+        trusted: Vec::new(),
+        grace_ms: 0,
         // Local clusters have no CA, so they all belong to one pool.
         authority: Some(String::new()),
         archived: status

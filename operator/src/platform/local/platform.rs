@@ -275,6 +275,7 @@ impl Platform for Local {
             orphans: false,
             finalizer: true,
             keyspaces: Seen::Known(Vec::new()),
+            is_replaced: false,
             requests_stay: true,
             unreadable: self.unreadable.clone(),
         };

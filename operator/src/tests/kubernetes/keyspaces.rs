@@ -13,7 +13,7 @@ use super::passes::{ALLOWED, Operator, condition, message, names};
 use super::sets::{Around, CALL_FAULTS, apply_cluster_with, edit, now_s};
 use crate::keyspace::Reason;
 use crate::platform::kubernetes::Clock;
-use crate::platform::kubernetes::keyspace::Keyspaces;
+use crate::platform::kubernetes::keyspace::{Keyspaces, Turns};
 use crate::tests::settings::member_settings;
 
 async fn serving<'a>(around: &'a Around, client_tls: Value) -> Operator<'a> {
@@ -49,20 +49,27 @@ fn delete(around: &Around, resource: &str, name: &str) {
     store.mark_deleted(&path, &live);
 }
 
-/// Runs enough passes for any change, and returns the last reason, or `None` after the deletion.
-async fn settle(around: &Around) -> Option<Reason> {
-    let keyspaces = Keyspaces {
+fn keyspaces(around: &Around) -> Keyspaces {
+    Keyspaces {
         client: around.api.client(),
         namespace: NAMESPACE.to_owned(),
         domain: None,
         settings: member_settings,
         clock: Clock::default(),
-    };
+        turns: Turns::default(),
+    }
+}
+
+/// Runs enough passes for any change, and returns the last reason, or `None` after the deletion.
+async fn settle(around: &Around) -> Option<Reason> {
+    let keyspaces = keyspaces(around);
     let mut reason = None;
     for _ in 0..8 {
         match keyspaces.reconcile("shop").await {
             Ok(None) => return collect_garbage(around),
-            Ok(Some(pass)) if pass.reason.is_settled() => return Some(pass.reason),
+            Ok(Some(pass)) if pass.reason.is_settled() && pass.steps.is_empty() => {
+                return Some(pass.reason);
+            }
             Ok(Some(pass)) => reason = Some(pass.reason),
             Err(_) => reason = Some(Reason::StepFailed),
         }
@@ -200,7 +207,7 @@ async fn copies_follow_the_spec_and_foreign_secrets_are_not_touched() {
     let key = read("shop-credentials", "tls.key");
     assert_eq!(read("first", "etcd-client.key"), key);
     change(&around, copy("root"));
-    assert_eq!(settle(&around).await, Some(Reason::StepFailed));
+    assert_eq!(settle(&around).await, Some(Reason::NameConflict));
     change(&around, copy("second"));
     assert_eq!(settle(&around).await, Some(Reason::Ready));
     assert!(!names(&around, "secrets").contains(&"first".to_owned()));
@@ -262,7 +269,7 @@ async fn a_foreign_secret_is_never_used_as_the_shared_ca() {
     let around = Around::new().await;
     let mut operator = serving(&around, json!({})).await;
     let before = around.api.store().all("secrets");
-    let tls = json!({"client": {"authoritySecretName": "orders-peer-ca"}});
+    let tls = json!({"client": {"authoritySecretName": "root"}});
     edit(&around, &json!({"spec": {"tls": tls}}));
     for _ in 0..3 {
         operator.try_pass().await;
@@ -270,4 +277,121 @@ async fn a_foreign_secret_is_never_used_as_the_shared_ca() {
     let conditions = around.api.store().all("kvclusters")["orders"]["status"].to_string();
     assert!(conditions.contains("is not a shared CA"), "{conditions}");
     assert_eq!(around.api.store().all("secrets"), before);
+}
+
+#[tokio::test]
+async fn a_cluster_is_replaced_underneath_a_keyspace_that_keeps_its_certificate() {
+    let around = Around::new().await;
+    let mut operator = pool(&around).await;
+    apply(&around, json!({}));
+    settle(&around).await;
+    let certificate = entry(&around.api.store(), "shop-credentials", "tls.crt");
+    delete(&around, "kvclusters", "orders");
+    operator.passes(10).await;
+    assert!(message(&around, "Reconciling").contains("quorate.dev/replace-cluster=true"));
+    edit(
+        &around,
+        &json!({"metadata": {"annotations": {"quorate.dev/replace-cluster": "true"}}}),
+    );
+    operator.converged().await;
+    assert_eq!(names(&around, "kvclusters"), Vec::<String>::new());
+    assert_eq!(settle(&around).await, Some(Reason::ClusterNotFound));
+    assert_eq!(
+        entry(&around.api.store(), "shop-credentials", "tls.crt"),
+        certificate
+    );
+}
+
+#[tokio::test]
+async fn h85_a_tenant_that_a_restore_revives_is_revoked() {
+    let around = Around::new().await;
+    pool(&around).await;
+    apply(&around, json!({"whenDeleted": "Delete"}));
+    settle(&around).await;
+    let revoked = async || {
+        keyspaces(&around)
+            .revoke_strays("orders")
+            .await
+            .unwrap()
+            .unwrap()
+            .0
+    };
+    assert_eq!(revoked().await, Vec::<String>::new());
+    let archived = around.group().keyspaces.clone();
+    delete(&around, "kvkeyspaces", "shop");
+    assert_eq!(settle(&around).await, None);
+    around.group().keyspaces = archived;
+    assert_eq!(revoked().await, ["shop"]);
+    assert_eq!(clients(&around), Some(Vec::new()));
+}
+
+#[tokio::test]
+async fn a_higher_credentials_revision_replaces_the_only_client() {
+    let around = Around::new().await;
+    pool(&around).await;
+    apply(&around, json!({}));
+    settle(&around).await;
+    let leaked = handshake(&around).common_name.unwrap();
+    change(&around, json!({"credentialsRevision": 1}));
+    assert_eq!(settle(&around).await, Some(Reason::Ready));
+    let current = handshake(&around).common_name.unwrap();
+    assert_ne!(current, leaked);
+    assert_eq!(clients(&around), Some(vec![current]));
+}
+
+#[tokio::test]
+async fn h86_a_rotation_keeps_the_old_ca_while_a_tenant_depends_on_it() {
+    let around = Around::new().await;
+    let mut operator = pool(&around).await;
+    apply(&around, json!({}));
+    settle(&around).await;
+    let annotations = json!({"quorate.dev/rotate-certificates": "ca,token=1,grace=0s"});
+    edit(&around, &json!({"metadata": {"annotations": annotations}}));
+    // The keyspace gets one turn for each phase.
+    for _ in 0..2 {
+        operator.passes(80).await;
+        assert!(message(&around, "TLSReady").contains("such as shop"));
+        handshake(&around);
+        settle(&around).await;
+    }
+    operator.passes(80).await;
+    assert_eq!(condition(&around, "TLSReady").1, "Ready");
+    handshake(&around);
+}
+
+#[tokio::test]
+async fn h87_a_cluster_that_leaves_its_pool_keeps_its_tenants_and_the_key_of_the_pool() {
+    let around = Around::new().await;
+    let mut operator = pool(&around).await;
+    apply(&around, json!({}));
+    settle(&around).await;
+    let (tls, secrets) = (
+        json!({"client": {"authoritySecretName": null}}),
+        json!([{"name": "kamaji", "format": "Kamaji"}]),
+    );
+    edit(
+        &around,
+        &json!({"spec": {"tls": tls, "clientSecrets": secrets}}),
+    );
+    let status = || around.api.store().all("kvclusters")["orders"]["status"].to_string();
+    operator.passes(20).await;
+    assert!(
+        status().contains("KvKeyspace shop has a partition here"),
+        "{}",
+        status()
+    );
+    handshake(&around);
+    delete(&around, "kvkeyspaces", "shop");
+    assert_eq!(settle(&around).await, None);
+    operator.passes(20).await;
+    assert!(
+        status().contains("Rotate this cluster's client CA"),
+        "{}",
+        status()
+    );
+    assert!(!names(&around, "secrets").contains(&"kamaji".to_owned()));
+    let annotations = json!({"quorate.dev/rotate-certificates": "ca,token=1,grace=0s"});
+    edit(&around, &json!({"metadata": {"annotations": annotations}}));
+    operator.passes(80).await;
+    assert!(names(&around, "secrets").contains(&"kamaji".to_owned()));
 }

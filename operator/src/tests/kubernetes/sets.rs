@@ -633,8 +633,8 @@ impl Admin for Node {
         &self,
         request: Request<keyspace_pb::ListRequest>,
     ) -> Answer<keyspace_pb::ListResponse> {
-        let found = (self.quorum()?.keyspaces.get(&request.get_ref().name)).cloned();
-        let keyspaces = Vec::from_iter(found);
+        let mut keyspaces = Vec::from_iter(self.quorum()?.keyspaces.values().cloned());
+        keyspaces.retain(|it| ["", &it.name].contains(&&*request.get_ref().name));
         Ok(Response::new(keyspace_pb::ListResponse {
             keyspaces,
             ..Default::default()

@@ -3,7 +3,7 @@
 //! Compiled twice: into the tests, and into the example that prints the document.
 
 /// Hazards of the catalogue.
-pub const HAZARDS: u8 = 82;
+pub const HAZARDS: u8 = 87;
 
 /// One hazard.
 pub struct Row {
@@ -176,6 +176,8 @@ const HAZARD: &str = "operator/src/tests/kubernetes/hazards.rs";
 const CERTIFICATES: &str = "operator/src/tests/kubernetes/certificates.rs";
 const MARKS: &str = "operator/src/tests/kubernetes/marks.rs";
 const OBJECTS: &str = "operator/src/tests/kubernetes/objects.rs";
+const MOVES: &str = "operator/src/tests/keyspace_crashes.rs";
+const TENANTS: &str = "operator/src/tests/kubernetes/keyspaces.rs";
 const BACKUP: &str = "operator/src/tests/kubernetes/backup.rs";
 const RESTORE: &str = "operator/src/tests/kubernetes/restore.rs";
 const CONVERGENCE: &str = "operator/src/tests/convergence.rs";
@@ -677,5 +679,31 @@ pub const ROWS: &[Row] = &[
         &[Fault::Refused, Fault::ReadFails], &[
         elsewhere(BACKUP, "h82_cluster_without_backup_needs_no_permission_for_cron_jobs"),
         elsewhere(BACKUP, "h82_rejected_or_unreadable_cron_job_delays_no_update"),
+    ]),
+    row(83, "A crash during a move leaves a copy that no status names, or clients without a Service",
+        "the status names the target first, and the Service follows in the pass that activates it",
+        &[Fault::CrashAtEffect, Fault::SpecFlip], &[
+        test(MOVES, "h83_a_move_ends_where_the_spec_says_despite_a_crash_at_any_write", "MoveUnrecorded"),
+        test(MOVES, "h83_a_move_ends_where_the_spec_says_despite_a_crash_at_any_write", "ServiceWaits"),
+    ]),
+    row(84, "A partition switches to a restored copy while its cluster still accepts writes",
+        "the old cluster must be deleted, hibernated, or known not to serve the partition",
+        &[Fault::ReadFails], &[
+        test("operator/src/tests/keyspaces.rs", "h84_a_partition_switches_to_a_restored_copy_only_once_its_cluster_has_stopped", "SwitchesWhileUnreachable"),
+    ]),
+    row(85, "A restore gives a deleted tenant its access back",
+        "certificates that no KvKeyspace has are revoked in every cluster of a pool",
+        &[Fault::Wipe], &[
+        test(TENANTS, "h85_a_tenant_that_a_restore_revives_is_revoked", "StraysKept"),
+    ]),
+    row(86, "A cluster drops a CA that a tenant still uses",
+        "each phase of a rotation waits for the CAs that the keyspaces report",
+        &[Fault::SpecFlip], &[
+        test(TENANTS, "h86_a_rotation_keeps_the_old_ca_while_a_tenant_depends_on_it", "CaDroppedUnderTenant"),
+    ]),
+    row(87, "A cluster leaves its pool, and cuts off its tenants or reveals the pool's key",
+        "the spec is invalid while the cluster has partitions, and a shared key is never copied",
+        &[Fault::SpecFlip], &[
+        test(TENANTS, "h87_a_cluster_that_leaves_its_pool_keeps_its_tenants_and_the_key_of_the_pool", "PoolLeftWithTenants"),
     ]),
 ];

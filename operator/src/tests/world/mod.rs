@@ -477,6 +477,7 @@ impl World {
             orphans: false,
             finalizer: self.finalizer,
             keyspaces: Seen::Known(Vec::new()),
+            is_replaced: false,
             requests_stay: self.requests_stay,
             unreadable: None,
         }

@@ -1,17 +1,20 @@
 //! Tenants that each use one key, in both clusters, and check these properties:
 //!
 //! - `move-keeps`: a read returns the last acknowledged write or one whose outcome is unknown, with
-//!   its create revision and version, and no lease ends before the time that was promised.
+//!   its revisions and its version, and no lease ends before the time that was promised.
 //! - `one-home`: the cluster that a key has left does not serve it. A writer picks either cluster,
 //!   so a second home would break the first property.
-//! - `revisions-rise`: after a move, the key's mod revision is above every revision seen before.
+//!   Below feature level 4, a move gives the key a new mod revision instead.
+//! - `revisions-rise`: after a move, the revision is above every revision seen before.
 
 use super::{MOVED, Pair, ROUTED, any_serving};
 use crate::nodes::permissions::caller;
+use crate::nodes::world::World;
 use crate::violation::{Violation, ensure};
 use bytes::Bytes;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::sim::Tape;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::{DeleteRange, Interval, KeyValue, LeaseId, Put, RangeRequest, RangeResult};
 use quorate_node::client::{Client, Terms};
 use quorate_node::sim::{Status, errors};
@@ -39,6 +42,8 @@ pub struct Writer {
     /// A lease, and the time until which it was promised.
     lease: Option<(LeaseId, u64)>,
     count: u64,
+    /// Whether both clusters were at feature level 4, without a move, before its first response.
+    moves_exactly: bool,
 }
 
 pub fn start(worlds: &Pair) -> Vec<Arc<Mutex<Option<Writer>>>> {
@@ -72,6 +77,7 @@ impl Writer {
             floor: 0,
             lease: None,
             count: 0,
+            moves_exactly: false,
         }
     }
 
@@ -81,6 +87,15 @@ impl Writer {
             _ => tape.below(2) as usize,
         };
         self.count += 1;
+        let is_ready = |world: &Arc<World>| {
+            let readers = Vec::from_iter(world.machines.iter().filter_map(|it| it.reader()));
+            let levels = readers.iter().map(|it| it.members().feature_level);
+            levels.max() >= Some(FeatureLevel::LINEAGES)
+                && readers.iter().all(|it| it.keyspaces().moving().len() == 0)
+                && readers.len() == world.machines.len()
+        };
+        self.moves_exactly =
+            self.moves_exactly || self.home.is_none() && worlds.iter().all(is_ready);
         // A prefix can change its partition only while it has no key.
         let deletes = tape.chance(if self.keyspace == ROUTED { 700 } else { 200 });
         match tape.below(10) {
@@ -171,20 +186,17 @@ impl Writer {
             if has_moved { "one-home" } else { "move-keeps" },
             what,
         );
-        let kept = |it: &KeyValue| (it.create_revision, it.version);
+        let is_kept = |(now, before): (&KeyValue, &KeyValue)| {
+            let is_rewritten = !self.moves_exactly && now.mod_revision.0 > self.floor;
+            (now.create_revision, now.version) == (before.create_revision, before.version)
+                && (now.mod_revision == before.mod_revision || is_rewritten)
+        };
         let same = found
             .as_ref()
             .zip(self.last_read.as_ref())
             .filter(|(a, b)| a.value == b.value);
-        observer.ensure(
-            same.is_none_or(|(a, b)| kept(a) == kept(b)),
-            "move-keeps",
-            what,
-        );
-        let has_risen = found
-            .as_ref()
-            .is_none_or(|it| it.mod_revision.0 > self.floor);
-        observer.ensure(has_risen, "revisions-rise", what);
+        observer.ensure(same.is_none_or(is_kept), "move-keeps", what);
+        observer.ensure(revision.0 > self.floor, "revisions-rise", what);
         (self.value, self.last_read) = (value, found);
         Some(())
     }

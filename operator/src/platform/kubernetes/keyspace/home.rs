@@ -13,7 +13,7 @@ use super::super::{Error, Kubernetes, lives};
 use super::Keyspaces;
 use crate::crd::{KvCluster, KvClusterStatus, TlsSpec};
 use crate::ids::Slot;
-use crate::keyspace::{Cluster, Home};
+use crate::keyspace::{Cluster, Home, Reason};
 use crate::observed::{NodeState, Seen};
 use crate::platform::keyspaces::Contact;
 use crate::platform::members::{Members, Security};
@@ -30,13 +30,17 @@ pub(super) struct Connected {
 }
 
 impl Keyspaces {
+    pub(super) fn platform(&self, cluster: &str) -> Kubernetes {
+        let (client, domain) = (self.client.clone(), self.domain.clone());
+        Kubernetes::new(client, &self.namespace, cluster, domain, self.settings)
+    }
+
     pub(super) async fn read_home(
         &self,
         keyspace: &str,
         cluster: &str,
     ) -> (Home, Option<Connected>) {
-        let (client, domain) = (self.client.clone(), self.domain.clone());
-        let platform = Kubernetes::new(client, &self.namespace, cluster, domain, self.settings);
+        let platform = self.platform(cluster);
         let cluster = match platform.read_cluster().await {
             Ok(Some(cluster)) => cluster,
             Ok(None) => return (Home::Missing, None),
@@ -50,7 +54,20 @@ impl Keyspaces {
         };
         let backup = cluster.status.as_ref().and_then(|it| it.backup.as_ref());
         let archived = backup.and_then(|it| it.last_revision).unwrap_or(0);
+        let restore = cluster
+            .spec
+            .bootstrap
+            .as_ref()
+            .and_then(|it| it.restore.as_ref());
+        let is_standby = restore.is_some_and(|it| it.follow) && !record.is_bootstrapped();
+        let phase = cluster.status.as_ref().and_then(|it| it.phase.as_deref());
+        let has_stopped = cluster.spec.hibernate && phase == Some("Hibernated");
         let found = Cluster {
+            rest: is_standby
+                .then_some(Reason::Standby)
+                .or(has_stopped.then_some(Reason::Hibernated)),
+            trusted: connected.authorities.trusted_client_cas(),
+            grace_ms: connected.authorities.client_grace_s().saturating_mul(1000),
             archived: cluster.spec.archive().map(|_| archived),
             endpoints: Vec::new(),
             is_deleting: cluster.metadata.deletion_timestamp.is_some(),

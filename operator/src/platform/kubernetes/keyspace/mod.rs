@@ -1,30 +1,37 @@
-//! One pass over a `KvKeyspace`: read, plan, apply the steps, and publish the status.
+//! The Kubernetes side of a pass over a `KvKeyspace`.
 //!
-//! `home.rs` reads the cluster of a partition, and `objects.rs` compares and writes the
-//! Services and Secrets. Nothing is kept between passes, so a keyspace holds no connection.
+//! `home.rs` reads the cluster of a partition, and `objects.rs` compares and writes the Services and
+//! Secrets. `turns.rs` limits the moves, `strays.rs` revokes revived tenants, and `tenants.rs` finds
+//! the keyspaces of a cluster. A keyspace holds no connection between passes.
 //!
 //! Must not know: the planner's rules, the queue.
 
 mod home;
 mod objects;
+mod strays;
+mod tenants;
+mod turns;
+
+pub use turns::Turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
+use quorate_api::keyspace::v1::Stage;
 use serde_json::json;
 
 use self::objects::Objects;
 use super::access::call;
 use super::apply::{merge, post};
 use super::names::PodAddresses;
-use super::{Clock, Error, Kubernetes};
+use super::{Clock, Error};
 use crate::crd::{FINALIZER, KvCluster, KvKeyspace, KvKeyspaceStatus};
-use crate::keyspace::{Observed, Problem, Reason, Step, clusters_named, plan, status};
-use crate::plan::Requeue;
+use crate::ids::UnixMs;
+use crate::keyspace::{Call, Observed, Step, clusters_named};
+use crate::platform::keyspace_pass::{self, Applied, Host, Pass};
 use crate::platform::keyspaces::{self, Contact};
-use crate::seen::Seen;
 use crate::validate::SettingsCheck;
 
 /// The keyspaces of one namespace.
@@ -35,28 +42,91 @@ pub struct Keyspaces {
     pub domain: Option<String>,
     pub settings: SettingsCheck,
     pub clock: Clock,
+    pub turns: Turns,
 }
 
-pub struct Pass {
-    /// The resource with the status that it had before the pass.
-    pub keyspace: KvKeyspace,
-    pub status: KvKeyspaceStatus,
-    pub reason: Reason,
-    pub steps: Vec<(Step, Result<(), Error>)>,
+/// What a pass has read, for its steps.
+struct Reading<'a> {
+    keyspaces: &'a Keyspaces,
+    contacts: BTreeMap<String, Contact<PodAddresses>>,
+    objects: Objects,
+    observed: Observed,
 }
 
-impl Pass {
-    pub fn requeue(&self) -> Requeue {
-        let has_moved =
-            |(step, outcome): &(Step, Result<(), Error>)| step.is_move() && outcome.is_ok();
-        match self.reason {
-            _ if self.steps.iter().any(has_moved) => Requeue::Now,
-            Reason::Ready | Reason::Suspended => Requeue::Idle,
-            Reason::Updating | Reason::Moving | Reason::Deleting | Reason::Unreachable => {
-                Requeue::Soon
-            }
-            _ => Requeue::Refused,
+impl Host for Reading<'_> {
+    async fn observe(&mut self, keyspace: &mut KvKeyspace) -> Result<Observed, Error> {
+        let (own, names) = (
+            keyspace.name_any(),
+            self.keyspaces.clusters_to_read(keyspace).await?,
+        );
+        let read = join_all(names.iter().map(|it| self.keyspaces.read_home(&own, it))).await;
+        let (mut observed, mut clusters) = (Observed::default(), BTreeMap::new());
+        for (name, (home, connected)) in names.into_iter().zip(read) {
+            clusters.extend(connected.map(|it| (name.clone(), it)));
+            observed.homes.insert(name, home);
         }
+        observed.now_ms = self.now().0;
+        self.objects = self
+            .keyspaces
+            .compare_objects(keyspace, &observed, &clusters)
+            .await?;
+        self.objects.describe(keyspace, &mut observed);
+        self.contacts = clusters
+            .into_iter()
+            .map(|(name, it)| (name, it.contact))
+            .collect();
+        self.observed = observed.clone();
+        Ok(observed)
+    }
+
+    async fn apply(&mut self, keyspace: &mut KvKeyspace, step: &Step) -> Result<Applied, Error> {
+        match step {
+            Step::AddFinalizer => self.keyspaces.finalize(keyspace, true).await?,
+            Step::DropFinalizer => self.keyspaces.finalize(keyspace, false).await?,
+            Step::EnsureObject(id) => self.keyspaces.ensure_object(&self.objects, id).await?,
+            Step::Call(call) => return self.call(keyspace, call).await,
+        }
+        Ok(Applied::Done)
+    }
+
+    async fn publish(
+        &mut self,
+        keyspace: &mut KvKeyspace,
+        status: &KvKeyspaceStatus,
+    ) -> Result<(), Error> {
+        if keyspace.status.as_ref() == Some(status) {
+            return Ok(());
+        }
+        let mut updated = keyspace.clone();
+        updated.status = Some(status.clone());
+        updated.metadata.managed_fields = None;
+        let (api, name, params) = (self.keyspaces.api(), keyspace.name_any(), post());
+        let write = api.replace_status(&name, &params, &updated);
+        *keyspace = call("the status cannot be written", write).await?;
+        Ok(())
+    }
+
+    fn now(&self) -> UnixMs {
+        self.keyspaces.clock.now()
+    }
+}
+
+impl Reading<'_> {
+    async fn call(&mut self, keyspace: &KvKeyspace, call: &Call) -> Result<Applied, Error> {
+        let Call::Move { from, order, .. } = call else {
+            return Ok(keyspaces::apply(&mut self.contacts, call).await?);
+        };
+        let key = format!("{}/{}", self.keyspaces.namespace, keyspace.name_any());
+        // A partition that is down, and a cancellation, do not wait for a turn.
+        let source = self.observed.stored(from).ok().flatten();
+        if order.is_wanted && source.is_some_and(|it| it.stage() == Stage::Active) {
+            self.keyspaces.turns.take(&key, self.now())?;
+        }
+        let outcome = keyspaces::apply(&mut self.contacts, call).await;
+        if !matches!(outcome, Ok(Applied::Unfinished)) {
+            self.keyspaces.turns.end(&key);
+        }
+        Ok(outcome?)
     }
 }
 
@@ -68,54 +138,16 @@ impl Keyspaces {
     /// Returns `None` if the resource no longer exists.
     pub async fn reconcile(&self, name: &str) -> Result<Option<Pass>, Error> {
         let doing = format!("KvKeyspace {}/{name} cannot be read", self.namespace);
-        let Some(mut keyspace) = call(&doing, self.api().get_opt(name)).await? else {
+        let Some(keyspace) = call(&doing, self.api().get_opt(name)).await? else {
             return Ok(None);
         };
-        let names = self.clusters_to_read(&keyspace).await?;
-        let read = join_all(names.iter().map(|it| self.read_home(name, it))).await;
-        let (mut observed, mut clusters) = (Observed::default(), BTreeMap::new());
-        for (name, (home, connected)) in names.into_iter().zip(read) {
-            clusters.extend(connected.map(|it| (name.clone(), it)));
-            observed.homes.insert(name, home);
-        }
-        observed.now_ms = self.clock.now().0;
-        let objects = self
-            .compare_objects(&keyspace, &observed, &clusters)
-            .await?;
-        (observed.objects_due, observed.lacks_signer) = (objects.due(), objects.lacks_signer);
-        observed.orphans =
-            objects.are_orphaned || keyspace.finalizers().iter().any(|it| it == "orphan");
-        let contacts = clusters.into_iter().map(|(name, it)| (name, it.contact));
-        let mut contacts = BTreeMap::from_iter(contacts);
-        let mut plan = plan(&keyspace, &observed);
-        let mut steps = Vec::new();
-        for step in &plan.steps {
-            let done = self.apply(&mut keyspace, (&mut contacts, &objects), step);
-            steps.push((step.clone(), done.await));
-        }
-        for (step, outcome) in &steps {
-            match outcome {
-                Ok(()) if *step == Step::DropFinalizer => return Ok(None),
-                // The next pass reads what has changed.
-                Ok(()) | Err(Error::Conflict(_)) => {}
-                Err(Error::NotYet(why)) => plan.problems.push(Problem {
-                    reason: Reason::Moving,
-                    message: format!("{why}."),
-                }),
-                Err(error) => plan.problems.push(Problem {
-                    reason: Reason::StepFailed,
-                    message: format!("{error}. It is retried automatically."),
-                }),
-            }
-        }
-        let (status, reason) = status(&keyspace, (&observed, &plan), self.clock.now());
-        self.publish(&keyspace, &status).await?;
-        Ok(Some(Pass {
-            keyspace,
-            status,
-            reason,
-            steps,
-        }))
+        let mut reading = Reading {
+            keyspaces: self,
+            contacts: BTreeMap::new(),
+            objects: Objects::default(),
+            observed: Observed::default(),
+        };
+        keyspace_pass::reconcile(&mut reading, keyspace).await
     }
 
     /// Before a partition is created, every cluster of the pool must show that it lacks it.
@@ -140,20 +172,6 @@ impl Keyspaces {
         Ok(names)
     }
 
-    async fn apply(
-        &self,
-        keyspace: &mut KvKeyspace,
-        (contacts, objects): (&mut BTreeMap<String, Contact<PodAddresses>>, &Objects),
-        step: &Step,
-    ) -> Result<(), Error> {
-        match step {
-            Step::AddFinalizer => self.finalize(keyspace, true).await,
-            Step::DropFinalizer => self.finalize(keyspace, false).await,
-            Step::Call(call) => Ok(keyspaces::apply(contacts, call).await?),
-            Step::EnsureObject(id) => self.ensure_object(keyspace, objects, id).await,
-        }
-    }
-
     async fn finalize(&self, keyspace: &mut KvKeyspace, is_wanted: bool) -> Result<(), Error> {
         let mut finalizers = keyspace.finalizers().to_vec();
         finalizers.retain(|it| it != FINALIZER);
@@ -171,43 +189,5 @@ impl Keyspaces {
             .await?
             .metadata;
         Ok(())
-    }
-
-    async fn publish(&self, keyspace: &KvKeyspace, status: &KvKeyspaceStatus) -> Result<(), Error> {
-        if keyspace.status.as_ref() == Some(status) {
-            return Ok(());
-        }
-        let mut updated = keyspace.clone();
-        updated.status = Some(status.clone());
-        updated.metadata.managed_fields = None;
-        let (api, name, params) = (self.api(), keyspace.name_any(), post());
-        let write = api.replace_status(&name, &params, &updated);
-        call("the status cannot be written", write).await.map(drop)
-    }
-}
-
-impl Kubernetes {
-    /// Returns the KvKeyspaces that keep a cluster from being deleted. Other clusters have none.
-    pub(super) async fn blocking_keyspaces(&self, cluster: &KvCluster) -> Seen<Vec<String>> {
-        let is_in_pool = cluster.spec.tls.client.authority_secret_name.is_some();
-        if cluster.metadata.deletion_timestamp.is_none() || !is_in_pool {
-            return Seen::Known(Vec::new());
-        }
-        let api: Api<KvKeyspace> = Api::namespaced(self.client.clone(), &self.namespace);
-        let params = ListParams::default();
-        let all = match call("the KvKeyspaces cannot be listed", api.list(&params)).await {
-            Ok(list) => list.items,
-            // The CRD is not installed.
-            Err(Error::Conflict(_)) => Vec::new(),
-            Err(error) => return Seen::Unknown(error.to_string()),
-        };
-        let blocks = |keyspace: &&KvKeyspace| {
-            let wanted = keyspace.spec.partitions.iter().map(|it| &it.cluster);
-            let places = keyspace.status.iter().flat_map(|it| &it.partitions);
-            let used = places.flat_map(|it| it.moving_to.iter().chain([&it.cluster]));
-            keyspace.metadata.deletion_timestamp.is_none()
-                && wanted.chain(used).any(|it| *it == self.name)
-        };
-        Seen::Known(all.iter().filter(blocks).map(|it| it.name_any()).collect())
     }
 }

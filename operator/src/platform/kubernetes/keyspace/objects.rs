@@ -18,7 +18,7 @@ use super::super::tls::TenantCredentials;
 use super::super::{Error, drift};
 use super::Keyspaces;
 use super::home::Connected;
-use crate::crd::{ClientSecretSpec, KvKeyspace};
+use crate::crd::{ClientSecretSpec, CredentialsStatus, KvKeyspace};
 use crate::keyspace::{Home, Observed, client_name, credentials_name, placed, validate};
 
 #[derive(Default)]
@@ -26,13 +26,29 @@ pub(super) struct Objects {
     rendered: Vec<Object>,
     /// The objects that exist, by ID.
     live: BTreeMap<String, Value>,
-    pub lacks_signer: bool,
+    credentials: Option<CredentialsStatus>,
+    lacks_signer: bool,
     /// Whether the garbage collector has released the objects of a deleted keyspace.
-    pub are_orphaned: bool,
+    are_orphaned: bool,
 }
 
 impl Objects {
-    pub fn due(&self) -> Vec<String> {
+    /// Adds what the planner needs to know about the objects.
+    pub fn describe(&self, keyspace: &KvKeyspace, observed: &mut Observed) {
+        let is_foreign = |(_, live): &(&String, &Value)| {
+            let metadata = serde_json::from_value(live["metadata"].clone());
+            !metadata.is_ok_and(|it| render::owns(keyspace, &it))
+        };
+        let foreign = self.live.iter().filter(is_foreign);
+        observed.foreign_objects = foreign.map(|(id, _)| id.clone()).collect();
+        observed.objects_due = self.due();
+        observed.credentials.clone_from(&self.credentials);
+        observed.lacks_signer = self.lacks_signer;
+        observed.orphans =
+            self.are_orphaned || keyspace.finalizers().iter().any(|it| it == "orphan");
+    }
+
+    fn due(&self) -> Vec<String> {
         let differs = |object: &&Object| match (&object.body, self.live.get(&object.id)) {
             (Some(body), Some(live)) => !drift::is_as_rendered(live, body, &object.digest),
             (wanted, live) => wanted.is_some() || live.is_some(),
@@ -52,6 +68,11 @@ impl Keyspaces {
         let stored = self.read_secret(&credentials_name(keyspace)).await?;
         let mut objects = Objects {
             are_orphaned: (stored.iter()).any(|it| render::is_orphaned(keyspace, &it.metadata)),
+            credentials: TenantCredentials::authorities(
+                stored
+                    .as_ref()
+                    .filter(|it| render::owns(keyspace, &it.metadata)),
+            ),
             ..Objects::default()
         };
         if keyspace.metadata.deletion_timestamp.is_some() || validate(keyspace).is_err() {
@@ -121,30 +142,16 @@ impl Keyspaces {
         Ok(objects)
     }
 
-    async fn read_secret(&self, name: &str) -> Result<Option<Secret>, Error> {
+    pub(super) async fn read_secret(&self, name: &str) -> Result<Option<Secret>, Error> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
         let doing = format!("Secret {name} cannot be read");
         call(&doing, secrets.get_opt(name)).await
     }
 
-    pub(super) async fn ensure_object(
-        &self,
-        keyspace: &KvKeyspace,
-        objects: &Objects,
-        id: &str,
-    ) -> Result<(), Error> {
+    pub(super) async fn ensure_object(&self, objects: &Objects, id: &str) -> Result<(), Error> {
         let wanted = objects.rendered.iter().find(|object| object.id == id);
         let wanted = wanted.ok_or_else(|| Error::Conflict(format!("{id} was not rendered")))?;
         let live = objects.live.get(id).map(|it| &it["metadata"]);
-        let is_ours = |metadata: &Value| {
-            serde_json::from_value(metadata.clone()).is_ok_and(|it| render::owns(keyspace, &it))
-        };
-        if live.is_some_and(|it| !is_ours(it)) {
-            return Err(Error::Refused(format!(
-                "{id} exists and does not belong to this keyspace. Remove it, or choose another \
-                 name"
-            )));
-        }
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.client.clone(), &self.namespace, &wanted.resource);
         let Some(body) = &wanted.body else {

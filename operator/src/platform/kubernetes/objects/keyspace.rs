@@ -15,7 +15,7 @@ use crate::crd::{KvKeyspace, PartitionSpec};
 use crate::keyspace::{credentials_name, service_name};
 
 /// Label of every object of a keyspace: the keyspace's name.
-const LABEL_KEYSPACE: &str = "quorate.dev/keyspace";
+pub const LABEL_KEYSPACE: &str = "quorate.dev/keyspace";
 
 fn metadata(keyspace: &KvKeyspace, name: String) -> ObjectMeta {
     let instance = keyspace.name_any();
@@ -43,8 +43,11 @@ fn metadata(keyspace: &KvKeyspace, name: String) -> ObjectMeta {
 /// Whether the object was made for a keyspace of this name, and has no owner now.
 pub(in super::super) fn is_orphaned(keyspace: &KvKeyspace, object: &ObjectMeta) -> bool {
     let label = object.labels.as_ref().and_then(|it| it.get(LABEL_KEYSPACE));
-    let has_no_owner = object.owner_references.as_ref().is_none_or(Vec::is_empty);
-    has_no_owner && label.is_some() && label == keyspace.metadata.name.as_ref()
+    has_no_owner(object) && label.is_some() && label == keyspace.metadata.name.as_ref()
+}
+
+pub(in super::super) fn has_no_owner(object: &ObjectMeta) -> bool {
+    object.owner_references.as_ref().is_none_or(Vec::is_empty)
 }
 
 pub(in super::super) fn owns(keyspace: &KvKeyspace, object: &ObjectMeta) -> bool {

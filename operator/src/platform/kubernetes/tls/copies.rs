@@ -13,7 +13,7 @@ use super::super::platform::Kubernetes;
 use super::store::{Secrets, annotation, entry};
 use super::{BUNDLE, KEY, LEAF, credentials_name};
 use crate::certificates::{Use, sec1_pem};
-use crate::crd::ClientSecretSpec;
+use crate::crd::{ClientSecretFormat, ClientSecretSpec};
 
 impl Kubernetes {
     /// Nothing until the credentials are there and are this cluster's.
@@ -49,6 +49,19 @@ impl Kubernetes {
             if is_copy && there.is_some_and(|it| names.own(&it.metadata)) {
                 surplus.insert(name.to_owned());
             }
+        }
+        if specs
+            .iter()
+            .any(|it| it.format == ClientSecretFormat::Kamaji)
+            && let Some(pool) = self
+                .pool_of(names, signer)
+                .await
+                .map_err(|it| it.to_string())?
+        {
+            return Err(format!(
+                "the format Kamaji would reveal the key of the shared CA in Secret {pool}. Rotate \
+                 this cluster's client CA first"
+            ));
         }
         let signer = signer.kept();
         let others = String::from_utf8_lossy(bundle).replace(&signer.certificate_pem, "");

@@ -52,6 +52,26 @@ pub(super) fn extra_names(names: &Names, spec: &TlsSpec) -> Vec<String> {
 }
 
 impl Kubernetes {
+    /// Returns the Secret of the pool that a CA comes from. A CA is named after its Secret.
+    pub(super) async fn pool_of(
+        &self,
+        names: &Names,
+        authority: &Authority,
+    ) -> Result<Option<String>, Error> {
+        let first_word = authority
+            .facts
+            .common_name
+            .as_deref()
+            .and_then(|it| it.split(' ').next());
+        let Some((name, _)) = first_word.and_then(|it| it.rsplit_once('.')) else {
+            return Ok(None);
+        };
+        let (name, secret) = (name.to_owned(), self.read_secret(name).await?);
+        let is_other = name != names.cluster && annotation(secret.as_ref(), SHARED).is_some();
+        let shared = Shared { name, secret };
+        Ok((is_other || shared.holds(Some(authority))).then_some(shared.name))
+    }
+
     /// Returns the shared CA. If it is missing or equals `current`, it is generated first.
     pub(super) async fn take_shared(
         &self,

@@ -55,6 +55,8 @@ pub(super) struct Managed {
     pub(super) phase: Phase,
     /// The CA of the cluster's pool, which `current` is or will become a copy of.
     pub(super) shared: Option<Shared>,
+    /// The keyspaces that are not ready for the next phase of the rotation.
+    pub(super) held_for: Vec<String>,
 }
 
 impl Secrets {
@@ -238,6 +240,7 @@ impl Managed {
             leaf_secret,
             credentials_secret,
             shared: None,
+            held_for: Vec::new(),
         })
     }
 

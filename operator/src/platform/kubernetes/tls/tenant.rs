@@ -3,13 +3,16 @@
 //! Must not know: how its Secret is written.
 
 use k8s_openapi::api::core::v1::Secret;
+use quorate_api::tls::{Certificate, files};
 
 use super::effect::life_s;
 use super::store::{Secrets, entry};
-use super::view::parse;
+use super::view::{grace_s, parse};
 use super::{BUNDLE, KEY, LEAF};
-use crate::certificates::{Authorities, IssueError, Use, common_signer, renew_at_s};
-use crate::crd::TlsSpec;
+use crate::certificates::{Authorities, IssueError, Phase, Use, common_signer, renew_at_s};
+use crate::crd::{CredentialsStatus, KvKeyspace, TlsSpec};
+use crate::ids::UnixMs;
+use crate::keyspace::depends_on_old_ca;
 
 /// The content of a keyspace's credentials Secret, in PEM form.
 #[derive(Clone, PartialEq, Eq)]
@@ -25,6 +28,23 @@ impl TenantCredentials {
             bundle: entry(secret, BUNDLE)?.to_vec(),
             leaf: entry(secret, LEAF)?.to_vec(),
             key: entry(secret, KEY)?.to_vec(),
+        })
+    }
+
+    pub fn common_name(secret: Option<&Secret>) -> Option<String> {
+        parse(secret)?.common_name
+    }
+
+    /// Returns the CAs that a Secret names.
+    pub fn authorities(secret: Option<&Secret>) -> Option<CredentialsStatus> {
+        let bundle = files::certificates(BUNDLE, entry(secret, BUNDLE)?).ok()?;
+        let subjects = bundle
+            .iter()
+            .filter_map(|it| Some(Certificate::parse(it).ok()?.subject));
+        Some(CredentialsStatus {
+            issuer: parse(secret)?.issuer,
+            trusted: subjects.collect(),
+            ..CredentialsStatus::default()
         })
     }
 
@@ -62,6 +82,53 @@ impl TenantCredentials {
             leaf: issued.certificate_pem.into_bytes(),
             key: issued.key_pem.into_bytes(),
         }))
+    }
+}
+
+impl Secrets {
+    /// Returns the subjects of the client CAs that the members are told to trust.
+    pub(in super::super) fn trusted_client_cas(&self) -> Vec<String> {
+        let offered = authorities(self).offered().into_iter();
+        offered.map(|it| it.facts.subject.clone()).collect()
+    }
+
+    /// Returns the time that applications get in each phase of a rotation of the client CA.
+    pub(in super::super) fn client_grace_s(&self) -> i64 {
+        self.managed
+            .get(&Use::Client)
+            .map_or(0, |kept| grace_s(kept, Use::Client))
+    }
+
+    /// Returns whether the members of a pool's cluster trust two client CAs.
+    pub(in super::super) fn is_rotating_in_pool(&self) -> bool {
+        let kept = self.managed.get(&Use::Client);
+        kept.is_some_and(|it| {
+            it.shared.is_some() && matches!(it.phase, Phase::TrustBoth | Phase::NewLeaves)
+        })
+    }
+
+    /// Notes the keyspaces for which a rotation must stay in its phase.
+    pub(in super::super) fn hold_for(&mut self, tenants: &[KvKeyspace], now_s: i64) {
+        let since = UnixMs(
+            now_s
+                .saturating_sub(self.client_grace_s())
+                .saturating_mul(1000),
+        );
+        let Some(kept) = self.managed.get_mut(&Use::Client) else {
+            return;
+        };
+        let unexpired = kept
+            .current
+            .as_ref()
+            .filter(|it| now_s < it.facts.not_after_s);
+        let Some((old, new)) = unexpired.zip(kept.next.as_ref()) else {
+            return;
+        };
+        let dropped = (kept.phase == Phase::NewLeaves).then_some(&*old.facts.subject);
+        let held = tenants
+            .iter()
+            .filter(|it| depends_on_old_ca(it, &new.facts.subject, dropped, since));
+        kept.held_for = held.filter_map(|it| it.metadata.name.clone()).collect();
     }
 }
 

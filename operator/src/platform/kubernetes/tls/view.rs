@@ -92,7 +92,6 @@ pub(in super::super) fn view(secrets: &Secrets, around: &Around) -> BTreeMap<Use
 
 fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
     let secret = kept.leaf_secret.as_ref();
-    let authority = kept.authority_secret.as_ref();
     let told = |authority: &Authority| AuthorityFacts {
         subject: authority.facts.subject.clone(),
         not_before_s: authority.facts.not_before_s,
@@ -121,11 +120,6 @@ fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
             ..leaf
         });
     }
-    let number = |key: &str| annotation(authority, key).and_then(|text| text.parse::<i64>().ok());
-    let grace_s = match of {
-        Use::Peer => 0,
-        Use::Client => number(GRACE).unwrap_or(CLIENT_GRACE_S),
-    };
     Facts {
         now_s: around.now_s,
         phase: kept.phase,
@@ -140,7 +134,23 @@ fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
         members: reports(ports, (of, &bundle), around),
         bundle,
         request: request(kept, around.asked),
-        held_until_s: number(SINCE).unwrap_or(0).saturating_add(grace_s),
+        held_until_s: number(kept, SINCE)
+            .unwrap_or(0)
+            .saturating_add(grace_s(kept, of)),
+        held_for: kept.held_for.clone(),
+    }
+}
+
+fn number(kept: &Managed, key: &str) -> Option<i64> {
+    annotation(kept.authority_secret.as_ref(), key)?
+        .parse()
+        .ok()
+}
+
+pub(super) fn grace_s(kept: &Managed, of: Use) -> i64 {
+    match of {
+        Use::Peer => 0,
+        Use::Client => number(kept, GRACE).unwrap_or(CLIENT_GRACE_S),
     }
 }
 

@@ -1,0 +1,101 @@
+//! Prints the keyspaces and the tombstones for `quorate keyspace list`.
+
+use quorate_api::keyspace::v1 as pb;
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::output::{Printer, size};
+use crate::text::printable;
+
+pub fn tombstones(printer: &Printer, all: &[pb::Tombstone]) -> Result<(), Failure> {
+    let describe = |it: &pb::Tombstone| {
+        let cause = if it.move_id == 0 { "removed" } else { "moved" };
+        let row = vec![it.client.clone(), it.keyspace.clone(), cause.to_owned()];
+        (
+            row,
+            json!({"client": it.client, "keyspace": it.keyspace, "cause": cause}),
+        )
+    };
+    let (rows, documents): (_, Vec<Value>) = all.iter().map(describe).unzip();
+    printer.records(
+        &["CLIENT", "KEYSPACE", "CAUSE"],
+        rows,
+        &json!({ "tombstones": documents }),
+    )
+}
+
+pub fn keyspaces(printer: &Printer, keyspaces: &[pb::Keyspace]) -> Result<(), Failure> {
+    let heading = [
+        "NAME",
+        "STATE",
+        "KEYS",
+        "LEASES",
+        "SIZE",
+        "QUOTA",
+        "REQUESTS/S",
+        "WRITES/S",
+        "CLIENTS",
+        "STORED",
+    ];
+    let (rows, documents): (_, Vec<Value>) = keyspaces.iter().map(describe).unzip();
+    for full in keyspaces
+        .iter()
+        .filter(|it| it.stage() == pb::Stage::Active && !it.full_reason.is_empty())
+    {
+        eprintln!(
+            "Warning: keyspace {} rejects writes, because {}.",
+            full.name,
+            printable(&full.full_reason)
+        );
+    }
+    printer.records(&heading, rows, &json!({ "keyspaces": documents }))
+}
+
+/// Returns the table row and the JSON object of a keyspace.
+fn describe(keyspace: &pb::Keyspace) -> (Vec<String>, Value) {
+    let settings = keyspace.settings.clone().unwrap_or_default();
+    let bytes = |bytes: u64| size(i64::try_from(bytes).unwrap_or(i64::MAX));
+    let limit = |limit: u64, shown: String| if limit == 0 { "-".to_owned() } else { shown };
+    let state = match keyspace.stage() {
+        pb::Stage::Active if settings.suspended => "suspended",
+        pb::Stage::Active => "active",
+        pb::Stage::Filling => "filling",
+        pb::Stage::Frozen => "frozen",
+        pb::Stage::Moved => "moved",
+    };
+    let row = vec![
+        keyspace.name.clone(),
+        state.to_owned(),
+        keyspace.keys.to_string(),
+        keyspace.leases.to_string(),
+        bytes(keyspace.used_bytes),
+        limit(settings.quota_bytes, bytes(settings.quota_bytes)),
+        limit(
+            settings.requests_per_second,
+            settings.requests_per_second.to_string(),
+        ),
+        limit(
+            settings.write_bytes_per_second,
+            bytes(settings.write_bytes_per_second),
+        ),
+        settings.clients.join(","),
+        bytes(keyspace.stored_bytes),
+    ];
+    let document = json!({
+        "name": keyspace.name,
+        "state": state,
+        "generation": keyspace.generation,
+        "clients": settings.clients,
+        "keys": keyspace.keys,
+        "leases": keyspace.leases,
+        "used_bytes": keyspace.used_bytes,
+        "stored_bytes": keyspace.stored_bytes,
+        "share_bytes": keyspace.share_bytes,
+        "full_reason": keyspace.full_reason,
+        "quota_bytes": settings.quota_bytes,
+        "requests_per_second": settings.requests_per_second,
+        "write_bytes_per_second": settings.write_bytes_per_second,
+        "compact_revision": keyspace.compact_revision,
+    });
+    (row, document)
+}

@@ -1,0 +1,170 @@
+//! `quorate keyspace restore`: returns the keys of one keyspace to an earlier time.
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::keyspace::v1 as pb;
+use tonic::{Code, Response};
+
+use super::{Named, find, require_active, set_suspended, stored_prefix};
+use crate::archive::ArchiveArgs;
+use crate::changes::{self, Change, Scan};
+use crate::client::Client;
+use crate::commands::diff::suggest_archive;
+use crate::difference::Preview;
+use crate::failure::Failure;
+use crate::input::Interval;
+use crate::options::{Common, Format};
+use crate::output::{Printer, counted};
+use crate::past::When;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate keyspace restore shop --at 1h
+  quorate keyspace restore shop --at 3d --archive /mnt/backups/pool-a
+
+The keyspace is suspended while its keys change. The earlier values are written as new revisions, \
+and keys that have or had a lease are skipped. For a time before a move, give the archive of the \
+cluster that had the keyspace then.")]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    keyspace: Named,
+    /// A revision, an age (10m, 2h) or an RFC 3339 time.
+    #[arg(long, value_name = "WHEN")]
+    at: When,
+    /// Accept an archive in which another keyspace had this name, such as one that was removed.
+    #[arg(long, requires = "archive")]
+    force: bool,
+    #[command(flatten)]
+    preview: Preview,
+    #[command(flatten)]
+    archive: ArchiveArgs,
+}
+
+pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
+    let (client, name) = (Client::new(common)?, &args.keyspace.name);
+    args.at.check_is_past()?;
+    let keyspace = find(&client, name).await?;
+    require_active(&keyspace)?;
+    let interval = Interval::prefix(stored_prefix(name).as_bytes());
+    let mut then = if let Some(scan) = args.archive.scan(&interval, Some(args.at)).await? {
+        scan
+    } else {
+        let revision = args.at.revision(&client.again()).await?;
+        let scan = Scan::new(&client, &interval, revision).await;
+        scan.map_err(suggest_archive)?
+    };
+    check_same_tenant(&keyspace, &mut then, args.force)?;
+    let mut all = changes_to(&mut then, &client, &interval).await?;
+    if !args
+        .preview
+        .approves(&Printer::new(common, Format::Simple), &mut all, true)?
+    {
+        return Ok(());
+    }
+    let was_suspended = keyspace.settings.as_ref().is_some_and(|it| it.suspended);
+    let restore = async {
+        let current = set_suspended(&client.again(), name, true).await?;
+        check_same_tenant(&current, &mut then, args.force)?;
+        // Clients may have written since the changes were listed.
+        let mut all = changes_to(&mut then, &client, &interval).await?;
+        all.retain(|change| !change.has_lease());
+        changes::apply(&client, &all, drop).await?;
+        set_suspended(&client.again(), name, was_suspended).await?;
+        Ok::<_, Failure>(all.len())
+    };
+    let remedy = format!(
+        "The keyspace may be suspended. Repeat the command, and then run `quorate keyspace resume {name}`"
+    );
+    let count = restore.await.map_err(|failure| failure.and(&remedy))?;
+    eprintln!(
+        "Restored {} to revision {}.",
+        counted(count, "key"),
+        then.revision
+    );
+    if was_suspended {
+        eprintln!("The keyspace stays suspended.");
+    }
+    Ok(())
+}
+
+async fn changes_to(
+    then: &mut Scan,
+    client: &Client,
+    interval: &Interval,
+) -> Result<Vec<Change>, Failure> {
+    let (now, mut all) = (Scan::new(client, interval, 0).await?, Vec::new());
+    then.rewind();
+    changes::compare(now, then, |change| {
+        all.push(change);
+        Ok(())
+    })
+    .await?;
+    Ok(all)
+}
+
+/// Rejects a revert of a keyspace's stored keys to a state that was not that keyspace's.
+pub async fn check_revert(
+    client: &Client,
+    interval: &Interval,
+    then: &mut Scan,
+) -> Result<(), Failure> {
+    let call = async |channel| match api::keyspaces(channel)
+        .list(pb::ListRequest::default())
+        .await
+    {
+        Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => {
+            Ok(Response::new(pb::ListResponse::default()))
+        }
+        result => result,
+    };
+    for keyspace in client
+        .again()
+        .read("listing keyspaces", call)
+        .await?
+        .keyspaces
+    {
+        let prefix = stored_prefix(&keyspace.name).into_bytes();
+        let is_above = !interval.range_end.is_empty()
+            && (prefix.starts_with(&interval.key) || interval.key == [0]);
+        if is_above || interval.key.starts_with(&prefix) {
+            check_same_tenant(&keyspace, then, false)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_same_tenant(
+    keyspace: &pb::Keyspace,
+    then: &mut Scan,
+    accepts_other: bool,
+) -> Result<(), Failure> {
+    let (name, revision, has_moved) = (&keyspace.name, then.revision, keyspace.arrived_by != 0);
+    let identity = then
+        .archive()
+        .map(|it| it.keyspace_identity(name))
+        .transpose()?;
+    let why = match identity {
+        None if has_moved && revision < keyspace.created_revision => {
+            "had not arrived in this cluster then. Add --archive with the archive of the cluster \
+             that it came from"
+        }
+        // Its creation has no revision of its own, so this revision can be an earlier time.
+        None if !has_moved && revision <= keyspace.created_revision => {
+            "had no keys yet then, and an earlier keyspace may have had its name. Choose a later time"
+        }
+        Some(None) => {
+            "was not in the archive's cluster then. Choose another time, or the archive of the \
+             cluster that had it"
+        }
+        // Version 0.1.1 reports no identity.
+        Some(Some(other)) if ![0, other].contains(&keyspace.identity) && !accepts_other => {
+            "in the archive was another tenant or another partition then. To take its keys anyway, \
+             use `quorate keyspace restore --force`"
+        }
+        None | Some(Some(_)) => return Ok(()),
+    };
+    Err(Failure::refused(format!(
+        "keyspace {name} {why}. Nothing was changed."
+    )))
+}

@@ -1,0 +1,93 @@
+//! What outlives the place of a keyspace: its identity, its mod revisions and its tombstones.
+
+use super::{Keyspace, KeyspaceError};
+use crate::auth::AuthError;
+use crate::error::Error;
+use crate::types::Revision;
+use quorate_base::codec::{Codec, DecodeError, Reader, codec};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What a keyspace brings from the cluster that it has left.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// It is absent if the keyspace was created or moved below feature level 4.
+    pub identity: Option<u64>,
+    /// The mod revisions that its clients see.
+    pub origins: Origins,
+}
+
+/// A lineage has rows of its own, so that the keyspace's row keeps its released encoding.
+impl Codec for Lineage {
+    fn write(&self, _: &mut Vec<u8>) {}
+
+    fn read(_: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self::default())
+    }
+}
+
+/// The mod revisions of keys that were copied from another cluster.
+///
+/// Each copied key is stored at a revision of its own. The keys of one page have consecutive ones,
+/// and the map has the first of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Origins(Option<Arc<BTreeMap<Revision, Arc<Vec<Revision>>>>>);
+
+impl Origins {
+    /// Returns those of a caller's keyspace. Other callers see the stored revisions.
+    pub(crate) fn of(keyspace: Option<&Keyspace>) -> Self {
+        keyspace.map_or_else(Self::default, |it| it.lineage.origins.clone())
+    }
+
+    /// Returns the mod revision that clients see for a key that is stored at `revision`.
+    pub fn shown(&self, revision: i64) -> i64 {
+        let original = self.0.as_ref().and_then(|pages| {
+            let (first, page) = pages.range(..=Revision(revision)).next_back()?;
+            page.get(usize::try_from(revision - first.0).ok()?)
+        });
+        original.map_or(revision, |original| original.0)
+    }
+
+    pub(crate) fn add(&mut self, first: Revision, page: Arc<Vec<Revision>>) {
+        Arc::make_mut(self.0.get_or_insert_default()).insert(first, page);
+    }
+
+    /// Returns the first stored revision of each page.
+    pub(crate) fn pages(&self) -> impl Iterator<Item = Revision> {
+        self.0.iter().flat_map(|pages| pages.keys().copied())
+    }
+}
+
+/// Marks a name that was a client of a keyspace. Its requests are rejected, whatever its roles.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tombstone {
+    /// The name of the keyspace.
+    pub keyspace: Arc<str>,
+    /// The last generation in which the name was a client of it.
+    pub generation: u64,
+    /// The move that has taken the keyspace away, with the URLs that its clients are sent to.
+    pub moved: Option<(u64, Vec<String>)>,
+}
+
+impl Tombstone {
+    /// Returns the error for the requests of its client.
+    pub fn rejection(&self) -> Error {
+        match &self.moved {
+            Some((_, endpoints)) => KeyspaceError::Moved(endpoints.clone()).into(),
+            None => AuthError::Denied.into(),
+        }
+    }
+}
+
+codec! {
+    struct Tombstone { keyspace, generation, moved }
+}
+
+/// Combines numbers into an identity, which is never 0. Stored identities depend on this formula.
+pub(crate) fn identity_of(numbers: &[u64]) -> u64 {
+    let mix = |sum: u64, number: &u64| {
+        let mixed = (sum.rotate_left(23) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        mixed ^ (mixed >> 29)
+    };
+    numbers.iter().fold(0, mix).max(1)
+}

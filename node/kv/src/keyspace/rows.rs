@@ -1,0 +1,78 @@
+//! The rows in which the keyspaces are stored, and their assembly at startup.
+
+use super::{Keyspace, Keyspaces, Tombstone};
+use crate::rebuild::{decode_row, decode_unless_gone};
+use crate::types::Revision;
+use quorate_base::codec::{DecodeError, codec};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The name of a row in the revision log.
+pub(crate) enum Row {
+    Generation,
+    Keyspace(Arc<str>),
+    /// The identity of the keyspace with this ID.
+    Identity(u64),
+    /// One page of the [`Origins`] of the keyspace with this ID.
+    Origins(u64, Revision),
+    /// The tombstone of this client.
+    Tombstone(Arc<str>),
+}
+
+codec! {
+    enum Row {
+        0 = Generation,
+        1 = Keyspace(name),
+        2 = Identity(id),
+        3 = Origins(id, first),
+        4 = Tombstone(client),
+    }
+}
+
+/// The latest version of each row. Obsolete rows can disagree about a client's keyspace.
+#[derive(Default)]
+pub(crate) struct Rows {
+    generation: u64,
+    keyspaces: BTreeMap<Arc<str>, Keyspace>,
+    identities: BTreeMap<u64, u64>,
+    origins: BTreeMap<(u64, Revision), Arc<Vec<Revision>>>,
+    tombstones: BTreeMap<Arc<str>, Tombstone>,
+}
+
+impl Rows {
+    pub(crate) fn add(&mut self, name: &[u8], row: &[u8]) -> Result<(), DecodeError> {
+        match decode_row(name)? {
+            Row::Generation => self.generation = decode_row(row)?,
+            Row::Keyspace(name) => set(&mut self.keyspaces, name, decode_unless_gone(row)?),
+            Row::Identity(id) => set(&mut self.identities, id, decode_unless_gone(row)?),
+            Row::Origins(id, first) => {
+                set(&mut self.origins, (id, first), decode_unless_gone(row)?)
+            }
+            Row::Tombstone(client) => set(&mut self.tombstones, client, decode_unless_gone(row)?),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish(self) -> Keyspaces {
+        let mut table = Keyspaces {
+            generation: self.generation,
+            tombstones: Arc::new(self.tombstones),
+            ..Keyspaces::default()
+        };
+        for (name, mut keyspace) in self.keyspaces {
+            let (id, lineage) = (keyspace.id, &mut keyspace.lineage);
+            lineage.identity = self.identities.get(&id).copied();
+            let pages = self.origins.range((id, Revision(0))..(id + 1, Revision(0)));
+            pages.for_each(|((_, first), page)| lineage.origins.add(*first, Arc::clone(page)));
+            table.set(&name, Some(Arc::new(keyspace)));
+        }
+        table
+    }
+}
+
+fn set<K: Ord, V>(rows: &mut BTreeMap<K, V>, name: K, row: Option<V>) {
+    match row {
+        Some(row) => rows.insert(name, row),
+        None => rows.remove(&name),
+    };
+}

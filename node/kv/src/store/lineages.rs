@@ -1,0 +1,125 @@
+//! Stores the identities, the mod revisions and the tombstones of keyspaces.
+
+use super::Store;
+use crate::keyspace::{Keyspace, Keyspaces, Row, Stage, TOMBSTONES_MAX, Tombstone};
+use crate::types::Revision;
+use quorate_base::feature_level::FeatureLevel;
+use quorate_storage::revision_log::MetaKind;
+use std::sync::Arc;
+
+impl Store {
+    pub(super) fn save_identity(&mut self, keyspace: &mut Keyspace, identity: Option<u64>) {
+        if std::mem::replace(&mut keyspace.lineage.identity, identity) != identity {
+            self.save_row(
+                MetaKind::Keyspace,
+                &Row::Identity(keyspace.id),
+                identity.as_ref(),
+            );
+        }
+    }
+
+    /// Records the mod revisions of the keys that were stored at `first` and the revisions after it.
+    pub(super) fn save_origins(
+        &mut self,
+        keyspace: &mut Keyspace,
+        first: Revision,
+        page: Vec<Revision>,
+    ) {
+        self.save_row(
+            MetaKind::Keyspace,
+            &Row::Origins(keyspace.id, first),
+            Some(&page),
+        );
+        keyspace.lineage.origins.add(first, Arc::new(page));
+    }
+
+    pub(super) fn forget_lineage(&mut self, keyspace: &mut Keyspace) {
+        self.save_identity(keyspace, None);
+        for first in std::mem::take(&mut keyspace.lineage.origins).pages() {
+            self.save_row(
+                MetaKind::Keyspace,
+                &Row::Origins(keyspace.id, first),
+                None::<&u64>,
+            );
+        }
+    }
+
+    /// Gives a tombstone to each client that the keyspace `name` loses when it becomes `after`, and
+    /// removes those of the clients that it gains.
+    pub(super) fn update_tombstones(
+        &mut self,
+        table: &mut Keyspaces,
+        name: &str,
+        after: Option<&Keyspace>,
+    ) {
+        if self.feature_level() < FeatureLevel::LINEAGES {
+            return;
+        }
+        for client in after.iter().flat_map(|it| &it.settings.clients) {
+            self.save_tombstone(table, client, None);
+        }
+        let Some(before) = table.get(name).cloned() else {
+            return;
+        };
+        let stays =
+            |client: &&Arc<str>| after.is_some_and(|it| it.settings.clients.contains(*client));
+        for client in before.settings.clients.iter().filter(|it| !stays(it)) {
+            let tombstone = Tombstone {
+                keyspace: Arc::clone(&before.name),
+                generation: before.generation,
+                moved: match &before.stage {
+                    Stage::Moved { move_id, endpoints } => Some((*move_id, endpoints.clone())),
+                    Stage::Active | Stage::Filling { .. } | Stage::Frozen { .. } => None,
+                },
+            };
+            self.drop_oldest_tombstone(table);
+            self.save_tombstone(table, client, Some(tombstone));
+        }
+    }
+
+    /// A new user is not the former client that had its name.
+    pub(super) fn lift_tombstone(&mut self, user: &str) {
+        let table = self.shared.keyspaces.load_full();
+        if table.tombstone(user).is_some() {
+            let mut table = Keyspaces::clone(&table);
+            self.save_tombstone(&mut table, &user.into(), None);
+            self.shared.keyspaces.store(Arc::new(table));
+        }
+    }
+
+    /// A name that is not a user has no roles, so it stays rejected without its tombstone.
+    fn drop_oldest_tombstone(&mut self, table: &mut Keyspaces) {
+        if table.tombstones.len() < TOMBSTONES_MAX {
+            return;
+        }
+        let auth = self.shared.auth.load_full();
+        let droppable = table
+            .tombstones()
+            .filter(|(client, _)| auth.user(client).is_err());
+        let oldest = droppable.min_by_key(|(_, tombstone)| tombstone.generation);
+        if let Some(client) = oldest.map(|(client, _)| Arc::clone(client)) {
+            self.save_tombstone(table, &client, None);
+        }
+    }
+
+    fn save_tombstone(
+        &mut self,
+        table: &mut Keyspaces,
+        client: &Arc<str>,
+        tombstone: Option<Tombstone>,
+    ) {
+        if table.tombstone(client) == tombstone.as_ref() {
+            return;
+        }
+        self.save_row(
+            MetaKind::Keyspace,
+            &Row::Tombstone(Arc::clone(client)),
+            tombstone.as_ref(),
+        );
+        let all = Arc::make_mut(&mut table.tombstones);
+        match tombstone {
+            Some(tombstone) => all.insert(Arc::clone(client), tombstone),
+            None => all.remove(client),
+        };
+    }
+}

@@ -1,0 +1,213 @@
+//! Tests what outlives the place of a keyspace, and what a keyspace is charged for.
+
+use super::*;
+use quorate_kv::keyspace::{Changes, Footprint, MoveStep};
+use quorate_kv::{Compare, CompareResult, CompareTarget, SortOrder, SortTarget};
+
+/// Has the keyspaces `a` and `a0`, each with a client of its name.
+fn with_tenants() -> Cluster {
+    let mut cluster = Cluster::at(FeatureLevel::LINEAGES);
+    for name in ["a", "a0"] {
+        cluster
+            .save(name, &[name], Serving::Active)
+            .expect("it is new");
+    }
+    cluster
+}
+
+/// Moves `a` to a new store, in several pages. The target is restarted.
+fn moved(source: &Cluster) -> Cluster {
+    let mut target = Cluster::at(FeatureLevel::LINEAGES);
+    let (reader, keyspace) = (source.store.reader(), source.keyspace());
+    let mut steps = vec![MoveStep::PrepareExact {
+        identity: keyspace.identity(),
+        progress: Bytes::new(),
+    }];
+    let (changes, mut next) = (
+        Changes {
+            since: Revision(0),
+            revision: Revision(0),
+        },
+        Some(Bytes::new()),
+    );
+    while let Some(from) = next {
+        let (page, modified);
+        (page, modified, next) = reader
+            .export_keys(&keyspace, changes, (&from, 200))
+            .expect("it is readable");
+        steps.push(MoveStep::ImportExact {
+            page,
+            modified,
+            progress: Bytes::new(),
+        });
+    }
+    steps.push(MoveStep::Serve {
+        above: reader.revision(),
+    });
+    for step in steps {
+        target.step(step).expect("the step is valid");
+    }
+    target
+        .save("a", &["a"], Serving::Active)
+        .expect("it is active");
+    target.restarted()
+}
+
+#[test]
+fn two_moves_keep_the_identity_and_the_mod_revisions_that_clients_use() {
+    let mut source = with_tenants();
+    for key in [
+        "keyspaces/a/y",
+        "keyspaces/a/z",
+        "keyspaces/a/x",
+        "keyspaces/a/y",
+    ] {
+        source.apply("a", put(key, 0)).unwrap();
+    }
+    let last = source.store.reader().revision();
+    let mut target = moved(&moved(&source));
+    assert_eq!(target.keyspace().identity(), source.keyspace().identity());
+    assert!(target.store.reader().revision() > last);
+    let checksum = |it: &Cluster| {
+        it.store
+            .reader()
+            .keyspace_checksum(&it.keyspace(), Revision(0), true)
+    };
+    assert_eq!(checksum(&target), checksum(&source));
+
+    let earlier = RangeRequest {
+        max_mod_revision: Revision(last.0 - 1),
+        sort_target: SortTarget::Mod,
+        sort_order: SortOrder::Ascend,
+        ..RangeRequest::new(target.keyspace().keys())
+    };
+    let found = target.reader("a").range(&earlier).unwrap().kvs;
+    assert_eq!(
+        Vec::from_iter(found.iter().map(|it| &it.key)),
+        ["keyspaces/a/z", "keyspaces/a/x"]
+    );
+    let swap = Op::Txn(Txn {
+        compare: vec![Compare {
+            interval: Interval::Key("keyspaces/a/y".into()),
+            target: CompareTarget::Mod(last),
+            result: CompareResult::Equal,
+        }],
+        success: vec![TxnOp::Put(Put::new("keyspaces/a/y", "new"))],
+        failure: Vec::new(),
+    });
+    for expected in [true, false] {
+        let response = target.apply("a", swap.clone());
+        assert!(matches!(response, Ok(Response::Txn(result)) if result.succeeded == expected));
+    }
+}
+
+#[test]
+fn a_former_client_never_gets_its_roles_back() {
+    let mut cluster = with_tenants();
+    let become_root = |cluster: &mut Cluster, user: &str| {
+        let (user, role) = (user.to_owned(), "root".to_owned());
+        cluster
+            .apply(
+                "root",
+                Op::Auth(AuthOp::AddUser {
+                    user: user.clone(),
+                    hash: None,
+                }),
+            )
+            .unwrap();
+        cluster
+            .apply("root", Op::Auth(AuthOp::GrantRole { user, role }))
+            .unwrap();
+    };
+    for user in ["a", "a0"] {
+        become_root(&mut cluster, user);
+    }
+    let (below, endpoints) = (Revision(i64::MAX), vec!["http://there".to_owned()]);
+    cluster.step(MoveStep::Freeze).unwrap();
+    cluster
+        .step(MoveStep::Seal {
+            below,
+            endpoints: endpoints.clone(),
+        })
+        .unwrap();
+    cluster.remove("a", true).unwrap();
+    cluster.save("a0", &[], Serving::Active).unwrap();
+    let mut cluster = cluster.restarted();
+    assert_eq!(
+        cluster.apply("a", put("k", 0)),
+        Err(KeyspaceError::Moved(endpoints).into())
+    );
+    assert_eq!(cluster.apply("a0", put("k", 0)), DENIED);
+
+    cluster.save("a0", &["a0"], Serving::Active).unwrap();
+    cluster.apply("a0", put("keyspaces/a0/k", 0)).unwrap();
+    cluster
+        .apply(
+            "root",
+            Op::Auth(AuthOp::DeleteUser {
+                user: "a".to_owned(),
+            }),
+        )
+        .unwrap();
+    become_root(&mut cluster, "a");
+    cluster.restarted().apply("a", put("k", 0)).unwrap();
+}
+
+#[test]
+fn a_keyspace_is_charged_for_its_history_until_the_cluster_compacts_it() {
+    let mut cluster = with_tenants();
+    let footprint = |it: &Cluster| it.store.reader().footprint(&it.keyspace());
+    for _ in 0..10 {
+        cluster
+            .apply("a", Op::Put(Put::new("keyspaces/a/k", vec![0; 1000])))
+            .unwrap();
+    }
+    let (start, end) = (
+        "keyspaces/a/k".into(),
+        [&b"keyspaces/a/l"[..], &[0; 5000]].concat().into(),
+    );
+    let (interval, prev_kv) = (Interval::Between { start, end }, false);
+    cluster
+        .apply("a", Op::DeleteRange(DeleteRange { interval, prev_kv }))
+        .unwrap();
+    cluster
+        .apply("a0", Op::Put(Put::new("keyspaces/a0/k", vec![0; 9000])))
+        .unwrap();
+    let charged = footprint(&cluster);
+    assert!(
+        (15_000..17_000).contains(&charged.stored_bytes),
+        "{charged:?}"
+    );
+    let mut cluster = cluster.restarted();
+    assert_eq!(footprint(&cluster), charged);
+    let (revision, physical) = (cluster.store.reader().revision(), false);
+    cluster
+        .apply("root", Op::Compact(Compact { revision, physical }))
+        .unwrap();
+    assert_eq!(footprint(&cluster.restarted()), Footprint::default());
+}
+
+#[test]
+fn the_cursor_of_a_keyspace_visits_no_revision_of_a_neighbor() {
+    let mut cluster = with_tenants();
+    let (interval, prev_kv) = (Interval::prefix("keyspaces/".into()), false);
+    let everything = Op::DeleteRange(DeleteRange { interval, prev_kv });
+    let neighbor = || put("keyspaces/a0/k", 0);
+    for op in [
+        neighbor(),
+        put("keyspaces/a/k", 0),
+        neighbor(),
+        put("k", 0),
+        everything,
+        neighbor(),
+    ] {
+        cluster.apply("root", op).unwrap();
+    }
+    for reader in [cluster.reader("a"), cluster.restarted().reader("a")] {
+        let (mut cursor, mut visited) = (reader.cursor(Revision(2)).unwrap(), Vec::new());
+        while cursor.advance(Revision(i64::MAX)) {
+            visited.push(cursor.revision().0);
+        }
+        assert_eq!((visited, cursor.revision().0), (vec![3, 6], 7));
+    }
+}

@@ -1,0 +1,114 @@
+//! Lists the keyspaces with their usage, and the tombstones.
+
+use super::share::Share;
+use crate::service::call::{Call, Service};
+use crate::service::errors::Status;
+use crate::service::permissions::Request;
+use quorate_base::feature_level::FeatureLevel;
+use quorate_kv::keyspace::{Keyspace, Stage, Tombstone, Usage};
+use quorate_kv::{Reader, Revision};
+use std::sync::Arc;
+
+/// A keyspace counts as full when a write of this cost would be rejected.
+const SMALL_WRITE_BYTES: u64 = 1024;
+
+/// Keyspaces, and the state of their cluster.
+pub struct Listing {
+    /// Ordered by name.
+    pub keyspaces: Vec<Listed>,
+    pub tombstones: Vec<(Arc<str>, Tombstone)>,
+    pub cluster_id: u64,
+    pub feature_level: FeatureLevel,
+    /// The store's revision after the keyspaces were read.
+    pub revision: Revision,
+    /// The moves that are filling a keyspace of this cluster.
+    pub inbound_moves: Vec<u64>,
+}
+
+pub struct Listed {
+    pub keyspace: Arc<Keyspace>,
+    pub usage: Usage,
+    pub share: Share,
+    /// Why a small write would be rejected, with the remedy.
+    pub full_reason: Option<String>,
+}
+
+impl Call<'_> {
+    /// Lists the keyspace with this name, or all keyspaces.
+    pub async fn keyspaces(self, name: Option<&str>) -> Result<Listing, Status> {
+        let _room = self.enter(Request::KeyspaceListing).await?;
+        let reader = self.client.fresh_reader(Request::KeyspaceListing).await?;
+        let (name, service) = (name.map(str::to_owned), Arc::clone(&self.client.service));
+        let measure = move || loop {
+            let listing = service.list(&reader, name.as_deref());
+            // A move compares the usage of a frozen keyspace, so a thaw must not come in between.
+            let table = reader.keyspaces();
+            let has_thawed = |Listed { keyspace, .. }: &Listed| {
+                let now = table.get(&keyspace.name);
+                matches!(keyspace.stage, Stage::Frozen { .. })
+                    && now.is_none_or(|now| now.generation != keyspace.generation)
+            };
+            if !listing.keyspaces.iter().any(has_thawed) {
+                return Ok(listing);
+            }
+        };
+        self.client.offload(measure).await
+    }
+}
+
+impl Service {
+    fn list(&self, reader: &Reader, name: Option<&str>) -> Listing {
+        let (table, members) = (reader.keyspaces(), reader.members());
+        let measured = |keyspace| self.measure(reader, keyspace);
+        let keyspaces: Vec<Listed> = match name {
+            None => table.all().map(measured).collect(),
+            Some(name) => table.get(name).map(measured).into_iter().collect(),
+        };
+        let lists_tombstones = name.is_none() || keyspaces.is_empty();
+        let tombstones = table.tombstones().take_while(|_| lists_tombstones);
+        let tombstones = tombstones
+            .filter(|(_, tombstone)| name.is_none_or(|name| name == &*tombstone.keyspace))
+            .map(|(client, tombstone)| (Arc::clone(client), tombstone.clone()));
+        let filling = table
+            .moving()
+            .filter(|it| matches!(it.stage, Stage::Filling { .. }));
+        Listing {
+            keyspaces,
+            tombstones: tombstones.collect(),
+            cluster_id: members.cluster.id,
+            feature_level: members.feature_level,
+            revision: reader.revision(),
+            inbound_moves: filling.map(|it| it.arrived_by).collect(),
+        }
+    }
+
+    fn measure(&self, reader: &Reader, keyspace: &Arc<Keyspace>) -> Listed {
+        let (usage, share) = (reader.usage(keyspace), self.share(reader, keyspace));
+        let quota_bytes = keyspace.settings.limits.quota_bytes;
+        let full_reason = if let Some(shortage) = self.shortage_for(SMALL_WRITE_BYTES) {
+            Some(
+                shortage
+                    .to_string()
+                    .trim_start_matches("quorate: ")
+                    .to_owned(),
+            )
+        } else if let Some(alarm) = reader.alarms().last() {
+            Some(format!(
+                "the cluster has the alarm {}: see `quorate alarm list`",
+                alarm.kind.name()
+            ))
+        } else if quota_bytes > 0 && usage.bytes + SMALL_WRITE_BYTES > quota_bytes {
+            Some("it has reached its quota: delete keys, or raise the quota".to_owned())
+        } else {
+            let why = "the cluster is nearly full, and this keyspace with its history exceeds its \
+                       share: compact the cluster, enlarge it, or move a keyspace";
+            (!share.allows(SMALL_WRITE_BYTES)).then(|| why.to_owned())
+        };
+        Listed {
+            keyspace: Arc::clone(keyspace),
+            usage,
+            share,
+            full_reason,
+        }
+    }
+}

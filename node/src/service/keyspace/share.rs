@@ -1,0 +1,56 @@
+//! Divides the space of a cluster that runs short, so that the largest keyspace is rejected first.
+//!
+//! A keyspace may take a multiple of what is still free. That limit falls as the cluster fills, so
+//! it stops the keyspaces in the order of their sizes, and always leaves room for the smaller ones.
+
+use crate::service::call::Service;
+use quorate_kv::Reader;
+use quorate_kv::keyspace::{Footprint, Keyspace};
+
+/// One keyspace can therefore fill eight ninths of a cluster.
+const MULTIPLE: u64 = 8;
+
+/// What a keyspace takes from the cluster, and the most that it may take now.
+#[derive(Clone, Copy, Debug)]
+pub struct Share {
+    pub used: Footprint,
+    pub allowed: Footprint,
+}
+
+impl Share {
+    /// Returns whether the keyspace may add a write of this size.
+    pub(super) fn allows(self, bytes: u64) -> bool {
+        self.used.stored_bytes + bytes <= self.allowed.stored_bytes
+            && self.used.memory_bytes <= self.allowed.memory_bytes
+    }
+}
+
+impl Service {
+    /// A keyspace may always store as much as its quota, as long as the cluster accepts writes.
+    pub(super) fn share(&self, reader: &Reader, keyspace: &Keyspace) -> Share {
+        let volume = self.handle.volume();
+        let space = volume.space();
+        // A disk that does not report its size has a total of 0.
+        let on_volume = (space.total_bytes > 0)
+            .then(|| space.free_bytes.saturating_sub(volume.reserve_bytes()));
+        let quota_bytes = self.settings.quota_backend_bytes();
+        let in_quota = quota_bytes.map(|quota| quota.saturating_sub(reader.sizes().in_use));
+        let free_bytes = on_volume
+            .into_iter()
+            .chain(in_quota)
+            .min()
+            .unwrap_or(u64::MAX);
+        let memory = reader.memory();
+        let used_memory = memory.bytes.saturating_sub(memory.spared_bytes);
+        let free_memory = self.memory_limit().state_bytes.saturating_sub(used_memory);
+        Share {
+            used: reader.footprint(keyspace),
+            allowed: Footprint {
+                stored_bytes: free_bytes
+                    .saturating_mul(MULTIPLE)
+                    .max(keyspace.settings.limits.quota_bytes),
+                memory_bytes: free_memory.saturating_mul(MULTIPLE),
+            },
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Decides which certificates open a keyspace, and which CAs its clients still depend on.
+
+use kube::ResourceExt as _;
+use quorate_api::keyspace::v1::{self as pb, Stage};
+
+use super::Observed;
+use crate::crd::{CredentialsStatus, KvKeyspace};
+use crate::ids::UnixMs;
+
+/// The common name of the keyspace's certificate. A later resource with the same name has another.
+/// A local keyspace has no UID, and its client is the user with its name.
+pub fn client_name(keyspace: &KvKeyspace) -> String {
+    let name = keyspace.name_any();
+    match (keyspace.uid(), keyspace.spec.credentials_revision) {
+        (Some(uid), Some(revision)) => format!("{name}.keyspace.{uid}.{revision}"),
+        (Some(uid), None) => format!("{name}.keyspace.{uid}"),
+        (None, _) => name,
+    }
+}
+
+/// Returns the UID in the name of a client that the operator has given to the keyspace `name`.
+fn uid_in<'a>(client: &'a str, name: &str) -> Option<&'a str> {
+    let rest = client.strip_prefix(name)?.strip_prefix(".keyspace.")?;
+    rest.split('.').next()
+}
+
+/// Returns whether a name is that of the resource's current certificate or of an earlier one.
+pub(super) fn is_client_of(keyspace: &KvKeyspace, client: &str) -> bool {
+    match keyspace.metadata.uid.as_deref() {
+        Some(uid) => uid_in(client, &keyspace.name_any()) == Some(uid),
+        None => client == keyspace.name_any(),
+    }
+}
+
+/// Returns the change that takes the access from certificates which a restore has revived.
+///
+/// `resource` must have been read after `stored`. `orphan` is the name in a Secret that
+/// `--cascade=orphan` has left behind.
+pub fn without_strays(
+    stored: &pb::Keyspace,
+    resource: Option<&KvKeyspace>,
+    orphan: Option<&str>,
+) -> Option<pb::SetRequest> {
+    let before = stored.settings.as_ref()?;
+    let kept = |client: &String| match resource.filter(|it| is_client_of(it, client)) {
+        Some(resource) => Some(client_name(resource)),
+        None if uid_in(client, &stored.name).is_none() || orphan == Some(client) => {
+            Some(client.clone())
+        }
+        None => None,
+    };
+    let clients = Vec::from_iter(before.clients.iter().filter_map(kept));
+    let can_change = matches!(stored.stage(), Stage::Active | Stage::Filling);
+    (can_change && clients != before.clients).then(|| pb::SetRequest {
+        name: stored.name.clone(),
+        generation: stored.generation,
+        settings: Some(pb::Settings {
+            clients,
+            ..before.clone()
+        }),
+        routes: None,
+    })
+}
+
+/// Returns the CAs of the stored Secret, with the time at which its issuer has changed.
+pub(super) fn followed(keyspace: &KvKeyspace, observed: &Observed) -> Option<CredentialsStatus> {
+    let before = keyspace
+        .status
+        .as_ref()
+        .and_then(|it| it.credentials.clone());
+    let Some(mut now) = observed.credentials.clone() else {
+        return before;
+    };
+    (now.previous_issuer, now.issuer_time) = match before {
+        Some(before) if before.issuer != now.issuer => {
+            (Some(before.issuer), Some(UnixMs(observed.now_ms)))
+        }
+        Some(before) => (before.previous_issuer, before.issuer_time),
+        None => (None, None),
+    };
+    Some(now)
+}
+
+/// Returns the issuer of an earlier certificate, if it was replaced after `since`.
+pub(super) fn recent_issuer(credentials: &CredentialsStatus, since: UnixMs) -> Option<&String> {
+    let previous = credentials.previous_issuer.as_ref();
+    previous.filter(|_| credentials.issuer_time > Some(since))
+}
+
+/// Returns whether a keyspace's clients need a cluster to stay in its phase of a CA rotation.
+///
+/// Until its members present certificates of the `new` CA, `dropped` is `None`. Then it is the CA
+/// that they are about to distrust. Clients have loaded what was written before `since`.
+pub fn depends_on_old_ca(
+    keyspace: &KvKeyspace,
+    new: &str,
+    dropped: Option<&str>,
+    since: UnixMs,
+) -> bool {
+    let Some(credentials) = keyspace
+        .status
+        .as_ref()
+        .and_then(|it| it.credentials.as_ref())
+    else {
+        return false;
+    };
+    let mut in_use = recent_issuer(credentials, since)
+        .into_iter()
+        .chain([&credentials.issuer]);
+    !credentials.trusted.iter().any(|it| it == new) || in_use.any(|it| Some(&**it) == dropped)
+}

@@ -1,0 +1,99 @@
+//! Finds the keyspaces that keep a cluster from being deleted, leaving its pool or dropping a CA.
+
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
+
+use super::super::access::call;
+use super::super::tls::Secrets;
+use super::super::{Error, Kubernetes};
+use crate::crd::{KvCluster, KvKeyspace};
+use crate::keyspace::uses;
+use crate::seen::Seen;
+use crate::validate::FieldError;
+
+impl Kubernetes {
+    /// Returns the KvKeyspaces that have a partition in this cluster, or are about to.
+    pub(in super::super) async fn tenants(
+        &self,
+        cluster: &KvCluster,
+    ) -> Result<Vec<KvKeyspace>, Error> {
+        let is_in_pool = cluster.spec.tls.client.authority_secret_name.is_some();
+        let api: Api<KvKeyspace> = Api::namespaced(self.client.clone(), &self.namespace);
+        let params = ListParams::default();
+        let mut all = match call("the KvKeyspaces cannot be listed", api.list(&params)).await {
+            Ok(list) => list.items,
+            // The CRD is not installed, or this installation manages only clusters.
+            Err(Error::Conflict(_)) => Vec::new(),
+            Err(Error::Forbidden(_)) if !is_in_pool => Vec::new(),
+            Err(error) => return Err(error),
+        };
+        all.retain(|keyspace| {
+            let is_named = keyspace
+                .spec
+                .partitions
+                .iter()
+                .any(|it| it.cluster == self.name);
+            uses(keyspace, &self.name)
+                || is_in_pool && is_named && keyspace.metadata.deletion_timestamp.is_none()
+        });
+        Ok(all)
+    }
+
+    /// Returns the KvKeyspaces that keep a cluster from being deleted. Other clusters have none.
+    pub(in super::super) async fn blocking_keyspaces(
+        &self,
+        cluster: &KvCluster,
+    ) -> Seen<Vec<String>> {
+        if cluster.metadata.deletion_timestamp.is_none() {
+            return Seen::Known(Vec::new());
+        }
+        match self.tenants(cluster).await {
+            Ok(all) => Seen::Known(all.iter().map(KvKeyspace::name_any).collect()),
+            Err(error) => Seen::Unknown(error.to_string()),
+        }
+    }
+
+    /// Adds the keyspaces that a rotation of the client CA waits for.
+    pub(in super::super) async fn hold_rotation(
+        &self,
+        cluster: &KvCluster,
+        secrets: Result<Secrets, Error>,
+        now_s: i64,
+    ) -> Result<Secrets, Error> {
+        let mut secrets = secrets?;
+        if secrets.is_rotating_in_pool() {
+            secrets.hold_for(&self.tenants(cluster).await?, now_s);
+        }
+        Ok(secrets)
+    }
+
+    /// Rejects a spec that takes this cluster out of its pool while it has partitions.
+    pub(in super::super) async fn abandoned_tenant(
+        &self,
+        cluster: &KvCluster,
+    ) -> Result<Option<FieldError>, Error> {
+        let status = cluster.status.as_ref();
+        let is_accepted = status.is_none_or(|status| {
+            let is_ready = status
+                .conditions
+                .iter()
+                .any(|it| it.type_ == "Ready" && it.status == "True");
+            is_ready && status.observed_generation == cluster.metadata.generation
+        });
+        if is_accepted || cluster.spec.tls.client.authority_secret_name.is_some() {
+            return Ok(None);
+        }
+        Ok(self
+            .tenants(cluster)
+            .await?
+            .first()
+            .map(|tenant| FieldError {
+                path: "spec.tls.client.authoritySecretName".to_owned(),
+                problem: format!(
+                    "cannot be removed while KvKeyspace {} has a partition here; set it again, and \
+                 move or delete the keyspaces first",
+                    tenant.name_any()
+                ),
+            }))
+    }
+}
