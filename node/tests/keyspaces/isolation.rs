@@ -186,11 +186,14 @@ fn foreign_data(pool: &Pool, creates: bool) -> Vec<Value> {
         json!([lease["grantedTTL"].take(), lease["keys"].take()])
     };
     let early = json!({"key": encoded("l/secret"), "revision": 2});
+    let mut keyspace = pool.keyspace("shop0");
+    // Its share depends on the free space of the cluster.
+    keyspace["share_bytes"].take();
     let mut all = vec![
         read("\0", "keyspaces/shop/\0", 0),
         read("keyspaces/shop0", "\0", 0),
         pool.ok(neighbor, "kv/range", early)["kvs"].take(),
-        pool.keyspace("shop0"),
+        keyspace,
     ];
     all.extend(FOREIGN_LEASES.map(lease));
     all

@@ -119,7 +119,7 @@ async fn a_request_is_charged_for_what_it_reads_copies_or_stores() {
         (json!({"write_bytes_per_second": 10_000}), "kv/put", keep),
         (json!({"requests_per_second": 1}), "kv/range", key),
         (
-            json!({"write_bytes_per_second": 10_000}),
+            json!({"write_bytes_per_second": 20_000}),
             "kv/deleterange",
             delete,
         ),
