@@ -408,7 +408,8 @@ pub fn needing_root(failure: Failure) -> Failure {
 }
 
 const CHECK_PERMISSIONS: &str = "Check the user's permissions with `quorate user get NAME` and `quorate role get ROLE`. \
-     A client of a keyspace cannot run administrative commands.";
+     A client of a keyspace cannot run administrative commands, and a former one \
+     (`quorate keyspace list --tombstones`) can run none.";
 const SPLIT_REQUEST: &str = "Split the request, or raise --max-request-bytes on the members.";
 
 /// A fixed part of each of etcd's error texts, and what to do about that error.
@@ -426,7 +427,8 @@ const REMEDIES: &[(&str, &str)] = &[
         "Writes are rejected until you delete keys and compact, or raise a limit. `quorate status` \
          shows whether the quota, a disk or the memory is full. If it reports an alarm, run \
          `quorate alarm disarm` afterward. \
-         In a keyspace, check `quorate keyspace usage`, and delete keys or ask for a larger quota.",
+         In a keyspace, check `quorate keyspace usage`, and delete keys or ask for a larger quota. \
+         Below the quota, ask the administrator to compact or enlarge the cluster.",
     ),
     ("request is too large", SPLIT_REQUEST),
     ("message larger than max", SPLIT_REQUEST),

@@ -26,6 +26,7 @@
 
 mod certificates;
 mod check;
+pub mod condition;
 mod crd;
 mod desired;
 mod ids;

@@ -4,6 +4,7 @@
 //!
 //! Must not know: which platform it is.
 
+use crate::condition::{Reason, Type};
 use crate::crd::{ConditionStatus, KvCluster, KvClusterSpec, KvClusterStatus};
 use crate::desired::Desired;
 use crate::ids::UnixMs;
@@ -157,10 +158,8 @@ impl<E> Pass<E> {
         // What a member says of itself wakes nobody: while one is not ready, has not taken its
         // new certificates or uploads the first base, it is asked again soon.
         let waits = |condition: &ConditionStatus| {
-            matches!(
-                (condition.type_.as_str(), condition.reason.as_str()),
-                ("TLSReady", "WaitingForMember") | ("Ready", "BackupPending")
-            )
+            condition.type_ == Type::TlsReady && condition.reason == Reason::WaitingForMember
+                || condition.type_ == Type::Ready && condition.reason == Reason::BackupPending
         };
         let unready = self.status.members.iter().any(|member| !member.ready)
             || self.status.conditions.iter().any(waits);

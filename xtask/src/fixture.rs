@@ -64,6 +64,9 @@ pub fn run(name: &str) -> Result<()> {
         if format >= 4 {
             commands.extend(write_keyspaces(&client)?);
         }
+        if format >= 5 {
+            commands.extend(write_lineages(&client, &dir)?);
+        }
         let file = dir.join("snapshot.db");
         client.json(&format!(
             "snapshot save {} --user=root:root",
@@ -80,6 +83,10 @@ pub fn run(name: &str) -> Result<()> {
     cluster.stop(3)?;
     cluster.stop(0)?;
 
+    pack(&archive, &dir, &entries)
+}
+
+fn pack(archive: &Path, dir: &Path, entries: &[&str]) -> Result<()> {
     std::fs::create_dir_all(archive.parent().context("a file has a directory")?)?;
     let (file, dir) = (archive.to_string_lossy(), dir.to_string_lossy());
     let options = [
@@ -93,7 +100,7 @@ pub fn run(name: &str) -> Result<()> {
         "-C",
         &dir,
     ];
-    shell::run("tar", &[&options[..], &entries].concat())
+    shell::run("tar", &[&options[..], entries].concat())
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
@@ -199,7 +206,40 @@ fn write_leases_and_users(client: &Client) -> Result<[String; 6]> {
 fn record(client: &Client, command: &str, login: &str) -> Result<Value> {
     let has_user = command.contains("--user");
     let command = format!("{command}{}", if has_user { "" } else { login });
-    Ok(json!({"output": client.json(&command)?, "command": command}))
+    let mut output = client.json(&command)?;
+    let keyspaces = output.get_mut("keyspaces").and_then(Value::as_array_mut);
+    // The share depends on the free space of the machine.
+    for keyspace in keyspaces
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_object_mut)
+    {
+        keyspace.remove("share_bytes");
+    }
+    Ok(json!({"output": output, "command": command}))
+}
+
+/// Imports a keyspace with its mod revisions, from one that then leaves a tombstone. Returns the
+/// commands that read them.
+fn write_lineages(client: &Client, dir: &Path) -> Result<[String; 2]> {
+    let root = |command: &str| client.json(&format!("{command} --user=root:root"));
+    let file = dir.join("keyspace.db");
+    client.json_with_input("user add imported --user=root:root", b"imported")?;
+    root("keyspace add gone --client=gone")?;
+    for key in ["b", "a", "b"] {
+        root(&format!("put keyspaces/gone/{key} value"))?;
+    }
+    root(&format!("keyspace export gone {}", file.display()))?;
+    root("keyspace remove gone --delete-keys")?;
+    root(&format!(
+        "keyspace import imported {} --client=imported",
+        file.display()
+    ))?;
+    Ok([
+        "keyspace list --tombstones",
+        "get  --prefix --user=imported:imported",
+    ]
+    .map(str::to_owned))
 }
 
 /// Adds a keyspace with keys, a lease and a compaction, and a suspended one. Returns the commands

@@ -138,6 +138,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
 fn drills() -> Result<()> {
     compat::run("buckets")?;
     drills::run(&drills::Options {
+        every: 1,
         seed: 1,
         seconds: 1800,
         release: None,

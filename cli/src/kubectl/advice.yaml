@@ -328,8 +328,8 @@
         - when: that can be restored
           text: Set spec.bootstrap.restore.at to a point that `quorate backup list` shows, or remove it to restore the end.
           commands: ["kubectl edit kvc {name} {-n}"]
-        - when: does not fit
-          text: Raise spec.storage.size, or the memory limit if the message names the memory.
+        - when: No space left
+          text: Raise spec.storage.size, because the restored data does not fit the volume.
           commands: ["kubectl edit kvc {name} {-n}"]
         - text: Correct spec.bootstrap.restore or its Secrets. If you are promoting a standby whose bucket is lost, see docs/standby.md.
           commands: ["kubectl edit kvc {name} {-n}"]

@@ -3,6 +3,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;
 
+use quorate_operator::condition::{Truth, Type};
 use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
 use serde_json::Value;
 use tokio::process::Command;
@@ -173,9 +174,10 @@ impl Cluster {
     }
 
     /// Returns a condition if it is true.
-    pub fn condition(&self, type_: &str) -> Option<&ConditionStatus> {
-        let mut conditions = self.status.conditions.iter();
-        conditions.find(|it| it.type_ == type_ && it.status == "True")
+    pub fn condition(&self, type_: Type) -> Option<&ConditionStatus> {
+        self.status
+            .condition(type_)
+            .filter(|it| it.status == Truth::True)
     }
 
     pub fn member(&self, pod: &str) -> Result<&MemberStatus, Failure> {

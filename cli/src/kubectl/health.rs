@@ -1,6 +1,7 @@
 //! Derives a cluster's health and its list of findings from the conditions in its status.
 
 use quorate_operator::ConditionStatus;
+use quorate_operator::condition::{Reason, Truth, Type};
 use serde::Serialize;
 
 use super::advice::{self, Kind};
@@ -47,7 +48,7 @@ pub fn assess(cluster: &Cluster) -> Assessment<'_> {
     let generation = cluster.object["metadata"]["generation"].as_i64();
     let is_current = generation.is_some() && generation == cluster.status.observed_generation;
     let has = |kinds: &[Kind]| findings.iter().any(|it| kinds.contains(&it.kind));
-    let health = match is_current && cluster.condition("Ready").is_some() {
+    let health = match is_current && cluster.condition(Type::Ready).is_some() {
         _ if has(&[Kind::Problem]) => Health::Unhealthy,
         true => Health::Healthy,
         false if has(&[Kind::Pending, Kind::Progress]) => Health::InProgress,
@@ -64,7 +65,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding<'_>> {
     let mut conditions = Vec::from_iter(cluster.status.main_conditions());
     conditions.retain(|condition| !is_expected(cluster, condition));
     // Ready has the most urgent reason, and the fullest message.
-    conditions.sort_by_key(|it| it.type_ != "Ready");
+    conditions.sort_by_key(|it| it.type_ != Type::Ready);
     let mut findings: Vec<Finding> = Vec::new();
     for condition in conditions {
         let mut listed = findings.iter().map(|it| it.condition);
@@ -91,20 +92,21 @@ fn findings(cluster: &Cluster) -> Vec<Finding<'_>> {
 fn is_expected(cluster: &Cluster, condition: &ConditionStatus) -> bool {
     let phase = cluster.status.phase.as_deref().unwrap_or_default();
     let mut conditions = cluster.status.conditions.iter();
-    let is_new = conditions.any(|it| it.type_ == "Bootstrapped" && it.status == "False");
+    let is_new = conditions.any(|it| it.is(Type::Bootstrapped, Truth::False));
     let has_no_members = is_new || matches!(phase, "Hibernating" | "Hibernated" | "Waking");
     let adds_volumes = is_new || matches!(phase, "Scaling" | "Repairing" | "Updating");
-    match condition.reason.as_str() {
-        _ if condition.type_ == "Ready" || condition.type_ == "Stalled" => false,
-        "NoBase" => is_new,
-        _ if condition.type_ == "BackupReady" => false,
-        "NoQuorum" | "Unreachable" => has_no_members,
-        "VolumePending" | "VolumeMissing" => adds_volumes,
-        "WaitingForIssuer" => cluster
-            .condition("Stalled")
-            .is_some_and(|it| it.reason == "AdoptionRequired"),
-        _ => false,
+    let stalled = cluster.condition(Type::Stalled);
+    let awaits_adoption = stalled.is_some_and(|it| it.reason == Reason::AdoptionRequired);
+    let has = |reason: Reason| condition.reason == reason;
+    if condition.type_ == Type::Ready || condition.type_ == Type::Stalled {
+        return false;
     }
+    if condition.type_ == Type::BackupReady {
+        return is_new && has(Reason::NoBase);
+    }
+    has_no_members && (has(Reason::NoQuorum) || has(Reason::Unreachable))
+        || adds_volumes && (has(Reason::VolumePending) || has(Reason::VolumeMissing))
+        || awaits_adoption && has(Reason::WaitingForIssuer)
 }
 
 /// Fills in the placeholders, so that commands can be pasted.

@@ -68,6 +68,10 @@ impl Tenant {
             Err(failure) if failure.to_string().contains("doesn't have a resource type") => {
                 Value::Null
             }
+            Err(failure) if failure.to_string().contains("is forbidden") => {
+                eprintln!("warning: you may not list KvKeyspaces, so they are not reported");
+                Value::Null
+            }
             list => list?,
         };
         Ok(list["items"]

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use quorate_api::moment;
 use quorate_operator::MemberStatus;
+use quorate_operator::condition::Type;
 use serde_json::{Value, json};
 
 use super::advice::Kind;
@@ -147,7 +148,7 @@ fn screen(cluster: &Cluster) -> String {
         is_current,
         findings,
     } = assess(cluster);
-    let ready = cluster.condition("Ready");
+    let ready = cluster.condition(Type::Ready);
 
     let head = heading(cluster, health, is_current);
     let mut parts = findings

@@ -135,6 +135,9 @@ fn an_export_and_an_import_keep_every_field_and_lower_no_revision() {
     );
 
     sh.fails("keyspace import shop shop.db", "already exists");
+    sh.ok("snapshot save pool.db");
+    sh.fails("keyspace import other pool.db", "the keys of all");
+    sh.fails("keyspace import other shop.db", "Nothing was imported");
     sh.ok("keyspace import shop shop.db --client=shop --context=b");
     assert_eq!(sh.json(&format!("{all} --context=b"))["kvs"], original);
     assert!(revision_of(&sh, &format!("put new x {SHOP} --context=b")) > last);
@@ -144,8 +147,10 @@ fn an_export_and_an_import_keep_every_field_and_lower_no_revision() {
 fn a_restored_cluster_passes_the_revisions_that_a_move_has_brought() {
     let (mut clusters, sh) = pool("");
     sh.ok(&format!("put a 1 {SHOP}"));
-    sh.ok("snapshot save a.db");
-    restore(&mut clusters[0], &sh, "a.db");
+    for file in ["first.db", "second.db"] {
+        sh.ok(&format!("snapshot save {file}"));
+        restore(&mut clusters[0], &sh, file);
+    }
     sh.ok("snapshot save b.db --context=b");
     sh.ok("keyspace move shop --to=b");
     let seen = revision_of(&sh, "put lost x --context=b");
@@ -189,4 +194,19 @@ fn a_partition_with_prefixes_is_healthy_and_is_found_by_sync() {
     sh.ok(&format!("put orders/1 x {SHOP}"));
     sh.ok(&format!("sync :orders/ copy {SHOP}"));
     assert_eq!(std::fs::read(sh.0.path().join("copy/1")).unwrap(), b"x");
+}
+
+#[test]
+fn a_move_reports_a_source_that_a_restore_has_revived() {
+    let (mut clusters, sh) = pool("");
+    sh.ok("snapshot save a.db");
+    sh.ok("keyspace move shop --to=b");
+    sh.fails("keyspace export shop stale.db", "has moved");
+    restore(&mut clusters[0], &sh, "a.db");
+    for line in [
+        "keyspace move shop --to=b",
+        "keyspace move shop --to=b --cancel",
+    ] {
+        sh.fails(line, "both clusters serve");
+    }
 }

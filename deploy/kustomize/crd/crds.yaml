@@ -297,8 +297,6 @@ spec:
                       How far back the cluster can be restored, in hours, days or weeks, as in `36h` or `4w`. `0`
                       deletes nothing, and needs no permission to delete. Default: `7d`.
                     maxLength: 32
-                    maximum: 0.0
-                    minimum: 0.0
                     pattern: ^(0|([1-9][0-9]{0,4}[hdw])+)$
                     x-kubernetes-preserve-unknown-fields: true
                   schedule:
@@ -392,10 +390,13 @@ spec:
                         maxLength: 64
                         minimum: 1.0
                         nullable: true
-                        pattern: >-
-                          ^([1-9][0-9]{0,17}|[0-9]{4}-[01][0-9]-[0-3][0-9][T
-                          ][0-2][0-9]:[0-5][0-9]:[0-5][0-9]([.][0-9]{1,9})?(Z| UTC| ?[+-][0-9]{2}:[0-9]{2}))$
                         x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: must be a revision, or a time as in 2026-01-31T14:30:00Z
+                          rule: >-
+                            type(self) == int ||
+                            self.matches(r'^([1-9][0-9]{0,17}|[0-9]{4}-[01][0-9]-[0-3][0-9][T ][0-2][0-9]:[0-5][0-9]:[0-5][0-9]([.][0-9]{1,9})?(Z| UTC|
+                            ?[+-][0-9]{2}:[0-9]{2}))$')
                       caSecretName:
                         description: |-
                           Name of the Secret whose key `ca.crt` holds CAs that are trusted in addition to the public
@@ -6059,7 +6060,8 @@ spec:
                 default: false
                 description: |-
                   Take over keyspaces of this name that already exist in the clusters, with their keys. Their
-                  previous clients lose access.
+                  previous clients lose access. It also lets a partition switch to its restored copy in
+                  another cluster.
                 type: boolean
               clientSecrets:
                 description: >-
@@ -6099,6 +6101,14 @@ spec:
                     the format Kamaji contains the key of the CA, which would give access to every
                     keyspace
                   rule: self.all(it, it.format != 'Kamaji')
+              credentialsRevision:
+                description: >-
+                  Raise this number to issue a new certificate, and to reject all earlier ones
+                  immediately.
+                maximum: 1000000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
               limits:
                 description: "Rate limits, which each member enforces separately. Default: none."
                 nullable: true
@@ -6149,7 +6159,6 @@ spec:
                       description: "Limit on the size of the current keys, values and leases, as in `512Mi`. Default: none."
                       maxLength: 16
                       nullable: true
-                      pattern: ^[0-9]+(\.[0-9]+)?([KMGT]i|[kMGT])?$
                       type: string
                     resources:
                       description: |-
@@ -6182,6 +6191,10 @@ spec:
                   rule: >-
                     self.all(it, !has(it.prefixes) || size(it.prefixes) == 0) ||
                     self.exists_one(it, !has(it.prefixes) || size(it.prefixes) == 0)
+                - message: quota must be a size, as in 512Mi or 2G
+                  rule: >-
+                    self.all(it, !has(it.quota) ||
+                    it.quota.matches('^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$'))
               suspend:
                 default: false
                 description: Reject the keyspace's clients, for example during a restore.
@@ -6198,6 +6211,11 @@ spec:
             required:
             - partitions
             type: object
+            x-kubernetes-validations:
+            - message: >-
+                credentialsRevision cannot be lowered or removed, because earlier certificates
+                would work again
+              rule: "!has(oldSelf.credentialsRevision) || has(self.credentialsRevision) && self.credentialsRevision >= oldSelf.credentialsRevision"
           status:
             default:
               observedGeneration: -1
@@ -6259,6 +6277,52 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              credentials:
+                description: The CAs in the Secret `<name>-credentials`.
+                nullable: true
+                properties:
+                  added:
+                    description: >-
+                      Those among them that were added at `addedTime`. Clients may not have loaded
+                      them yet.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 64
+                    type: array
+                  addedTime:
+                    description: Time at which `ca.crt` last gained a CA.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  issuer:
+                    default: ""
+                    description: The CA of the certificate.
+                    maxLength: 1024
+                    type: string
+                  issuerTime:
+                    description: Time at which the CA of the certificate last changed.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  previousIssuer:
+                    description: >-
+                      The CA of the certificate before `issuerTime`. Clients may still use that
+                      certificate.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  trusted:
+                    default: []
+                    description: The CAs in `ca.crt`.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 64
+                    type: array
+                type: object
               observedGeneration:
                 description: Generation of the spec that this status describes.
                 format: int64

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 2ac1c6583dcc4ea6. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d386fba9725d880c. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -711,7 +711,7 @@ spec:
           summary: KvKeyspace {{ $labels.namespace }}/{{ $labels.keyspace }} has not been
             ready for 15 minutes.
         expr: |
-          max by (namespace, keyspace) (quorate_operator_keyspace_status{reason!~"Ready|Suspended|Moving"}) == 1
+          max by (namespace, keyspace) (quorate_operator_keyspace_status{reason!~"Ready|Suspended|Moving|Hibernated|Standby"}) == 1
         for: 15m
         labels:
           severity: warning

@@ -1,5 +1,5 @@
 # The operator for all namespaces.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 2ac1c6583dcc4ea6. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d386fba9725d880c. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -387,6 +387,37 @@ spec:
     - expression: "!has(object.spec.repair.corruptMember)"
       message: "spec.repair.corruptMember is deprecated and ignored: remove it"
 ---
+# Kubernetes would remove the members at once, although the operator keeps them for their tenants.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: quorate-operator-foreground-deletion
+  labels:
+    app.kubernetes.io/name: quorate-operator
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/part-of: quorate
+    app.kubernetes.io/managed-by: kubectl
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/component: operator
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [quorate.dev]
+        apiVersions: [v1alpha1]
+        operations: [DELETE]
+        resources: [kvclusters]
+  matchConditions:
+    - name: in-a-pool
+      expression: oldObject.spec.?tls.?client.?authoritySecretName.hasValue()
+  validations:
+    - expression: >-
+        dyn(request.options).?propagationPolicy.orValue('') != 'Foreground'
+        || oldObject.metadata.?annotations[?'quorate.dev/replace-cluster'].orValue('') == 'true'
+      messageExpression: >-
+        "a deletion in the foreground would stop the keyspaces of this KvCluster: delete it in the background, or run `kubectl -n "
+        + request.namespace + " annotate kvc " + oldObject.metadata.name + " quorate.dev/replace-cluster=true` first"
+---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -401,3 +432,18 @@ metadata:
 spec:
   policyName: quorate-operator-warnings
   validationActions: [Warn]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: quorate-operator-foreground-deletion
+  labels:
+    app.kubernetes.io/name: quorate-operator
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/part-of: quorate
+    app.kubernetes.io/managed-by: kubectl
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/component: operator
+spec:
+  policyName: quorate-operator-foreground-deletion
+  validationActions: [Deny]

@@ -186,7 +186,6 @@ pub const CASES: &[Case] = &[
 pub const SCHEMA: &[(&str, bool)] = &[
     (r#"{"spec":{"backup":{"url":"file:///a","retention":"1d12h"}}}"#, true),
     (r#"{"spec":{"backup":{"url":"file:///a","retention":0}}}"#, true),
-    (r#"{"spec":{"backup":{"url":"file:///a","retention":7}}}"#, false),
     (r#"{"spec":{"backup":{"url":"file:///a","retention":"30m"}}}"#, false),
     (r#"{"spec":{"backup":{"url":"s3://b","credentials":{"secretName":"s"},"region":"a b"}}}"#, false),
     (r#"{"spec":{"backup":{"url":"file:///a","encrypton":{}}}}"#, false),

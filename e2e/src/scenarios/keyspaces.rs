@@ -123,6 +123,7 @@ fn rejects_invalid_specs(pool: &Cluster, shop: &str) -> Result<()> {
         ),
         (new.replace("other", "1st"), "must start with a letter"),
         (new.replace("pool-b", "pool-a"), "in a different cluster"),
+        (new.replace("512Mi", "512MB"), "quota must be a size"),
         (new.replace("HyperShift", "Kamaji"), "the key of the CA"),
         (
             new.replace("quota: 512Mi", "resources: [/pods]"),

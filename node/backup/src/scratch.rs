@@ -55,11 +55,12 @@ impl Scratch {
 
     /// Returns the identity of a keyspace in the restored data, unless another cluster served it.
     pub fn keyspace_identity(&mut self, name: &str) -> Result<Option<u64>, Error> {
-        let table = self.reader()?.keyspaces();
+        let reader = self.reader()?;
+        let table = reader.keyspaces();
         let served = table
             .get(name)
             .filter(|it| matches!(it.stage, Stage::Active | Stage::Frozen { .. }));
-        Ok(served.map(|it| it.identity()))
+        Ok(served.map(|it| it.identity(reader.members().cluster.id)))
     }
 
     /// Reads up to `limit` keys of the restored data, with the bounds of etcd's `Range`.

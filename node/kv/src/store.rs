@@ -26,7 +26,7 @@ use super::quota::check_alarms;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
 use super::state::{Shared, Tables};
-use super::types::{LeaseId, Revision};
+use super::types::{LeaseId, RESTORE_MARGIN, Revision};
 use quorate_base::caller::{Caller, Identity};
 use quorate_base::codec::{Codec, DecodeError, encoded};
 use quorate_base::env::Disk;
@@ -319,7 +319,9 @@ impl Store {
             self.set_alarm(alarm, false);
         }
         if bump > 0 {
-            let revision = self.revision().cast_unsigned() + bump;
+            // The margin could put the revision ahead of the clock, so the leap decides about it.
+            let margin = u64::from(self.awaits_leap) * RESTORE_MARGIN;
+            let revision = self.revision().cast_unsigned() + bump.saturating_sub(margin).max(1);
             // The compaction may remove the last change, and its time must not be lost with it.
             let unix_ms = self.last_change_ms();
             let made = Made { unix_ms, author: 0 }.to_bits();

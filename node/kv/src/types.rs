@@ -14,6 +14,9 @@ pub struct Revision(pub i64);
 /// No command raises the revision above this, which JSON clients can still represent exactly.
 pub const REVISION_MAX: i64 = 1 << 52;
 
+/// A restore assumes that the lost cluster has made fewer revisions than this after its backup.
+pub const RESTORE_MARGIN: u64 = 1_000_000_000;
+
 /// Returns a revision that no cluster has reached by this time: its microseconds since 1970.
 ///
 /// A cluster makes less than one revision per microsecond, and it leaps only to this value or to

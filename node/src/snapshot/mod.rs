@@ -36,8 +36,8 @@ use std::io::{Read, Seek};
 use std::path::Path;
 use std::sync::Arc;
 
-/// More than any cluster makes in years, and far from overflowing.
-pub const BUMP_MAX: u64 = 1 << 50;
+/// It exceeds the microseconds since 1970, and is far from overflowing.
+pub const BUMP_MAX: u64 = 1 << 52;
 const DIGEST_BYTES: u64 = 32;
 
 /// The gRPC metadata with which a client of `Maintenance.Snapshot` chooses a [`Format`].

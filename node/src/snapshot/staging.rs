@@ -158,6 +158,8 @@ pub struct Staging {
     life: String,
     /// Whether the new cluster raises the revision to the time of its start.
     pub follows_clock: bool,
+    /// Is called if it should, but the data is at the one feature level that has keyspaces and cannot.
+    pub on_fixed_bump: fn(),
     dir: DataDir,
     to: Destination,
     wal: Option<WalScratch>,
@@ -222,6 +224,7 @@ impl Staging {
             initial_cluster: initial_cluster.clone(),
             life,
             follows_clock: false,
+            on_fixed_bump: || (),
             to: Destination::new(disk, HISTORY_DIR, dir.boot_nonce()),
             dir,
             wal,
@@ -256,6 +259,9 @@ impl Staging {
         let mut how = how(summary.revision.cast_unsigned());
         let (name, urls) = (&self.member.name, &self.member.advertise_peer_urls);
         how.follows_clock = self.follows_clock && store.feature_level() >= FeatureLevel::LINEAGES;
+        if self.follows_clock && store.feature_level() == FeatureLevel::KEYSPACES {
+            (self.on_fixed_bump)();
+        }
         let clock = if how.follows_clock { " clock" } else { "" };
         let token = format!("{} {source} {}{clock}", self.life, how.bump);
         let new = from_static_list(name, urls, &self.initial_cluster, &token)

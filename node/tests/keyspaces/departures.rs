@@ -129,6 +129,8 @@ async fn events_beyond_the_rate_wait_and_are_not_lost() {
     assert_eq!(pool.put(&pool.root, "keyspaces/shop/a", "later"), "");
     let early = tokio::time::timeout(Duration::from_millis(300), events.message()).await;
     assert!(early.is_err(), "{early:?}");
+    // A new watcher is confirmed although the rate is used up.
+    drop(watch(&pool, "b").await);
     pool.save("shop", json!({}));
     assert_eq!(
         next(&mut events).await.events[0].kv.as_ref().unwrap().value,

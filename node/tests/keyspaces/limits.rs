@@ -193,14 +193,16 @@ async fn one_large_put_does_not_fail_the_next_writes() {
 #[tokio::test]
 async fn a_keyspace_whose_history_fills_the_cluster_is_rejected_before_its_neighbor() {
     let data = tempfile::tempdir().unwrap();
-    let small =
-        |config: &mut quorate_node::NodeConfig| config.hot.quota_backend_bytes = Some(4 << 20);
+    let small = |config: &mut quorate_node::NodeConfig| {
+        (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(4 << 20))
+    };
     let pool = Pool::of(Lone::configured(data, small).await).await;
     pool.save("shop", json!({"quota_bytes": 1 << 20}));
     for bytes in [100_000, 1000] {
         while pool.put(&pool.shop, "a", vec![0; bytes]).is_empty() {}
     }
     assert_eq!(pool.put(&pool.shop, "a", vec![0; 1000]), NO_SPACE);
+    assert_eq!(pool.put(&pool.shop, "b", vec![0; 900_000]), NO_SPACE);
     assert_eq!(pool.put(&pool.neighbor, "a", vec![0; 200_000]), "");
     assert!(metric(&pool, "stored_bytes", "shop") > metric(&pool, "share_bytes", "shop"));
     assert!(

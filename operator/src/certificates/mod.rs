@@ -21,7 +21,7 @@ mod view;
 
 pub use issue::{Authority, IssueError, Issued};
 pub use names::{ClusterNames, Holder, Use};
-pub use pool::{Authorities, common_signer};
+pub use pool::{Authorities, common_signer, last_word};
 pub use request::Asked;
 pub use rotation::*;
 pub use sec1::sec1_pem;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::names::Use;
 use super::rotation::{Facts, MemberFacts, Phase, Step, next};
+use crate::condition::{Reason, Truth};
 use crate::seen::Seen;
 
 /// A certificate that expires within this is told to people, s; of a short life, a sixth of it.
@@ -92,10 +93,10 @@ impl Problem {
 
     fn verdict(&self) -> Verdict {
         let (status, reason) = match self {
-            Problem::Absent(_) => ("False", "WaitingForIssuer"),
-            Problem::NotShared(_) => ("False", "PeerCANotShared"),
-            Problem::Unusable(_) => ("False", "NotInForce"),
-            Problem::Awaited(_) => ("True", "WaitingForMember"),
+            Problem::Absent(_) => (Truth::False, Reason::WaitingForIssuer),
+            Problem::NotShared(_) => (Truth::False, Reason::PeerCaNotShared),
+            Problem::Unusable(_) => (Truth::False, Reason::NotInForce),
+            Problem::Awaited(_) => (Truth::True, Reason::WaitingForMember),
         };
         (status, reason, self.text().to_owned())
     }
@@ -108,7 +109,7 @@ pub struct Expiry {
 }
 
 /// What `TLSReady` says: its status, its reason, and a sentence.
-pub type Verdict = (&'static str, &'static str, String);
+pub type Verdict = (Truth, Reason, String);
 
 impl UseView {
     pub fn expiry(&self) -> Expiry {
@@ -160,7 +161,7 @@ impl UseView {
                 WHEN_RESTARTED,
                 self.in_the_clear.join(", ")
             );
-            return Some(("False", "WaitingForMember", text));
+            return Some((Truth::False, Reason::WaitingForMember, text));
         }
         if let Some(problem) = &self.kept {
             return Some(problem.verdict());
@@ -170,7 +171,13 @@ impl UseView {
         problem
             .map(Problem::verdict)
             .or_else(|| self.expiring(of, now_s))
-            .or_else(|| Some(("True", "AuthorityReplaced", self.replaced.clone()?)))
+            .or_else(|| {
+                Some((
+                    Truth::True,
+                    Reason::AuthorityReplaced,
+                    self.replaced.clone()?,
+                ))
+            })
             .or_else(|| self.restarting(of))
             .or_else(|| provided.and_then(|provided| provided.behind(of)))
             .or_else(|| self.managed.as_ref().and_then(|facts| rotation(of, facts)))
@@ -186,13 +193,13 @@ impl UseView {
             of.label(),
             self.elsewhere.join(", ")
         );
-        Some(("True", "WaitingForMember", text))
+        Some((Truth::True, Reason::WaitingForMember, text))
     }
 
     fn unasked(&self) -> Option<Verdict> {
         let silent = self.silent.as_ref().filter(|_| self.answered == 0)?;
         let text = format!("No member has reported which certificates it uses. {silent}.");
-        Some(("Unknown", "Unreachable", text))
+        Some((Truth::Unknown, Reason::Unreachable, text))
     }
 
     fn expiring(&self, of: Use, now_s: i64) -> Option<Verdict> {
@@ -220,11 +227,11 @@ impl UseView {
         };
         if now_s >= until_s {
             let text = format!("The {label} certificate expired at {until}. {remedy}");
-            return Some(("False", "Expiring", text));
+            return Some((Truth::False, Reason::Expiring, text));
         }
         if now_s + soon_s >= until_s {
             let text = format!("The {label} certificate expires at {until}. {remedy}");
-            return Some(("False", "Expiring", text));
+            return Some((Truth::False, Reason::Expiring, text));
         }
         None
     }
@@ -243,7 +250,7 @@ impl Provided {
             of.label(),
             self.source
         );
-        Some(("True", "WaitingForMember", text))
+        Some((Truth::True, Reason::WaitingForMember, text))
     }
 }
 
@@ -263,20 +270,12 @@ fn rotation(of: Use, facts: &Facts) -> Option<Verdict> {
             }
             let (reason, whom) = match what {
                 "time" => (
-                    "WaitingForClients",
+                    Reason::WaitingForClients,
                     "for applications to load the new files".to_owned(),
                 ),
-                "keyspaces" => (
-                    "WaitingForClients",
-                    format!(
-                        "for {} KvKeyspaces that depend on the old CA, such as {}. Resume any \
-                         cluster of the pool that is paused or hibernated",
-                        members.len(),
-                        members[0]
-                    ),
-                ),
+                "keyspaces" => (Reason::WaitingForClients, for_keyspaces(&members, facts)),
                 what => (
-                    "WaitingForMember",
+                    Reason::WaitingForMember,
                     format!("until the new {what} is loaded by {}", members.join(", ")),
                 ),
             };
@@ -289,15 +288,30 @@ fn rotation(of: Use, facts: &Facts) -> Option<Verdict> {
                     phase.label()
                 ),
             };
-            Some(("True", reason, text))
+            Some((Truth::True, reason, text))
         }
         _ if facts.leaf.is_none() => {
             let text = format!("The {label} certificates are being issued.");
-            Some(("False", "WaitingForIssuer", text))
+            Some((Truth::False, Reason::WaitingForIssuer, text))
         }
         _ => {
             let text = format!("The {label} certificates are being replaced.");
-            Some(("True", "WaitingForMember", text))
+            Some((Truth::True, Reason::WaitingForMember, text))
         }
     }
+}
+
+fn for_keyspaces(names: &[String], facts: &Facts) -> String {
+    let old = facts
+        .current
+        .as_ref()
+        .map_or("", |it| super::last_word(&it.subject));
+    format!(
+        "for {} KvKeyspaces that depend on the old CA, such as {}. Check their status, and resume \
+         any cluster of the pool that is paused or hibernated. To drop that CA anyway, annotate \
+         this cluster with {}={old}",
+        names.len(),
+        names[0],
+        crate::crd::ANNOTATION_DROP_CA
+    )
 }

@@ -11,7 +11,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::backup_rules::{REGION, RESTORE_TARGET, RETENTION};
+use super::backup_rules::{REGION, RETENTION};
 use super::spec::{KvClusterSpec, Unavailable};
 
 const VERIFY_SCHEDULE: &str = "17 3 * * *";
@@ -61,14 +61,13 @@ pub struct BackupSpec {
 }
 
 /// The field has no type, because the first release stored an object in it. With a type, the API
-/// server would reject server-side apply for those clusters.
+/// server would reject server-side apply for those clusters. The operator itself rejects a number
+/// without a unit, because the API server would advise lowering it to 0, which disables pruning.
 fn retention_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "x-kubernetes-preserve-unknown-fields": true,
         "pattern": RETENTION,
         "maxLength": 32,
-        "minimum": 0,
-        "maximum": 0,
     })
 }
 
@@ -165,7 +164,6 @@ pub enum RestoreTarget {
 fn target_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "x-kubernetes-int-or-string": true,
-        "pattern": RESTORE_TARGET,
         "maxLength": 64,
         "minimum": 1,
     })

@@ -47,6 +47,7 @@ pub const ONLY_FOR_BUCKETS: &str =
 pub const ONLY_FOR_S3: &str = "region applies only to s3://; remove it";
 pub const NOT_KEPT: &str = "must not end in kept/NAME, which is a kept snapshot of an archive";
 pub const INTERVAL_RANGE: &str = "must be a duration from 1s to 1h, as in 5s";
+pub const TARGET_SYNTAX: &str = "must be a revision, or a time as in 2026-01-31T14:30:00Z";
 pub const FOLLOW_OR_AT: &str = "a standby follows the end of the archive; remove at or follow";
 pub const NEW_OR_TARGET: &str =
     "ifEmpty New cannot be combined with at, timeline or follow, which expect data; remove one";
@@ -77,6 +78,11 @@ pub(super) fn rules() -> Vec<BuiltRule> {
         syntax(&["spec", "backup", "verifySchedule"], &CRON),
         syntax(&["spec", "bootstrap", "restore", "url"], &ARCHIVE_URL),
         syntax(&["spec", "bootstrap", "restore", "endpoint"], &ENDPOINT),
+        rule(
+            &["spec", "bootstrap", "restore", "at"],
+            format!("type(self) == int || self.matches(r'{RESTORE_TARGET}')"),
+            TARGET_SYNTAX,
+        ),
     ];
     let all = sections.chain(fields).chain(backup()).chain(restore());
     all.collect()

@@ -68,7 +68,7 @@ pub struct KvKeyspaceSpec {
     pub adopt: bool,
     /// Raise this number to issue a new certificate, and to reject all earlier ones immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1))]
+    #[schemars(range(min = 1, max = 1_000_000))]
     pub credentials_revision: Option<u32>,
 }
 
@@ -89,10 +89,7 @@ pub struct PartitionSpec {
     pub cluster: String,
     /// Limit on the size of the current keys, values and leases, as in `512Mi`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(
-        length(max = 16),
-        regex(pattern = r"^[0-9]+(\.[0-9]+)?([KMGT]i|[kMGT])?$")
-    )]
+    #[schemars(length(max = 16))]
     pub quota: Option<String>,
     /// Key prefixes to store in this partition. If any partition has prefixes, exactly one must
     /// have none, and it stores all other keys. A prefix that holds keys cannot change its
@@ -173,6 +170,13 @@ pub struct CredentialsStatus {
     /// The CAs in `ca.crt`.
     #[schemars(length(max = 64))]
     pub trusted: Vec<String>,
+    /// Those among them that were added at `addedTime`. Clients may not have loaded them yet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub added: Vec<String>,
+    /// Time at which `ca.crt` last gained a CA.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub added_time: Option<UnixMs>,
 }
 
 /// The state of one partition.
@@ -244,6 +248,11 @@ pub(super) const KEYSPACE_RULES: &[CelRule] = &[
         &["spec", "partitions"],
         "self.all(it, !has(it.prefixes) || size(it.prefixes) == 0) || self.exists_one(it, !has(it.prefixes) || size(it.prefixes) == 0)",
         "exactly one partition must have no prefixes, so that it stores all other keys",
+    ),
+    rule(
+        &["spec", "partitions"],
+        "self.all(it, !has(it.quota) || it.quota.matches('^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$'))",
+        "quota must be a size, as in 512Mi or 2G",
     ),
     rule(
         &["spec", "clientSecrets"],

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup_status::{BackupStatus, RestoreStatus};
 pub use super::operation::OperationStatus;
+use crate::condition::{Truth, Type};
 use crate::ids::{ClusterId, ClusterUuid, MemberId, Slot, UnixMs};
 use crate::record::{Backoff, BootstrapRecord, LastMember, PastRequest, Record, Recovery};
 
@@ -167,6 +168,13 @@ pub struct ConditionStatus {
     /// Generation of the spec that the condition describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
+}
+
+impl ConditionStatus {
+    /// Returns whether the condition has this type and this status.
+    pub fn is(&self, type_: Type, status: Truth) -> bool {
+        self.type_ == type_ && self.status == status
+    }
 }
 
 /// Quorum, by the last linearizable read.

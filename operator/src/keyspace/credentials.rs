@@ -62,29 +62,48 @@ pub fn without_strays(
     })
 }
 
-/// Returns the CAs of the stored Secret, with the time at which its issuer has changed.
+/// Returns the CAs of the stored Secret, with the times at which they have changed.
 pub(super) fn followed(keyspace: &KvKeyspace, observed: &Observed) -> Option<CredentialsStatus> {
     let before = keyspace
         .status
         .as_ref()
         .and_then(|it| it.credentials.clone());
-    let Some(mut now) = observed.credentials.clone() else {
-        return before;
+    let (Some(mut status), Some(stored)) = (before.clone(), observed.credentials.clone()) else {
+        return before.or_else(|| observed.credentials.clone());
     };
-    (now.previous_issuer, now.issuer_time) = match before {
-        Some(before) if before.issuer != now.issuer => {
-            (Some(before.issuer), Some(UnixMs(observed.now_ms)))
-        }
-        Some(before) => (before.previous_issuer, before.issuer_time),
-        None => (None, None),
-    };
-    Some(now)
+    let now = Some(UnixMs(observed.now_ms));
+    if status.issuer != stored.issuer {
+        status.previous_issuer = Some(std::mem::replace(&mut status.issuer, stored.issuer));
+        status.issuer_time = now;
+    }
+    let added = stored
+        .trusted
+        .iter()
+        .filter(|it| !status.trusted.contains(it));
+    let added = Vec::from_iter(added.cloned());
+    if !added.is_empty() {
+        (status.added, status.added_time) = (added, now);
+    }
+    status.trusted = stored.trusted;
+    Some(status)
 }
 
-/// Returns the issuer of an earlier certificate, if it was replaced after `since`.
-pub(super) fn recent_issuer(credentials: &CredentialsStatus, since: UnixMs) -> Option<&String> {
+/// Returns the issuers of the certificates that clients may use, if they have loaded everything
+/// that was written until `since`.
+pub(super) fn issuers_in_use(
+    credentials: &CredentialsStatus,
+    since: UnixMs,
+) -> impl Iterator<Item = &String> {
     let previous = credentials.previous_issuer.as_ref();
-    previous.filter(|_| credentials.issuer_time > Some(since))
+    let previous = previous.filter(|_| credentials.issuer_time > Some(since));
+    previous.into_iter().chain([&credentials.issuer])
+}
+
+/// Returns whether those clients trust a CA.
+pub(super) fn is_loaded(credentials: &CredentialsStatus, authority: &str, since: UnixMs) -> bool {
+    let is_new =
+        credentials.added_time > Some(since) && credentials.added.iter().any(|it| it == authority);
+    !is_new && credentials.trusted.iter().any(|it| it == authority)
 }
 
 /// Returns whether a keyspace's clients need a cluster to stay in its phase of a CA rotation.
@@ -104,8 +123,6 @@ pub fn depends_on_old_ca(
     else {
         return false;
     };
-    let mut in_use = recent_issuer(credentials, since)
-        .into_iter()
-        .chain([&credentials.issuer]);
-    !credentials.trusted.iter().any(|it| it == new) || in_use.any(|it| Some(&**it) == dropped)
+    !is_loaded(credentials, new, since)
+        || issuers_in_use(credentials, since).any(|it| Some(&**it) == dropped)
 }

@@ -35,6 +35,9 @@ impl Partition<'_> {
                 Some(copy) if copy.stage() == Stage::Moved => {
                     Ok(self.release_copy(cluster, copy).or(self.retire(cluster)?))
                 }
+                Some(copy) if copy.stage() == Stage::Filling => {
+                    Ok(self.release_copy(cluster, copy))
+                }
                 _ => Ok(None),
             });
         current.chain(former).collect()

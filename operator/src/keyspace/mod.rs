@@ -23,7 +23,7 @@ pub use placement::{clusters_named, is_recorded, placed, rediscovered, uses};
 #[cfg(test)]
 pub use plan::Plan;
 pub use plan::{Call, Problem, Reason, Step, plan};
-pub use status::{status, warnings};
+pub use status::{Warning, status, warnings};
 pub use validate::validate;
 
 use kube::ResourceExt as _;

@@ -116,14 +116,21 @@ pub fn next(
     is_caught_up: bool,
 ) -> Next {
     let (from, to) = (source.keyspaces.first(), target.keyspaces.first());
-    if to.is_some_and(|to| has_arrived(to, order.id)) {
-        return match from.map(pb::Keyspace::stage) {
-            Some(Stage::Active | Stage::Frozen) => failed(
-                "the keyspace has moved, but the source serves it again, perhaps after a restore. \
-                 Suspend or remove one of the two copies",
-            ),
-            _ => Next::Stop(Outcome::Moved),
-        };
+    let serves = |it: &&pb::Keyspace| matches!(it.stage(), Stage::Active | Stage::Frozen);
+    let has_moved = to.is_some_and(|to| has_arrived(to, order.id));
+    let is_twin = |(from, to): (&pb::Keyspace, &pb::Keyspace)| {
+        from.identity == to.identity && to.identity != 0
+    };
+    if from.filter(serves).is_some()
+        && (has_moved || from.zip(to.filter(serves)).is_some_and(is_twin))
+    {
+        return failed(
+            "both clusters serve the keyspace, perhaps because one was restored after a move. \
+             Suspend or remove one of the two copies",
+        );
+    }
+    if has_moved {
+        return Next::Stop(Outcome::Moved);
     }
     let Some(from) = from.filter(|it| it.stage() != Stage::Filling) else {
         return match to.filter(|to| to.move_id == order.id) {

@@ -20,6 +20,8 @@ pub struct Observed {
     pub objects_due: Vec<String>,
     /// The IDs of those among them that belong to something else.
     pub foreign_objects: Vec<String>,
+    /// The missing clusters whose pods still exist, as after `--cascade=orphan`.
+    pub abandoned: Vec<String>,
     /// The CAs in the stored credentials, without their history.
     pub credentials: Option<CredentialsStatus>,
     /// Whether the status was rebuilt from the clusters, so that all of them must respond.
@@ -49,6 +51,8 @@ pub struct Cluster {
     pub rest: Option<Reason>,
     /// The subjects of the client CAs that it trusts.
     pub trusted: Vec<String>,
+    /// The subject of the CA of its server certificates.
+    pub signer: String,
     /// The time that its clients get to load a new certificate.
     pub grace_ms: i64,
     /// Its `spec.tls.client.authoritySecretName`.
@@ -94,9 +98,24 @@ impl Observed {
             Some(Reason::Standby) => {
                 format!("KvCluster {name} is a standby. Promote it to serve this keyspace.")
             }
-            Some(_) => format!("KvCluster {name} is hibernated. Wake it to serve this keyspace."),
+            Some(_) => format!(
+                "KvCluster {name} is hibernated. This keyspace needs it, so wake it, or delete it if it was replaced."
+            ),
         };
         problem(rest.unwrap_or(Reason::Unreachable), message)
+    }
+
+    /// Like [`Observed::stored`], for a cluster that is not the home of the partition. Its rest
+    /// was not requested for this keyspace, so it is a fault.
+    pub fn required(&self, name: &str) -> Result<Option<&pb::Keyspace>, Problem> {
+        self.stored(name)
+            .map_err(|problem| match problem.reason.is_at_rest() {
+                true => Problem {
+                    reason: Reason::Unreachable,
+                    ..problem
+                },
+                false => problem,
+            })
     }
 
     /// Returns the keyspace in a cluster if it belongs to this resource.

@@ -4,8 +4,8 @@ use kube::ResourceExt as _;
 use quorate_api::keyspace::v1::{self as pb, Stage};
 
 use super::Observed;
-use super::credentials::{followed, recent_issuer};
-use super::moving::Order;
+use super::credentials::{followed, is_loaded, issuers_in_use};
+use super::moving::{Order, is_complete};
 use super::placement::{id_of, is_recorded, name_of, occupant, restored_copy};
 use super::plan::{Call, Decision, Problem, Reason, problem};
 use crate::crd::{KvKeyspace, PartitionSpec, PartitionStatus};
@@ -155,7 +155,7 @@ impl<'a> Partition<'a> {
         for cluster in self.observed.homes.keys().filter(is_other) {
             let stored = self
                 .observed
-                .stored(cluster)?
+                .required(cluster)?
                 .filter(|it| it.stage() != Stage::Moved);
             if stored
                 .and_then(|it| it.routes.as_ref())
@@ -204,7 +204,7 @@ impl<'a> Partition<'a> {
         };
         let is_wanted = to == wanted && self.keyspace.metadata.deletion_timestamp.is_none();
         self.observed.stored(from)?;
-        self.observed.stored(to)?;
+        self.observed.required(to)?;
         if is_wanted {
             self.check_pool(to)?;
         }
@@ -231,26 +231,32 @@ impl<'a> Partition<'a> {
         Ok(Some(Call::Move { from, to, order }))
     }
 
-    /// Gives clients the time to load a certificate that the target of their move accepts.
+    /// Gives clients the time to load the credentials that they need in the target of their move.
     fn check_trust(&self, target: &str) -> Result<(), Problem> {
         let grace_ms = self
             .observed
             .cluster(&self.place.cluster)
             .map_or(0, |it| it.grace_ms);
         let since = UnixMs(self.observed.now_ms.saturating_sub(grace_ms));
-        let credentials = followed(self.keyspace, self.observed).unwrap_or_default();
-        let is_trusted = |issuer: &String| {
-            self.observed
-                .cluster(target)
-                .is_some_and(|it| it.trusted.contains(issuer))
+        let (Some(credentials), Some(cluster)) = (
+            followed(self.keyspace, self.observed),
+            self.observed.cluster(target),
+        ) else {
+            return Ok(());
         };
-        if recent_issuer(&credentials, since).is_none_or(is_trusted) {
+        if issuers_in_use(&credentials, since).all(|it| cluster.trusted.contains(it))
+            && is_loaded(&credentials, &cluster.signer, since)
+        {
             return Ok(());
         }
-        let until = credentials.issuer_time.unwrap_or(since).plus(grace_ms);
+        let until = credentials
+            .issuer_time
+            .max(credentials.added_time)
+            .unwrap_or(since)
+            .plus(grace_ms);
         let message = format!(
-            "The move to KvCluster {target} starts at {until}. Until then, clients may still use a \
-             certificate that it rejects."
+            "The move to KvCluster {target} starts by {until}. Until then, clients may still use \
+             credentials that do not work there."
         );
         problem(Reason::Moving, message)
     }
@@ -262,7 +268,7 @@ impl<'a> Partition<'a> {
             .places
             .iter()
             .any(|it| it.former_clusters.contains(cluster));
-        let message = match self.observed.stored(cluster)? {
+        let message = match self.observed.required(cluster)? {
             None if self
                 .observed
                 .cluster(cluster)
@@ -331,12 +337,15 @@ impl<'a> Partition<'a> {
                     .cluster(&self.place.cluster)
                     .and_then(|it| it.archived);
                 let is_safe = |home: &pb::Keyspace| {
+                    // A restored home can be older than the copy.
                     home.stage() == Stage::Active
+                        && home.created_revision > copy.created_revision
                         && archived.is_none_or(|it| it >= home.created_revision)
                 };
                 let is_due = self.served().is_some_and(is_safe) && !self.redirects_clients(cluster);
                 Ok(is_due.then(|| removal(cluster, copy)))
             }
+            Stage::Filling if !is_complete(copy) => Ok(Some(removal(cluster, copy))),
             Stage::Active if !settings.suspended => {
                 let suspended = pb::Settings {
                     suspended: true,

@@ -45,7 +45,7 @@ pub fn is_recorded(keyspace: &KvKeyspace, places: &[PartitionStatus]) -> bool {
     })
 }
 
-fn recorded<'a>(keyspace: &'a KvKeyspace, name: &str) -> Option<&'a PartitionStatus> {
+pub(super) fn recorded<'a>(keyspace: &'a KvKeyspace, name: &str) -> Option<&'a PartitionStatus> {
     let mut all = keyspace.status.iter().flat_map(|it| &it.partitions);
     all.find(|it| it.name == name)
 }
@@ -156,7 +156,10 @@ fn follow_restore(
 ) {
     let has_stopped = match observed.stored(&place.cluster) {
         Ok(stored) => stored.is_none_or(|it| matches!(it.stage(), Stage::Moved | Stage::Filling)),
-        Err(problem) => matches!(problem.reason, Reason::ClusterNotFound | Reason::Hibernated),
+        Err(_) if observed.is_missing(&place.cluster) => {
+            !observed.abandoned.contains(&place.cluster)
+        }
+        Err(problem) => problem.reason == Reason::Hibernated,
     };
     let is_wanted = keyspace.spec.adopt && place.created && place.cluster != spec.cluster;
     if is_wanted && has_stopped && restored_copy(keyspace, spec, observed).is_some() {

@@ -10,6 +10,7 @@ use super::moving::Order;
 use super::partition::Partition;
 use super::routing::route_change;
 use super::{Observed, placed, routed, validate};
+use crate::condition::named;
 use crate::crd::{FINALIZER, KvKeyspace};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -52,55 +53,32 @@ impl Step {
     }
 }
 
-/// The reasons of the condition `Ready`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
-    Ready,
-    Suspended,
-    Updating,
-    Moving,
-    Deleting,
-    Unreachable,
-    WaitingForCa,
-    InvalidSpec,
-    ClusterNotFound,
-    ClusterNotInPool,
-    AdoptionRequired,
-    PartitionLost,
-    DuplicatePartition,
-    ClusterOccupied,
-    StepFailed,
-    Full,
-    Hibernated,
-    Standby,
-    NameConflict,
+named! {
+    /// The reasons of the condition `Ready`.
+    pub enum Reason {
+        Ready,
+        Suspended,
+        Updating,
+        Moving,
+        Deleting,
+        Unreachable,
+        WaitingForCa = "WaitingForCA",
+        InvalidSpec,
+        ClusterNotFound,
+        ClusterNotInPool,
+        AdoptionRequired,
+        PartitionLost,
+        DuplicatePartition,
+        ClusterOccupied,
+        StepFailed,
+        Full,
+        Hibernated,
+        Standby,
+        NameConflict,
+    }
 }
 
 impl Reason {
-    pub fn name(self) -> &'static str {
-        match self {
-            Reason::Ready => "Ready",
-            Reason::Suspended => "Suspended",
-            Reason::Updating => "Updating",
-            Reason::Moving => "Moving",
-            Reason::Deleting => "Deleting",
-            Reason::Unreachable => "Unreachable",
-            Reason::WaitingForCa => "WaitingForCA",
-            Reason::InvalidSpec => "InvalidSpec",
-            Reason::ClusterNotFound => "ClusterNotFound",
-            Reason::ClusterNotInPool => "ClusterNotInPool",
-            Reason::AdoptionRequired => "AdoptionRequired",
-            Reason::PartitionLost => "PartitionLost",
-            Reason::DuplicatePartition => "DuplicatePartition",
-            Reason::ClusterOccupied => "ClusterOccupied",
-            Reason::StepFailed => "StepFailed",
-            Reason::Full => "Full",
-            Reason::Hibernated => "Hibernated",
-            Reason::Standby => "Standby",
-            Reason::NameConflict => "NameConflict",
-        }
-    }
-
     /// Whether nothing changes until a user acts. A missing cluster may be about to be applied.
     pub fn is_stalled(self) -> bool {
         matches!(
@@ -112,6 +90,11 @@ impl Reason {
                 | Reason::DuplicatePartition
                 | Reason::NameConflict
         )
+    }
+
+    /// Whether a cluster serves no clients because its spec says so.
+    pub fn is_at_rest(self) -> bool {
+        matches!(self, Reason::Hibernated | Reason::Standby)
     }
 
     /// Whether the keyspace matches its spec.

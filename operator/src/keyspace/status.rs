@@ -1,8 +1,10 @@
 //! Builds the status of a keyspace from what a pass has read and decided.
 
 use super::credentials::followed;
-use super::plan::{Call, Plan, Reason, Step};
+use super::placement::recorded;
+use super::plan::{Plan, Problem, Reason};
 use super::{Observed, credentials_name, placed};
+use crate::condition::{Truth, Type};
 use crate::crd::{ConditionStatus, KvKeyspace, KvKeyspaceStatus, PartitionStatus};
 use crate::ids::UnixMs;
 use crate::quantity::show_bytes;
@@ -26,15 +28,15 @@ pub fn status(
         Reason::InvalidSpec => before.partitions.clone(),
         _ => places,
     };
-    let condition = |(type_, holds): (&str, bool)| {
-        let status = if holds { "True" } else { "False" };
+    let condition = |(type_, holds): (Type, bool)| {
+        let status = if holds { Truth::True } else { Truth::False };
         let mut earlier = before.conditions.iter();
-        let same = earlier.find(|it| it.type_ == type_ && it.status == status);
+        let same = earlier.find(|it| it.is(type_, status));
         ConditionStatus {
-            type_: type_.to_owned(),
-            status: status.to_owned(),
+            type_: type_.name().to_owned(),
+            status: status.name().to_owned(),
             reason: reason.name().to_owned(),
-            message: match holds || type_ == "Ready" {
+            message: match holds || type_ == Type::Ready {
                 true => message.clone(),
                 false => String::new(),
             },
@@ -44,12 +46,18 @@ pub fn status(
     };
     let conditions = [
         (
-            "Ready",
+            Type::Ready,
             reason == Reason::Ready || reason == Reason::Moving && !keyspace.spec.suspend,
         ),
-        ("Moving", partitions.iter().any(|it| it.moving_to.is_some())),
-        ("Reconciling", !reason.is_settled() && !reason.is_stalled()),
-        ("Stalled", reason.is_stalled()),
+        (
+            Type::Moving,
+            partitions.iter().any(|it| it.moving_to.is_some()),
+        ),
+        (
+            Type::Reconciling,
+            !reason.is_settled() && !reason.is_stalled(),
+        ),
+        (Type::Stalled, reason.is_stalled()),
     ];
     let clusters = partitions.iter().map(|it| &*it.cluster);
     let status = KvKeyspaceStatus {
@@ -65,45 +73,54 @@ pub fn status(
     (status, reason)
 }
 
-/// Returns the reasons and the messages of the events for a plan that may not be what a user meant.
-pub fn warnings(
-    keyspace: &KvKeyspace,
-    observed: &Observed,
-    plan: &Plan,
-) -> Vec<(&'static str, String)> {
+/// The reason and the message of an event about something that a user may not have meant.
+pub type Warning = (&'static str, String);
+
+/// Returns the warnings about the places that are about to be recorded.
+pub fn warnings(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Warning> {
     let has_backup = |name: &str| {
         observed
             .cluster(name)
             .is_some_and(|it| it.archived.is_some())
     };
-    let warning = |step: &Step| match step {
-        Step::Call(call) => match &**call {
-            Call::Set(cluster, request) if request.generation == 0 && keyspace.spec.adopt => {
+    let warning = |place: PartitionStatus| {
+        let before = recorded(keyspace, &place.name).filter(|it| it.created);
+        let (name, home) = (&place.name, &place.cluster);
+        match (before, &place.moving_to) {
+            (None, _) if keyspace.spec.adopt && observed.stored(home) == Ok(None) => Some((
+                "NothingToAdopt",
+                format!(
+                    "spec.adopt is set, but KvCluster {home} has no keyspace of this name. Partition {name} starts empty."
+                ),
+            )),
+            (Some(before), _)
+                if before.cluster != *home && before.moving_to.as_ref() != Some(home) =>
+            {
                 Some((
-                    "NothingToAdopt",
+                    "SwitchedToCopy",
                     format!(
-                        "spec.adopt is set, but KvCluster {cluster} has no keyspace of this name. The partition starts empty."
+                        "Partition {name} has switched to its copy in KvCluster {home}, which may lack later writes to {}.",
+                        before.cluster
                     ),
                 ))
             }
-            Call::Move { from, to, order }
-                if order.is_wanted
-                    && has_backup(from)
-                    && !has_backup(to)
-                    && observed.stored(to) == Ok(None) =>
+            (Some(before), Some(to))
+                if before.moving_to.is_none() && has_backup(home) && !has_backup(to) =>
             {
                 Some((
                     "NoBackup",
                     format!(
-                        "KvCluster {to} has no backup, unlike {from}. Set its spec.backup, or cancel the move."
+                        "KvCluster {to} has no backup, unlike {home}. Set its spec.backup, or cancel the move."
                     ),
                 ))
             }
             _ => None,
-        },
-        _ => None,
+        }
     };
-    plan.steps.iter().filter_map(warning).collect()
+    placed(keyspace, observed)
+        .into_iter()
+        .filter_map(warning)
+        .collect()
 }
 
 /// Returns whether clients were served under this spec. Steps are then only maintenance.
@@ -120,10 +137,15 @@ fn summary(
     plan: &Plan,
     (places, observed): (&[PartitionStatus], &Observed),
 ) -> (Reason, String) {
-    let stalling = plan.problems.iter().find(|it| it.reason.is_stalled());
-    // A move that waits leaves the keyspace ready, so it must not hide another problem.
-    let unready = plan.problems.iter().find(|it| it.reason != Reason::Moving);
-    if let Some(first) = stalling.or(unready).or(plan.problems.first()) {
+    // A reason that needs no attention must not hide one that does.
+    let rank = |it: &&Problem| {
+        (
+            !it.reason.is_stalled(),
+            it.reason == Reason::Moving,
+            it.reason.is_at_rest(),
+        )
+    };
+    if let Some(first) = plan.problems.iter().min_by_key(rank) {
         let others = plan.problems.iter().filter(|it| *it != first);
         let messages = std::iter::once(first).chain(others).map(|it| &*it.message);
         return (first.reason, Vec::from_iter(messages).join(" "));

@@ -41,8 +41,9 @@ fn next(facts: &Facts) -> Result<Step, Note> {
     let has_members = slots.count.is_some() || !slots.lives.is_empty();
     let when_deleted = match check_keyspaces(&object.keyspaces) {
         Err(why) if !object.is_replaced && has_members => return Err(waiting(why)),
-        Err(_) if !object.is_replaced => VolumePolicy::Retain,
-        _ => facts.desired.when_deleted,
+        // The volumes may hold the last copy of their tenants.
+        Err(_) => VolumePolicy::Retain,
+        Ok(()) => facts.desired.when_deleted,
     };
     if slots.count.is_some() {
         return Ok(Step::DeleteSlots);

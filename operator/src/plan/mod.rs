@@ -52,7 +52,8 @@ mod transfer;
 mod update;
 mod volumes;
 
-pub use decision::{Note, Reason};
+pub use crate::condition::Reason;
+pub use decision::Note;
 pub use facts::{Facts, quorum};
 pub use guard::Verdict;
 pub use identity::conflict;

@@ -8,7 +8,9 @@ use super::io::now;
 use super::kubernetes::Error;
 use crate::crd::{KvKeyspace, KvKeyspaceStatus};
 use crate::ids::UnixMs;
-use crate::keyspace::{Observed, Problem, Reason, Step, is_recorded, plan, status, warnings};
+use crate::keyspace::{
+    Observed, Problem, Reason, Step, Warning, is_recorded, plan, status, warnings,
+};
 use crate::plan::Requeue;
 
 /// What a pass needs from its platform.
@@ -35,6 +37,8 @@ pub trait Host {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
     Done,
+    /// A move waits until its platform gives it a turn.
+    Queued,
     /// A move needs another pass.
     Unfinished,
     /// A move has activated its target.
@@ -47,16 +51,20 @@ pub struct Pass {
     pub status: KvKeyspaceStatus,
     pub reason: Reason,
     pub steps: Vec<(Step, Result<Applied, Error>)>,
-    /// The reason and the message of each warning event.
-    pub warnings: Vec<(&'static str, String)>,
+    pub warnings: Vec<Warning>,
 }
 
 impl Pass {
+    /// Returns how far the move of this pass has come, if it had one that did not fail.
+    pub fn moved(&self) -> Option<Applied> {
+        let (_, outcome) = self.steps.iter().find(|(step, _)| step.is_move())?;
+        outcome.as_ref().ok().copied()
+    }
+
     pub fn requeue(&self) -> Requeue {
-        let has_moved =
-            |(step, outcome): &(Step, Result<Applied, Error>)| step.is_move() && outcome.is_ok();
         match self.reason {
-            _ if self.steps.iter().any(has_moved) => Requeue::Now,
+            Reason::Moving if self.moved() == Some(Applied::Queued) => Requeue::Idle,
+            _ if self.moved().is_some_and(|it| it != Applied::Queued) => Requeue::Now,
             Reason::Ready | Reason::Suspended if !self.steps.is_empty() => Requeue::Soon,
             Reason::Ready | Reason::Suspended | Reason::Hibernated | Reason::Standby => {
                 Requeue::Idle
@@ -106,35 +114,43 @@ async fn round(
     let observed = host.observe(keyspace).await?;
     let mut planned = plan(keyspace, &observed);
     let (intent, _) = status(keyspace, (&observed, &planned), host.now());
-    if !is_recorded(keyspace, &intent.partitions) {
-        host.publish(keyspace, &intent).await?;
+    let (is_new, mut recording) = (!is_recorded(keyspace, &intent.partitions), Ok(()));
+    if is_new {
+        pass.warnings.extend(warnings(keyspace, &observed));
+        recording = host.publish(keyspace, &intent).await;
         keyspace.status = Some(intent);
         planned = plan(keyspace, &observed);
+    }
+    if recording.is_err() {
+        // The Service of a moved partition must follow it in any case.
+        planned
+            .steps
+            .retain(|step| matches!(step, Step::EnsureObject(_)));
     }
     // A pass has time for one move.
     let has_moved = pass.steps.iter().any(|(step, _)| step.is_move());
     planned.steps.retain(|step| !(has_moved && step.is_move()));
-    pass.warnings
-        .extend(warnings(keyspace, &observed, &planned));
     let mut is_moved = false;
     for step in &planned.steps {
         let outcome = host.apply(keyspace, step).await;
         is_moved |= matches!(outcome, Ok(Applied::Moved));
-        planned
-            .problems
-            .extend(outcome.as_ref().err().and_then(problem));
+        planned.problems.extend(problem(&outcome));
         pass.steps.push((step.clone(), outcome));
     }
     (pass.status, pass.reason) = status(keyspace, (&observed, &planned), host.now());
-    Ok(is_moved)
+    recording.map(|()| is_moved)
 }
 
-fn problem(error: &Error) -> Option<Problem> {
-    let (reason, message) = match error {
-        // The next pass reads what has changed.
-        Error::Conflict(_) => return None,
-        Error::NotYet(why) => (Reason::Moving, format!("{why}.")),
-        error => (
+fn problem(outcome: &Result<Applied, Error>) -> Option<Problem> {
+    let (reason, message) = match outcome {
+        Ok(Applied::Queued) => (
+            Reason::Moving,
+            "The move waits until earlier moves have ended.".to_owned(),
+        ),
+        // After a conflict, the next pass reads what has changed.
+        Ok(_) | Err(Error::Conflict(_)) => return None,
+        Err(Error::NotYet(why)) => (Reason::Moving, format!("{why}.")),
+        Err(error) => (
             Reason::StepFailed,
             format!("{error}. It is retried automatically."),
         ),

@@ -22,7 +22,7 @@ use super::{BEAT, Settings, jitter};
 use crate::crd::KvCluster;
 use crate::keyspace::Reason;
 use crate::plan::Requeue;
-use crate::platform::keyspace_pass::Pass;
+use crate::platform::keyspace_pass::{Applied, Pass};
 use crate::platform::kubernetes::Error;
 use crate::platform::kubernetes::keyspace::{Keyspaces, Turns};
 
@@ -48,6 +48,9 @@ pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
                 queue.end(&key, ended, jitter(), Instant::now());
                 if !queue.contains(&key) {
                     forget(&key);
+                }
+                for (namespace, name) in turns.take_woken() {
+                    queue.touch(Key { namespace, name }, Instant::now());
                 }
             }
             Some(sign) = signs.next() => match sign {
@@ -86,6 +89,7 @@ async fn pass(key: &Key, tools: &Tools, turns: &Turns) -> Ended {
         clock: tools.clock.clone(),
         turns: turns.clone(),
     };
+    let mut keeps_turn = false;
     let work = async {
         if let Some(cluster) = key.name.strip_prefix(CLUSTER) {
             return revoke_strays(&keyspaces, cluster, tools).await;
@@ -94,15 +98,20 @@ async fn pass(key: &Key, tools: &Tools, turns: &Turns) -> Ended {
             tracing::info!(keyspace = %key, "the keyspace was deleted");
             return Ok(Ended::Gone);
         };
+        keeps_turn = matches!(pass.moved(), Some(Applied::Queued | Applied::Unfinished));
         report(key, tools, &pass).await;
         Ok(Ended::Again(pass.requeue()))
     };
     let too_long =
         || Error::Unanswered(format!("reconciliation took longer than {PASS_TIMEOUT:?}"));
-    match timeout(PASS_TIMEOUT, work)
-        .await
-        .unwrap_or_else(|_| Err(too_long()))
-    {
+    let outcome = timeout(PASS_TIMEOUT, work).await;
+    if !keeps_turn {
+        turns.end(
+            &(key.namespace.clone(), key.name.clone()),
+            tools.clock.now(),
+        );
+    }
+    match outcome.unwrap_or_else(|_| Err(too_long())) {
         Ok(ended) => ended,
         Err(Error::Conflict(_)) => Ended::Again(Requeue::Soon),
         Err(error) => {
@@ -146,7 +155,7 @@ async fn report(key: &Key, tools: &Tools, pass: &Pass) {
     on(&tools.board, |shared| {
         shared.metrics.keyspace(key, Some(pass.reason.name()));
         for (step, outcome) in &pass.steps {
-            if !matches!(outcome, Err(Error::NotYet(_))) {
+            if !matches!(outcome, Ok(Applied::Queued) | Err(Error::NotYet(_))) {
                 shared.metrics.step(step.name(), outcome.is_err());
             }
         }
@@ -154,8 +163,8 @@ async fn report(key: &Key, tools: &Tools, pass: &Pass) {
     for (step, outcome) in &pass.steps {
         let (name, detail) = (step.name(), format!("{step:?}"));
         match outcome {
+            Ok(Applied::Queued) | Err(Error::NotYet(_)) => {}
             Ok(_) => tracing::info!(keyspace = %key, step = name, detail, "done"),
-            Err(Error::NotYet(_)) => {}
             Err(error) => tracing::warn!(keyspace = %key, step = name, %error, "the step failed"),
         }
     }

@@ -13,6 +13,7 @@ use prometheus::{
 };
 
 use super::queue::Key;
+use crate::condition::Type;
 use crate::crd::{CertificateStatus, KvClusterStatus};
 use crate::ids::{MemberId, UnixMs};
 use crate::plan::Plan;
@@ -359,18 +360,14 @@ fn answers(status: &KvClusterStatus) -> [(&'static str, Option<bool>); 4] {
         "False" => Some(false),
         _ => None,
     };
-    let condition = |type_: &str| {
-        let mut conditions = status.conditions.iter();
-        let found = conditions.find(|condition| condition.type_ == type_)?;
-        told(&found.status)
-    };
+    let condition = |type_| told(&status.condition(type_)?.status);
     let quorum = status.quorum.as_ref();
     let quorum = quorum.and_then(|quorum| told(&quorum.state));
     [
         ("has_quorum", quorum),
         ("has_leader", quorum.map(|_| status.leader.is_some())),
-        ("available", condition("Available")),
-        ("tls_ready", condition("TLSReady")),
+        ("available", condition(Type::Available)),
+        ("tls_ready", condition(Type::TlsReady)),
     ]
 }
 

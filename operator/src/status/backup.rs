@@ -6,10 +6,11 @@
 
 use super::conditions::{Finding, finding};
 use super::{Inputs, is_fresh};
+use crate::condition::{Reason, Truth, Type};
 use crate::crd::{BackupHealth, BackupStatus, VerificationStatus};
 use crate::observed::{Seen, Verification};
 
-pub(super) const TYPE: &str = "BackupReady";
+pub(super) const TYPE: Type = Type::BackupReady;
 
 pub(super) fn status(inputs: &Inputs) -> Option<BackupStatus> {
     let stored = inputs.resource.status.as_ref();
@@ -97,30 +98,53 @@ fn verification(
 
 pub(super) fn condition(inputs: &Inputs) -> Finding {
     let Some(status) = status(inputs).filter(|it| it.url.is_some()) else {
-        return finding(TYPE, "True", "NotConfigured", "spec.backup.url is not set.");
+        return finding(
+            TYPE,
+            Truth::True,
+            Reason::NotConfigured,
+            "spec.backup.url is not set.",
+        );
     };
     if !inputs.record.is_bootstrapped() {
         let message = "Backup starts as soon as the cluster has been created.";
-        return finding(TYPE, "Unknown", "NoBase", message);
+        return finding(TYPE, Truth::Unknown, Reason::NoBase, message);
     }
     let failure = status.verification.and_then(|it| it.failure);
     let (reason, summary) = match (status.health, failure) {
         (Some(BackupHealth::Ready), None) => {
-            return finding(TYPE, "True", "Ready", "The archive is up to date.");
+            return finding(
+                TYPE,
+                Truth::True,
+                Reason::Ready,
+                "The archive is up to date.",
+            );
         }
         (Some(BackupHealth::Ready), Some(failure)) => {
             let message = format!("The archive was not verified: {failure}.");
-            return finding(TYPE, "False", "VerifyFailed", message);
+            return finding(TYPE, Truth::False, Reason::VerifyFailed, message);
         }
-        (None | Some(BackupHealth::NoBase), _) => ("NoBase", "The backup has no complete base yet"),
-        (Some(BackupHealth::Lagging), _) => ("Lagging", "The backup is behind"),
-        (Some(BackupHealth::Denied), _) => ("Denied", "The backup is denied access"),
-        (Some(BackupHealth::Unreachable), _) => ("Unreachable", "The backup cannot be written"),
-        (Some(BackupHealth::Misconfigured), _) => ("Misconfigured", "The backup is misconfigured"),
+        (None | Some(BackupHealth::NoBase), _) => {
+            (Reason::NoBase, "The backup has no complete base yet")
+        }
+        (Some(BackupHealth::Lagging), _) => (Reason::Lagging, "The backup is behind"),
+        (Some(BackupHealth::Denied), _) => (Reason::Denied, "The backup is denied access"),
+        (Some(BackupHealth::Unreachable), _) => {
+            (Reason::Unreachable, "The backup cannot be written")
+        }
+        (Some(BackupHealth::Misconfigured), _) => {
+            (Reason::Misconfigured, "The backup is misconfigured")
+        }
     };
     let problem = status.problem.map(|it| format!(": {it}"));
-    let message = format!("{summary}{}.", problem.unwrap_or_default());
-    finding(TYPE, "False", reason, message)
+    let mut message = format!("{summary}{}.", problem.unwrap_or_default());
+    // The member knows only the path at which the Secret is mounted.
+    let archive = inputs.resource.spec.archive();
+    if let Some(secret) = archive.and_then(|it| it.access.credentials_secret())
+        && matches!(reason, Reason::Denied | Reason::Misconfigured)
+    {
+        message += &format!(" The credentials are read from Secret {secret}, which must exist.");
+    }
+    finding(TYPE, Truth::False, reason, message)
 }
 
 /// Returns why `Ready` waits for the archive. It waits only for the first base at each URL, so a

@@ -8,26 +8,27 @@
 use super::ready::{ready, reconciling, stalled};
 use super::{Inputs, detailed, evidence, quorum_state, restore, room};
 use crate::certificates::Encryption;
+use crate::condition::{Reason, Truth, Type};
 use crate::crd::{ANNOTATION_ROTATE_CERTIFICATES, ConditionStatus, KvClusterStatus};
 use crate::ids::{MemberId, Slot, UnixMs};
 use crate::observed::{InstanceView, LifeState, NodeState, Observed, Pending, Role, Seen};
-use crate::plan::{Facts, Note, Reason, quorum};
+use crate::plan::{Facts, Note, quorum};
 
 /// A pod that waits for its volume or its node this long has no trouble yet: every one does.
 const PATIENCE_MS: i64 = 30_000;
 
 /// One condition before it gets its times.
 pub(super) struct Finding {
-    pub type_: &'static str,
-    pub status: &'static str,
-    pub reason: &'static str,
+    pub type_: Type,
+    pub status: Truth,
+    pub reason: Reason,
     pub message: String,
 }
 
 pub(super) fn finding(
-    type_: &'static str,
-    status: &'static str,
-    reason: &'static str,
+    type_: Type,
+    status: Truth,
+    reason: Reason,
     message: impl Into<String>,
 ) -> Finding {
     Finding {
@@ -57,14 +58,14 @@ pub(super) fn render(
     finish(findings, inputs.observed, previous)
 }
 
-const TYPES: [&str; 7] = [
-    "Ready",
-    "Reconciling",
-    "Stalled",
-    "Available",
-    "QuorumHealthy",
-    "StorageReady",
-    "TLSReady",
+const TYPES: [Type; 7] = [
+    Type::Ready,
+    Type::Reconciling,
+    Type::Stalled,
+    Type::Available,
+    Type::QuorumHealthy,
+    Type::StorageReady,
+    Type::TlsReady,
 ];
 
 /// The conditions of a resource that was never valid: it waits for another spec.
@@ -73,16 +74,22 @@ pub(super) fn render_invalid(
     invalid: &str,
     previous: &KvClusterStatus,
 ) -> Vec<ConditionStatus> {
-    let of = |type_: &&'static str| {
-        let (status, message) = match *type_ {
-            "Ready" => ("False", invalid),
-            "Stalled" => ("True", invalid),
-            "Reconciling" => ("False", "Reconciliation starts once the spec is valid."),
-            _ => ("Unknown", "The spec is not valid."),
+    let of = |type_: Type| {
+        let (status, message) = match type_ {
+            Type::Ready => (Truth::False, invalid),
+            Type::Stalled => (Truth::True, invalid),
+            Type::Reconciling => (
+                Truth::False,
+                "Reconciliation starts once the spec is valid.",
+            ),
+            _ => (Truth::Unknown, "The spec is not valid."),
         };
-        finding(type_, status, "InvalidSpec", message)
+        finding(type_, status, Reason::InvalidSpec, message)
     };
-    let findings = TYPES.iter().map(of).chain(detailed::of_invalid(invalid));
+    let findings = TYPES
+        .into_iter()
+        .map(of)
+        .chain(detailed::of_invalid(invalid));
     finish(findings.collect(), observed, previous)
 }
 
@@ -101,9 +108,9 @@ fn finish(
                 .find(|last| last.type_ == finding.type_);
             let unchanged = last.filter(|last| last.status == finding.status);
             ConditionStatus {
-                type_: finding.type_.to_owned(),
-                status: finding.status.to_owned(),
-                reason: finding.reason.to_owned(),
+                type_: finding.type_.name().to_owned(),
+                status: finding.status.name().to_owned(),
+                reason: finding.reason.name().to_owned(),
                 message: finding.message.chars().take(2048).collect(),
                 last_transition_time: unchanged
                     .map_or(observed.now, |last| last.last_transition_time),
@@ -124,35 +131,45 @@ pub(super) fn noted<'a>(inputs: &Inputs<'a>, reasons: &[Reason]) -> Option<&'a N
 }
 
 fn available(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = "Available";
+    let type_ = Type::Available;
     if let Some(note) = noted(inputs, &[Reason::Hibernated]) {
-        return finding(type_, "False", "Hibernated", note.message.clone());
+        return finding(
+            type_,
+            Truth::False,
+            Reason::Hibernated,
+            note.message.clone(),
+        );
     }
     if restore::is_standby(inputs) {
         let message = "A standby serves no clients until it is promoted.";
-        return finding(type_, "False", "Standby", message);
+        return finding(type_, Truth::False, Reason::Standby, message);
     }
     if let Some(message) = without_endpoints(inputs).filter(|_| facts.membership.is_some()) {
-        return finding(type_, "False", "SidecarFailed", message);
+        return finding(type_, Truth::False, Reason::SidecarFailed, message);
     }
     match quorum_state(facts, inputs) {
-        "True" => finding(type_, "True", "Serving", "A quorum of members is serving."),
-        "False" => finding(
+        Truth::True => finding(
             type_,
-            "False",
-            "NoQuorum",
+            Truth::True,
+            Reason::Serving,
+            "A quorum of members is serving.",
+        ),
+        Truth::False => finding(
+            type_,
+            Truth::False,
+            Reason::NoQuorum,
             lost_quorum_message(facts, inputs),
         ),
         _ if !inputs.record.is_bootstrapped() => finding(
             type_,
-            "False",
-            "NoQuorum",
+            Truth::False,
+            Reason::NoQuorum,
             with_trouble("The cluster does not exist yet.", inputs),
         ),
         _ => finding(
             type_,
-            "Unknown",
-            "Unreachable",
+            Truth::Unknown,
+            Reason::Unreachable,
             with_trouble(&facts.unread(), inputs),
         ),
     }
@@ -197,46 +214,54 @@ pub(super) fn lost_quorum_message(facts: &Facts, inputs: &Inputs) -> String {
 }
 
 fn quorum_healthy(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = "QuorumHealthy";
+    let type_ = Type::QuorumHealthy;
     match quorum_state(facts, inputs) {
-        "True" => finding(type_, "True", "QuorumPresent", quorum_message(facts)),
-        "False" => finding(
+        Truth::True => finding(
             type_,
-            "False",
-            "QuorumLost",
+            Truth::True,
+            Reason::QuorumPresent,
+            quorum_message(facts),
+        ),
+        Truth::False => finding(
+            type_,
+            Truth::False,
+            Reason::QuorumLost,
             lost_quorum_message(facts, inputs),
         ),
-        _ if restore::is_standby(inputs) => {
-            finding(type_, "Unknown", "Standby", "A standby has no voters.")
-        }
+        _ if restore::is_standby(inputs) => finding(
+            type_,
+            Truth::Unknown,
+            Reason::Standby,
+            "A standby has no voters.",
+        ),
         _ => {
             let message = with_trouble(&facts.unread(), inputs);
-            finding(type_, "Unknown", "Unreachable", message)
+            finding(type_, Truth::Unknown, Reason::Unreachable, message)
         }
     }
 }
 
 /// The first pod that the platform itself says is in trouble, in its own words.
-pub(super) fn life_in_trouble(inputs: &Inputs) -> Option<(&'static str, String)> {
+pub(super) fn life_in_trouble(inputs: &Inputs) -> Option<(Reason, String)> {
     let slots = inputs.observed.slots.known()?;
     let now = inputs.observed.now;
     let troubled = slots.lives.values().find_map(|life| {
         let reason = match &life.state {
             LifeState::Pending(_) if is_young(life, now) => return None,
-            LifeState::Pending(Pending::Unschedulable) => "Unschedulable",
-            LifeState::Pending(Pending::VolumeMissing) => "VolumeMissing",
-            LifeState::Pending(Pending::VolumeUnbound) => "VolumePending",
-            LifeState::Pending(Pending::Image) => "ImagePullFailed",
-            LifeState::Pending(Pending::Other) => "Pending",
-            LifeState::CrashLooping { .. } => "CrashLooping",
-            LifeState::Stopping => "PodStuckTerminating",
-            LifeState::Running if has_failing_sidecar(life) => "SidecarFailed",
+            LifeState::Pending(Pending::Unschedulable) => Reason::Unschedulable,
+            LifeState::Pending(Pending::VolumeMissing) => Reason::VolumeMissing,
+            LifeState::Pending(Pending::VolumeUnbound) => Reason::VolumePending,
+            LifeState::Pending(Pending::Image) => Reason::ImagePullFailed,
+            LifeState::Pending(Pending::Other) => Reason::Pending,
+            LifeState::CrashLooping { .. } => Reason::CrashLooping,
+            LifeState::Stopping => Reason::PodStuckTerminating,
+            LifeState::Running if has_failing_sidecar(life) => Reason::SidecarFailed,
             LifeState::Starting | LifeState::Running | LifeState::Dead(_) => return None,
         };
         let trouble = life.trouble.as_ref()?;
         Some((reason, format!("{}: {trouble}", life.label)))
     });
-    let refused = || Some(("FailedCreate", slots.refused.clone()?));
+    let refused = || Some((Reason::FailedCreate, slots.refused.clone()?));
     troubled.or_else(refused)
 }
 
@@ -269,21 +294,21 @@ fn is_young(life: &InstanceView, now: UnixMs) -> bool {
 
 /// What members negotiate, and not what was asked for (H47).
 pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
-    let type_ = "TLSReady";
+    let type_ = Type::TlsReady;
     let desired = inputs.desired;
     if !desired.tls_peer && !desired.tls_client {
         let message = "TLS is disabled in the spec.";
-        return finding(type_, "True", "Disabled", message);
+        return finding(type_, Truth::True, Reason::Disabled, message);
     }
     let uses = match &inputs.observed.encryption {
         Encryption::NotOffered => {
             let message = "The spec enables TLS, but this platform does not support it. To run \
                 without TLS, set spec.tls.peer.mode and spec.tls.client.mode to Disabled.";
-            return finding(type_, "False", "NotInForce", message);
+            return finding(type_, Truth::False, Reason::NotInForce, message);
         }
         Encryption::Offered(Seen::Unknown(why)) => {
             let message = format!("The certificates could not be read: {why}.");
-            return finding(type_, "Unknown", "Unreachable", message);
+            return finding(type_, Truth::Unknown, Reason::Unreachable, message);
         }
         Encryption::Offered(Seen::Known(uses)) => uses,
     };
@@ -292,13 +317,13 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
         .iter()
         .filter_map(|(of, view)| view.verdict(*of, now_s));
     // What is wrong comes before what is awaited.
-    let worst = verdicts.min_by_key(|(status, _, _)| *status != "False");
+    let worst = verdicts.min_by_key(|(status, _, _)| *status != Truth::False);
     if let Some((status, reason, message)) = worst {
         return finding(type_, status, reason, message);
     }
     if uses.values().all(|view| view.answered == 0) {
         let message = "No member has reported which certificates it uses.";
-        return finding(type_, "Unknown", "Unreachable", message);
+        return finding(type_, Truth::Unknown, Reason::Unreachable, message);
     }
     let ports = match (desired.tls_peer, desired.tls_client) {
         (true, true) => "Peer, admin and client ports are encrypted",
@@ -311,7 +336,7 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
         .iter()
         .find(|warning| warning.contains(ANNOTATION_ROTATE_CERTIFICATES));
     let more = mistyped.map_or_else(String::new, |warning| format!(" {warning}."));
-    finding(type_, "True", "Ready", format!("{ports}.{more}"))
+    finding(type_, Truth::True, Reason::Ready, format!("{ports}.{more}"))
 }
 
 /// The first refusal that concerns volumes.
@@ -325,12 +350,12 @@ const REFUSED: [Reason; 6] = [
 ];
 
 fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = "StorageReady";
+    let type_ = Type::StorageReady;
     let volumes = match &inputs.observed.volumes {
         Seen::Known(volumes) => volumes,
         Seen::Unknown(why) => {
             let message = format!("The volumes could not be read: {why}.");
-            return finding(type_, "Unknown", "Unreachable", message);
+            return finding(type_, Truth::Unknown, Reason::Unreachable, message);
         }
     };
     // Said first and until the last moment: what is on them goes with their pods (H62).
@@ -344,22 +369,22 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
              {}. Do not restart them; they are replaced one at a time while there is a quorum.",
             going.join(", ")
         );
-        return finding(type_, "False", "VolumeDeleting", message);
+        return finding(type_, Truth::False, Reason::VolumeDeleting, message);
     }
     if let Some(note) = noted(inputs, &REFUSED) {
-        return finding(type_, "False", note.reason.name(), note.message.clone());
+        return finding(type_, Truth::False, note.reason, note.message.clone());
     }
     if let Some(note) = noted(inputs, &[Reason::ExpansionUnknown]) {
-        return finding(type_, "Unknown", note.reason.name(), note.message.clone());
+        return finding(type_, Truth::Unknown, note.reason, note.message.clone());
     }
     if let Some((reason, message)) = volume_awaited(facts, inputs) {
-        return finding(type_, "False", reason, message);
+        return finding(type_, Truth::False, reason, message);
     }
     if let Some(message) = room::shortage(facts, inputs) {
-        return finding(type_, "False", "NoSpace", message);
+        return finding(type_, Truth::False, Reason::NoSpace, message);
     }
     if let Some(message) = room::stalled_disks(facts, inputs) {
-        return finding(type_, "False", "DiskStalled", message);
+        return finding(type_, Truth::False, Reason::DiskStalled, message);
     }
     let in_use = || {
         volumes
@@ -368,7 +393,7 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     };
     if let Some(class) = in_use().find_map(|(_, volume)| volume.other_class.as_ref()) {
         let message = format!("The members are moving to StorageClass {}.", class.wanted);
-        return finding(type_, "False", "ChangingStorageClass", message);
+        return finding(type_, Truth::False, Reason::ChangingStorageClass, message);
     }
     let size = &inputs.resource.spec.storage.size;
     let wanted = inputs.desired.storage_bytes;
@@ -376,11 +401,16 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     match grows {
         true => finding(
             type_,
-            "False",
-            "Resizing",
+            Truth::False,
+            Reason::Resizing,
             format!("The volumes are growing to {size}."),
         ),
-        false => finding(type_, "True", "Ready", "Every member has its volume."),
+        false => finding(
+            type_,
+            Truth::True,
+            Reason::Ready,
+            "Every member has its volume.",
+        ),
     }
 }
 
@@ -393,7 +423,7 @@ fn homes<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a {
 }
 
 /// A member whose volume is not there, or not its own, or not provided yet.
-fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(&'static str, String)> {
+fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
     let homes = homes(facts).map(|(slot, id)| (slot, Some(id)));
     let newcomer = inputs.record.operation.as_ref();
     let newcomer = newcomer.and_then(|operation| operation.newcomer());
@@ -403,25 +433,28 @@ fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(&'static str, Strin
     homes.find_map(|(slot, id): (Slot, Option<MemberId>)| {
         let pod = facts.pod(slot);
         let Some(volume) = facts.volume(slot).ok()? else {
-            return Some(("VolumeMissing", format!("{pod} has no volume.")));
+            return Some((Reason::VolumeMissing, format!("{pod} has no volume.")));
         };
         if volume.never_provided {
             let message = format!(
                 "{} is not bound to a volume yet.",
                 facts.claim(slot, volume)
             );
-            return Some(("VolumePending", message));
+            return Some((Reason::VolumePending, message));
         }
         let id = id?;
         if facts.node(slot) == Some(&NodeState::Unjoined)
             && facts.member(id).is_none_or(|it| it.role == Role::Voter)
         {
-            return Some(("VolumeMissing", format!("The volume of {pod} is empty.")));
+            return Some((
+                Reason::VolumeMissing,
+                format!("The volume of {pod} is empty."),
+            ));
         }
         // A missing stamp is restored as soon as the member responds.
         (volume.stamp.as_ref()?.member != id).then(|| {
             (
-                "StaleVolume",
+                Reason::StaleVolume,
                 format!("{pod} has the volume of another member."),
             )
         })

@@ -6,23 +6,24 @@
 use super::conditions::{Finding, finding, life_in_trouble, noted, quorum_message};
 use super::ready::{foreign_member, outdated_member, reconciling, unready_voter};
 use super::{Inputs, backup, evidence, room};
-use crate::plan::{Facts, Note, Reason, conflict};
+use crate::condition::{Reason, Truth, Type};
+use crate::plan::{Facts, Note, conflict};
 use crate::record::OperationKind;
 
-pub(super) const TYPES: [&str; 9] = [
-    "BackupReady",
-    "Bootstrapped",
-    "ClusterIDMismatch",
-    "Degraded",
-    "MembersReady",
-    "Paused",
-    "Progressing",
-    "ScaleOperationComplete",
-    "VersionUpToDate",
+pub(super) const TYPES: [Type; 9] = [
+    Type::BackupReady,
+    Type::Bootstrapped,
+    Type::ClusterIdMismatch,
+    Type::Degraded,
+    Type::MembersReady,
+    Type::Paused,
+    Type::Progressing,
+    Type::ScaleOperationComplete,
+    Type::VersionUpToDate,
 ];
 
 /// The status, the reason and the message of a condition.
-type Verdict = (&'static str, &'static str, String);
+type Verdict = (Truth, Reason, String);
 
 pub(super) fn findings(facts: &Facts, inputs: &Inputs) -> impl Iterator<Item = Finding> + use<> {
     let backup = backup::condition(inputs);
@@ -44,26 +45,32 @@ pub(super) fn findings(facts: &Facts, inputs: &Inputs) -> impl Iterator<Item = F
 /// Returns the conditions of a resource whose spec was never valid.
 pub(super) fn of_invalid(invalid: &str) -> [Finding; 9] {
     TYPES.map(|type_| match type_ {
-        "Degraded" => finding(type_, "True", "InvalidSpec", invalid),
-        _ => finding(type_, "Unknown", "InvalidSpec", "The spec is not valid."),
+        Type::Degraded => finding(type_, Truth::True, Reason::InvalidSpec, invalid),
+        _ => finding(
+            type_,
+            Truth::Unknown,
+            Reason::InvalidSpec,
+            "The spec is not valid.",
+        ),
     })
 }
 
-fn verdict(status: &'static str, reason: &'static str, message: impl Into<String>) -> Verdict {
+fn verdict(status: Truth, reason: Reason, message: impl Into<String>) -> Verdict {
     (status, reason, message.into())
 }
 
-fn of_note(status: &'static str, note: &Note) -> Verdict {
-    verdict(status, note.reason.name(), &note.message)
+fn of_note(status: Truth, note: &Note) -> Verdict {
+    verdict(status, note.reason, &note.message)
 }
 
 fn unreachable(facts: &Facts) -> Option<Verdict> {
-    (facts.membership.is_none()).then(|| verdict("Unknown", "Unreachable", facts.unread()))
+    (facts.membership.is_none())
+        .then(|| verdict(Truth::Unknown, Reason::Unreachable, facts.unread()))
 }
 
 fn bootstrapped(inputs: &Inputs) -> Verdict {
     if inputs.record.is_bootstrapped() {
-        return verdict("True", "Done", "The cluster has been created.");
+        return verdict(Truth::True, Reason::Done, "The cluster has been created.");
     }
     let reasons = [
         Reason::BootstrapLost,
@@ -75,18 +82,22 @@ fn bootstrapped(inputs: &Inputs) -> Verdict {
         Reason::StandbyBehind,
     ];
     match noted(inputs, &reasons) {
-        Some(note) => of_note("False", note),
-        None => verdict("False", "Waiting", "The first member is starting."),
+        Some(note) => of_note(Truth::False, note),
+        None => verdict(
+            Truth::False,
+            Reason::Waiting,
+            "The first member is starting.",
+        ),
     }
 }
 
 fn cluster_id_mismatch(facts: &Facts) -> Verdict {
     let is_mismatch = |reason| matches!(reason, Reason::ClusterIdMismatch | Reason::StaleVolume);
     match conflict(facts).filter(|it| is_mismatch(it.reason)) {
-        Some(conflict) => verdict("True", "Mismatch", conflict.message),
+        Some(conflict) => verdict(Truth::True, Reason::Mismatch, conflict.message),
         None => verdict(
-            "False",
-            "Consistent",
+            Truth::False,
+            Reason::Consistent,
             "All members and volumes belong to this cluster.",
         ),
     }
@@ -102,26 +113,37 @@ fn degraded(facts: &Facts, inputs: &Inputs) -> Verdict {
     let is_down = facts.healthy.len() < facts.voters.len();
     (inputs
         .invalid
-        .map(|invalid| verdict("True", "InvalidSpec", invalid)))
-    .or_else(|| Some(of_note("True", noted(inputs, &blocked)?)))
-    .or_else(|| Some(verdict("True", "ForeignChange", foreign_member(facts)?)))
+        .map(|invalid| verdict(Truth::True, Reason::InvalidSpec, invalid)))
+    .or_else(|| Some(of_note(Truth::True, noted(inputs, &blocked)?)))
     .or_else(|| {
         Some(verdict(
-            "True",
-            "MemberDown",
+            Truth::True,
+            Reason::ForeignChange,
+            foreign_member(facts)?,
+        ))
+    })
+    .or_else(|| {
+        Some(verdict(
+            Truth::True,
+            Reason::MemberDown,
             evidence::lost_quorum(facts, inputs)?,
         ))
     })
     .or_else(|| {
         Some(verdict(
-            "True",
-            "DiskStalled",
+            Truth::True,
+            Reason::DiskStalled,
             room::stalled_disks(facts, inputs)?,
         ))
     })
     .or_else(|| unreachable(facts))
-    .or_else(|| is_down.then(|| verdict("True", "MemberDown", quorum_message(facts))))
-    .or_else(|| Some(of_note("True", noted(inputs, &[Reason::SettingsRefused])?)))
+    .or_else(|| is_down.then(|| verdict(Truth::True, Reason::MemberDown, quorum_message(facts))))
+    .or_else(|| {
+        Some(of_note(
+            Truth::True,
+            noted(inputs, &[Reason::SettingsRefused])?,
+        ))
+    })
     .unwrap_or_else(|| tolerance(facts.voters.len(), inputs.desired.replicas as usize))
 }
 
@@ -130,20 +152,20 @@ fn tolerance(voters: usize, wanted: usize) -> Verdict {
     let message = format!("{voters} of the {wanted} requested voters are healthy.");
     if voters == 2 && wanted <= 2 {
         verdict(
-            "True",
-            "NoRedundancy",
+            Truth::True,
+            Reason::NoRedundancy,
             "Two voters tolerate no failure. Use 1 or 3 members.",
         )
     } else if voters < wanted {
-        verdict("True", "ReducedTolerance", message)
+        verdict(Truth::True, Reason::ReducedTolerance, message)
     } else if voters.is_multiple_of(2) {
         let message = format!(
             "{message} An even number of voters tolerates no more failures than the odd \
                 number below it."
         );
-        verdict("True", "ReducedTolerance", message)
+        verdict(Truth::True, Reason::ReducedTolerance, message)
     } else {
-        verdict("False", "FullTolerance", message)
+        verdict(Truth::False, Reason::FullTolerance, message)
     }
 }
 
@@ -157,29 +179,39 @@ fn members_ready(facts: &Facts, inputs: &Inputs) -> Verdict {
         .learners
         .first()
         .map(|id| format!("Member {id} is a learner."));
-    (noted(inputs, &troubles).map(|note| of_note("False", note)))
-        .or_else(|| life_in_trouble(inputs).map(|(reason, it)| verdict("False", reason, it)))
+    (noted(inputs, &troubles).map(|note| of_note(Truth::False, note)))
+        .or_else(|| life_in_trouble(inputs).map(|(reason, it)| verdict(Truth::False, reason, it)))
         .or_else(|| unreachable(facts))
-        .or_else(|| Some(verdict("False", "Learner", learner?)))
-        .or_else(|| Some(verdict("False", "NotReady", unready_voter(facts, inputs)?)))
-        .unwrap_or_else(|| verdict("True", "AllReady", "Every voter is ready."))
+        .or_else(|| Some(verdict(Truth::False, Reason::Learner, learner?)))
+        .or_else(|| {
+            Some(verdict(
+                Truth::False,
+                Reason::NotReady,
+                unready_voter(facts, inputs)?,
+            ))
+        })
+        .unwrap_or_else(|| verdict(Truth::True, Reason::AllReady, "Every voter is ready."))
 }
 
 fn paused(inputs: &Inputs) -> Verdict {
     if inputs.desired.paused {
         verdict(
-            "True",
-            "PausedBySpec",
+            Truth::True,
+            Reason::PausedBySpec,
             "The operator changes nothing while spec.paused is true.",
         )
     } else {
-        verdict("False", "NotPaused", "The operator manages this cluster.")
+        verdict(
+            Truth::False,
+            Reason::NotPaused,
+            "The operator manages this cluster.",
+        )
     }
 }
 
 fn progressing(facts: &Facts, inputs: &Inputs) -> Verdict {
     if let Some(note) = noted(inputs, &[Reason::UpdateStalled]) {
-        return of_note("False", note);
+        return of_note(Truth::False, note);
     }
     let Finding {
         status,
@@ -188,15 +220,20 @@ fn progressing(facts: &Facts, inputs: &Inputs) -> Verdict {
         ..
     } = reconciling(facts, inputs);
     let reason = match (status, reason) {
-        ("False", _) => "Idle",
-        (_, "ScalingUp" | "ScalingDown") => "Scaling",
-        (_, "Restoring") => "Bootstrapping",
-        (_, "Resizing") => "Expanding",
-        (_, "ChangingStorageClass" | "Reconciling") => "Updating",
-        (_, "Bootstrapping" | "Recovering" | "Hibernating" | "Updating" | "SettingsPending") => {
-            reason
-        }
-        _ => "Repairing",
+        (Truth::False, _) => Reason::Idle,
+        (_, Reason::ScalingUp | Reason::ScalingDown) => Reason::Scaling,
+        (_, Reason::Restoring) => Reason::Bootstrapping,
+        (_, Reason::Resizing) => Reason::Expanding,
+        (_, Reason::ChangingStorageClass | Reason::Reconciling) => Reason::Updating,
+        (
+            _,
+            Reason::Bootstrapping
+            | Reason::Recovering
+            | Reason::Hibernating
+            | Reason::Updating
+            | Reason::SettingsPending,
+        ) => reason,
+        _ => Reason::Repairing,
     };
     (status, reason, message)
 }
@@ -210,13 +247,13 @@ fn scale_complete(facts: &Facts, inputs: &Inputs) -> Verdict {
         )
     });
     let (status, reason) = match voters.cmp(&wanted) {
-        std::cmp::Ordering::Equal if !is_scaling => ("True", "Complete"),
-        std::cmp::Ordering::Greater => ("False", "ScalingDown"),
-        _ => ("False", "ScalingUp"),
+        std::cmp::Ordering::Equal if !is_scaling => (Truth::True, Reason::Complete),
+        std::cmp::Ordering::Greater => (Truth::False, Reason::ScalingDown),
+        _ => (Truth::False, Reason::ScalingUp),
     };
     let stuck = noted(inputs, &[Reason::LearnerStuck, Reason::WouldLoseQuorum]);
     let message = format!("The cluster has {voters} voters, and the spec requests {wanted}.");
-    (stuck.map(|note| of_note("False", note)))
+    (stuck.map(|note| of_note(Truth::False, note)))
         .or_else(|| unreachable(facts))
         .unwrap_or((status, reason, message))
 }
@@ -226,7 +263,7 @@ fn version_up_to_date(facts: &Facts, inputs: &Inputs) -> Verdict {
         "Every member that responds runs {}.",
         inputs.desired.version
     );
-    (outdated_member(inputs).map(|it| verdict("False", "RollingOut", it)))
+    (outdated_member(inputs).map(|it| verdict(Truth::False, Reason::RollingOut, it)))
         .or_else(|| unreachable(facts))
-        .unwrap_or(("True", "UpToDate", message))
+        .unwrap_or((Truth::True, Reason::UpToDate, message))
 }

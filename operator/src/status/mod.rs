@@ -18,6 +18,7 @@ mod room;
 mod steps;
 mod summary;
 
+use crate::condition::{Truth, Type};
 use crate::crd::ConditionStatus;
 use std::collections::BTreeMap;
 
@@ -38,10 +39,15 @@ impl KvClusterStatus {
     pub fn main_conditions(&self) -> impl Iterator<Item = &ConditionStatus> {
         let all = self.conditions.iter();
         let has_backup = self.backup.as_ref().is_some_and(|it| it.url.is_some());
-        all.filter(move |it| match it.type_.as_str() {
-            backup::TYPE => has_backup,
-            other => !detailed::TYPES.contains(&other),
+        all.filter(move |it| match it.type_ == backup::TYPE {
+            true => has_backup,
+            false => !detailed::TYPES.iter().any(|type_| it.type_ == *type_),
         })
+    }
+
+    /// Returns the condition of this type.
+    pub fn condition(&self, type_: Type) -> Option<&ConditionStatus> {
+        self.conditions.iter().find(|it| it.type_ == type_)
     }
 }
 
@@ -116,7 +122,7 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
     status.restore = restore::status(inputs);
     status.conditions = conditions::render(&facts, inputs, &previous);
     let mut conditions = status.conditions.iter();
-    let stalled = conditions.any(|row| row.type_ == "Stalled" && row.status == "True");
+    let stalled = conditions.any(|row| row.is(Type::Stalled, Truth::True));
     status.phase = Some(phase(&facts, inputs, stalled).to_owned());
     status.set_record(inputs.record);
     if let Some(operation) = &mut status.operation {
@@ -149,7 +155,7 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
     let count = |number: usize| i32::try_from(number).ok();
     let state = quorum_state(facts, inputs);
     // How long a quorum has been missing does not begin again with what is known of why.
-    let since = if (last.state == "True") == (state == "True") {
+    let since = if (last.state == Truth::True) == (state == Truth::True) {
         last.since
     } else {
         None
@@ -158,7 +164,7 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
     let Some(membership) = facts.membership else {
         // The highest config index seen is kept: it unmasks stale answers later (H16).
         return QuorumStatus {
-            state: state.to_owned(),
+            state: state.name().to_owned(),
             since,
             healthy: None,
             ..last
@@ -171,17 +177,17 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
         config_index: Some(membership.config_index),
         term: i64::try_from(membership.term).ok(),
         since,
-        state: state.to_owned(),
+        state: state.name().to_owned(),
     }
 }
 
-/// Returns `True`, `False` or `Unknown`. The membership comes from a linearizable read, which
+/// Returns whether there is a quorum. The membership comes from a linearizable read, which
 /// proves a quorum even if a new leader has not heard from every follower yet (H68).
-fn quorum_state(facts: &Facts, inputs: &Inputs) -> &'static str {
+fn quorum_state(facts: &Facts, inputs: &Inputs) -> Truth {
     match facts.membership {
-        Some(_) => "True",
-        None if evidence::lost_quorum(facts, inputs).is_some() => "False",
-        None => "Unknown",
+        Some(_) => Truth::True,
+        None if evidence::lost_quorum(facts, inputs).is_some() => Truth::False,
+        None => Truth::Unknown,
     }
 }
 
@@ -255,13 +261,13 @@ fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
         _ if asleep => "Hibernated",
         _ if inputs.desired.paused => "Paused",
         _ if inputs.record.recovery.is_some() => "Recovering",
-        "False" if exists => "QuorumLost",
-        "Unknown" if exists && !stops_pods => "Unknown",
+        Truth::False if exists => "QuorumLost",
+        Truth::Unknown if exists && !stops_pods => "Unknown",
         _ if exists && room::shortage(facts, inputs).is_some() => "NoSpace",
         _ if restore::is_standby(inputs) => "Standby",
         _ if stalled => "Stalled",
         _ if inputs.record.cluster_uuid.is_none() => "Pending",
-        _ if !exists => restore::activity(inputs),
+        _ if !exists => restore::activity(inputs).name(),
         _ => match operation.map(|operation| &operation.kind) {
             Some(OperationKind::ScaleUp(_) | OperationKind::ScaleDown(_)) => "Scaling",
             Some(OperationKind::Replace(replace)) if is_move(replace) => "Updating",

@@ -6,43 +6,42 @@
 use super::conditions::{noted, tls_ready};
 use super::{Inputs, backup, steps};
 use crate::certificates::Encryption;
+use crate::condition::{Reason, Truth, Type};
 use crate::observed::Seen;
-use crate::plan::{Facts, Reason};
+use crate::plan::Facts;
 
 /// Returns the reason and the message for the first such part.
-pub(super) fn work(facts: &Facts, inputs: &Inputs) -> Option<(&'static str, String)> {
+pub(super) fn work(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
     if let Some(note) = noted(inputs, &[Reason::ChangingStorageClass, Reason::Hibernating]) {
-        return Some((note.reason.name(), note.message.clone()));
+        return Some((note.reason, note.message.clone()));
     }
     if let Some(message) = backup::awaited(inputs) {
-        return Some(("BackupPending", message));
+        return Some((Reason::BackupPending, message));
     }
     if was_ready(inputs) {
         return None;
     }
     if let Some(step) = &inputs.plan.step {
-        return Some(("Reconciling", steps::words(facts, step) + "."));
+        return Some((Reason::Reconciling, steps::words(facts, step) + "."));
     }
     if let Some(message) = backup::unscheduled(inputs).filter(|_| !inputs.desired.paused) {
-        return Some(("BackupPending", message));
+        return Some((Reason::BackupPending, message));
     }
     let message = objects(facts, inputs).or_else(|| volumes(facts, inputs));
     let message = message.or_else(|| certificates(inputs))?;
     match inputs.desired.paused {
         true => Some((
-            "Paused",
+            Reason::Paused,
             format!("{message} Set spec.paused to false to continue."),
         )),
-        false => Some(("Reconciling", message)),
+        false => Some((Reason::Reconciling, message)),
     }
 }
 
 fn was_ready(inputs: &Inputs) -> bool {
     let generation = Some(inputs.observed.object.generation);
     let mut conditions = inputs.resource.status.iter().flat_map(|it| &it.conditions);
-    conditions.any(|it| {
-        it.type_ == "Ready" && it.status == "True" && it.observed_generation == generation
-    })
+    conditions.any(|it| it.is(Type::Ready, Truth::True) && it.observed_generation == generation)
 }
 
 fn objects(facts: &Facts, inputs: &Inputs) -> Option<String> {
@@ -86,10 +85,10 @@ fn certificates(inputs: &Inputs) -> Option<String> {
     let is_offered = inputs.observed.encryption != Encryption::NotOffered;
     let tls = tls_ready(inputs);
     let waits = [
-        "WaitingForMember",
-        "WaitingForIssuer",
-        "NotInForce",
-        "PeerCANotShared",
+        Reason::WaitingForMember,
+        Reason::WaitingForIssuer,
+        Reason::NotInForce,
+        Reason::PeerCaNotShared,
     ];
     (is_offered && waits.contains(&tls.reason)).then_some(tls.message)
 }

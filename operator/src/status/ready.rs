@@ -9,54 +9,60 @@ use super::conditions::{
     Finding, finding, life_in_trouble, lost_quorum_message, noted, quorum_message, with_trouble,
 };
 use super::{Inputs, evidence, pending, quorum_state, restore, room, steps};
+use crate::condition::{Reason, Truth, Type};
 use crate::ids::MemberId;
 use crate::observed::{AuthView, Seen};
-use crate::plan::{Facts, Note, Reason, is_move};
+use crate::plan::{Facts, Note, is_move};
 use crate::record::OperationKind;
 
 /// A reason and a sentence.
-type Said = (&'static str, String);
+type Said = (Reason, String);
 
 /// `True` when every member that the spec asks for is ready, and nothing is left to be done.
 pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = "Ready";
+    let type_ = Type::Ready;
     // The spec asks for this state, so `kubectl wait` must not block until a wake or promotion.
     let standby = noted(inputs, &[Reason::Standby]).filter(|_| refusal(facts, inputs).is_none());
     if let Some(note) = noted(inputs, &[Reason::Hibernated]).or(standby) {
         return match (inputs.invalid, &inputs.plan.step) {
-            (Some(invalid), _) => finding(type_, "False", "InvalidSpec", invalid),
+            (Some(invalid), _) => finding(type_, Truth::False, Reason::InvalidSpec, invalid),
             (None, Some(step)) => finding(
                 type_,
-                "False",
-                "Reconciling",
+                Truth::False,
+                Reason::Reconciling,
                 steps::words(facts, step) + ".",
             ),
-            (None, None) => finding(type_, "True", note.reason.name(), note.message.clone()),
+            (None, None) => finding(type_, Truth::True, note.reason, note.message.clone()),
         };
     }
     let operation = inputs.record.operation.as_ref().map(|it| &it.kind);
     if matches!(operation, Some(OperationKind::Hibernate(_))) && inputs.desired.hibernate {
-        return finding(type_, "False", "Hibernating", "The pods are being stopped.");
+        return finding(
+            type_,
+            Truth::False,
+            Reason::Hibernating,
+            "The pods are being stopped.",
+        );
     }
     let exists = inputs.record.is_bootstrapped();
-    if exists && refusal(facts, inputs).is_none() && quorum_state(facts, inputs) == "Unknown" {
+    if exists && refusal(facts, inputs).is_none() && quorum_state(facts, inputs) == Truth::Unknown {
         if matches!(operation, Some(OperationKind::Hibernate(_))) {
             let waking = || {
                 (
-                    "Hibernating",
+                    Reason::Hibernating,
                     format!("The cluster is waking. {}", facts.unread()),
                 )
             };
             let (reason, message) = life_in_trouble(inputs).unwrap_or_else(waking);
-            return finding(type_, "False", reason, message);
+            return finding(type_, Truth::False, reason, message);
         }
-        return finding(type_, "Unknown", "Unreachable", facts.unread());
+        return finding(type_, Truth::Unknown, Reason::Unreachable, facts.unread());
     }
     match shortfall(facts, inputs) {
-        Some((reason, message)) => finding(type_, "False", reason, message),
+        Some((reason, message)) => finding(type_, Truth::False, reason, message),
         None => {
             let message = tolerance(facts.voters.len()) + &advice(&inputs.desired.warnings);
-            finding(type_, "True", "AllReady", message)
+            finding(type_, Truth::True, Reason::AllReady, message)
         }
     }
 }
@@ -67,8 +73,8 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
         return Some(said);
     }
     let exists = inputs.record.is_bootstrapped();
-    if exists && quorum_state(facts, inputs) == "False" {
-        return Some(("QuorumLost", lost_quorum_message(facts, inputs)));
+    if exists && quorum_state(facts, inputs) == Truth::False {
+        return Some((Reason::QuorumLost, lost_quorum_message(facts, inputs)));
     }
     if let Some(said) = life_in_trouble(inputs) {
         return Some(said);
@@ -89,10 +95,10 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
             None if adopts => "Adopting the existing members.",
             None => "The first member is starting.",
         };
-        return Some(("Bootstrapping", with_trouble(words, inputs)));
+        return Some((Reason::Bootstrapping, with_trouble(words, inputs)));
     }
     if let Some(note) = noted(inputs, &[Reason::WouldLoseQuorum]) {
-        return Some((note.reason.name(), note.message.clone()));
+        return Some((note.reason, note.message.clone()));
     }
     missing(facts, inputs)
         .or_else(|| unfinished(inputs))
@@ -105,7 +111,7 @@ fn restoring(facts: &Facts, inputs: &Inputs) -> Said {
         (None, Some(note)) => note.message.clone(),
         (None, None) => "The backup is being restored.".to_owned(),
     };
-    (Reason::Restoring.name(), message)
+    (Reason::Restoring, message)
 }
 
 /// Members that are wanted and not there, or there and not ready.
@@ -120,8 +126,8 @@ fn missing(facts: &Facts, inputs: &Inputs) -> Option<Said> {
         return Some((doing(&operation.kind), message));
     }
     match u32::try_from(voters).unwrap_or(u32::MAX).cmp(&wanted) {
-        std::cmp::Ordering::Less => return Some(("ScalingUp", counted)),
-        std::cmp::Ordering::Greater => return Some(("ScalingDown", counted)),
+        std::cmp::Ordering::Less => return Some((Reason::ScalingUp, counted)),
+        std::cmp::Ordering::Greater => return Some((Reason::ScalingDown, counted)),
         std::cmp::Ordering::Equal => {}
     }
     let unready = unready_voter(facts, inputs)?;
@@ -132,8 +138,8 @@ fn missing(facts: &Facts, inputs: &Inputs) -> Option<Said> {
         Some(OperationKind::Update(_) | OperationKind::Hibernate(_))
     );
     match noted(inputs, &[Reason::Updating, Reason::Hibernating]).filter(|_| restarts) {
-        Some(note) => Some((note.reason.name(), note.message.clone())),
-        None => Some(("MemberNotReady", unready)),
+        Some(note) => Some((note.reason, note.message.clone())),
+        None => Some((Reason::MemberNotReady, unready)),
     }
 }
 
@@ -164,16 +170,16 @@ fn unfinished(inputs: &Inputs) -> Option<Said> {
         return Some((doing(&operation.kind), words));
     }
     if let Some(message) = outdated_member(inputs) {
-        return Some(("Updating", message));
+        return Some((Reason::Updating, message));
     }
     if let AuthView::Differences(Seen::Known(changes)) = &inputs.observed.auth
         && let Some(change) = changes.first()
     {
         let message = format!("Users and roles do not match spec.auth yet; next change: {change}.");
-        return Some((Reason::AuthPending.name(), message));
+        return Some((Reason::AuthPending, message));
     }
     let note = noted(inputs, &[Reason::SettingsPending, Reason::AuthPending])?;
-    Some((note.reason.name(), note.message.clone()))
+    Some((note.reason, note.message.clone()))
 }
 
 /// Describes the first member that runs an older template or another version.
@@ -193,15 +199,15 @@ pub(super) fn outdated_member(inputs: &Inputs) -> Option<String> {
 }
 
 /// An operation in the words of reasons.
-fn doing(kind: &OperationKind) -> &'static str {
+fn doing(kind: &OperationKind) -> Reason {
     match kind {
-        OperationKind::ScaleUp(_) => "ScalingUp",
-        OperationKind::ScaleDown(_) => "ScalingDown",
-        OperationKind::Replace(replace) if is_move(replace) => Reason::ChangingStorageClass.name(),
-        OperationKind::Replace(_) => "Repairing",
-        OperationKind::Hibernate(_) => "Hibernating",
-        OperationKind::Update(_) => "Updating",
-        OperationKind::ExpandVolumes(_) => "Resizing",
+        OperationKind::ScaleUp(_) => Reason::ScalingUp,
+        OperationKind::ScaleDown(_) => Reason::ScalingDown,
+        OperationKind::Replace(replace) if is_move(replace) => Reason::ChangingStorageClass,
+        OperationKind::Replace(_) => Reason::Repairing,
+        OperationKind::Hibernate(_) => Reason::Hibernating,
+        OperationKind::Update(_) => Reason::Updating,
+        OperationKind::ExpandVolumes(_) => Reason::Resizing,
     }
 }
 
@@ -209,21 +215,21 @@ fn doing(kind: &OperationKind) -> &'static str {
 fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     if let Some(invalid) = inputs.invalid {
         let message = format!("{invalid}\nThe last valid spec stays in effect.");
-        return Some(("InvalidSpec", message));
+        return Some((Reason::InvalidSpec, message));
     }
     if let Some(said) = failing(inputs) {
         return Some(said);
     }
     let stands = |note: &&Note| note.reason.needs_somebody();
     if let Some(note) = inputs.plan.notes.iter().find(stands) {
-        return Some((note.reason.name(), note.message.clone()));
+        return Some((note.reason, note.message.clone()));
     }
-    if quorum_state(facts, inputs) == "True"
+    if quorum_state(facts, inputs) == Truth::True
         && let Some(message) = room::shortage(facts, inputs)
     {
-        return Some(("NoSpace", message));
+        return Some((Reason::NoSpace, message));
     }
-    Some(("ForeignChange", foreign_member(facts)?))
+    Some((Reason::ForeignChange, foreign_member(facts)?))
 }
 
 /// Describes the first member that the operator has not added.
@@ -244,7 +250,7 @@ fn failing(inputs: &Inputs) -> Option<Said> {
     let why = why.trim_end_matches('.');
     repeated.then(|| {
         (
-            Reason::StepFailed.name(),
+            Reason::StepFailed,
             format!("{why}. It is retried automatically."),
         )
     })
@@ -252,14 +258,19 @@ fn failing(inputs: &Inputs) -> Option<Said> {
 
 /// `True` while something is done, or awaited that comes by itself.
 pub(super) fn reconciling(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = "Reconciling";
+    let type_ = Type::Reconciling;
     if let Some((reason, message)) = under_way(facts, inputs) {
-        return finding(type_, "True", reason, message);
+        return finding(type_, Truth::True, reason, message);
     }
     if let Some(note) = inputs.plan.notes.iter().find(|it| it.reason.is_requested()) {
-        return finding(type_, "False", note.reason.name(), note.message.clone());
+        return finding(type_, Truth::False, note.reason, note.message.clone());
     }
-    finding(type_, "False", "Idle", "No operation is in progress.")
+    finding(
+        type_,
+        Truth::False,
+        Reason::Idle,
+        "No operation is in progress.",
+    )
 }
 
 fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
@@ -286,37 +297,37 @@ fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     let record = inputs.record;
     let reason = match record.operation.as_ref().map(|operation| &operation.kind) {
         _ if !record.is_bootstrapped() => restore::activity(inputs),
-        _ if record.recovery.is_some() => "Recovering",
+        _ if record.recovery.is_some() => Reason::Recovering,
         Some(kind) => doing(kind),
         None if facts.membership.is_some() && facts.voters_in_range() < inputs.desired.replicas => {
-            "ScalingUp"
+            Reason::ScalingUp
         }
-        None => awaited.map_or("Reconciling", |note| note.reason.name()),
+        None => awaited.map_or(Reason::Reconciling, |note| note.reason),
     };
     Some((reason, message))
 }
 
 /// `True` when nothing goes on and nothing will by itself: the reason says what is in the way.
 pub(super) fn stalled(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = "Stalled";
+    let type_ = Type::Stalled;
     if under_way(facts, inputs).is_none()
         && let Some((reason, message)) = refusal(facts, inputs)
     {
-        return finding(type_, "True", reason, message);
+        return finding(type_, Truth::True, reason, message);
     }
     if under_way(facts, inputs).is_none() && evidence::needs_user(facts, inputs) {
         return finding(
             type_,
-            "True",
-            "QuorumLost",
+            Truth::True,
+            Reason::QuorumLost,
             lost_quorum_message(facts, inputs),
         );
     }
     let message = match quorum_state(facts, inputs) {
-        "False" => "The quorum may return automatically. See the condition QuorumHealthy.",
+        Truth::False => "The quorum may return automatically. See the condition QuorumHealthy.",
         _ => "Nothing is blocking reconciliation.",
     };
-    finding(type_, "False", "NotStalled", message)
+    finding(type_, Truth::False, Reason::NotStalled, message)
 }
 
 /// What so many voters are good for, all of them ready.

@@ -68,9 +68,9 @@ pub(super) fn is_standby(inputs: &Inputs) -> bool {
 }
 
 /// Returns the phase and the reason for a cluster that does not exist yet.
-pub(super) fn activity(inputs: &Inputs) -> &'static str {
+pub(super) fn activity(inputs: &Inputs) -> Reason {
     match inputs.record.bootstrap.as_ref() {
-        Some(latch) if latch.from_backup => Reason::Restoring.name(),
-        _ => Reason::Bootstrapping.name(),
+        Some(latch) if latch.from_backup => Reason::Restoring,
+        _ => Reason::Bootstrapping,
     }
 }

@@ -182,7 +182,11 @@ impl Side for Link<'_> {
                     row.generation = request.generation;
                     Stage::Moved
                 }
-                MoveStep::Thaw(_) | MoveStep::Activate(_) | MoveStep::Serve(_) => Stage::Active,
+                MoveStep::Thaw(_) => Stage::Active,
+                MoveStep::Activate(_) | MoveStep::Serve(_) => {
+                    row.created_revision = row.keys.cast_signed() + 1;
+                    Stage::Active
+                }
                 MoveStep::Discard(_) => return None,
             };
             row.move_id = if stage == Stage::Active {

@@ -25,6 +25,7 @@ pub(super) fn cluster(cluster_id: u64, keyspace: Option<pb::Keyspace>) -> Home {
         exists: true,
         rest: None,
         trusted: vec!["pool".to_owned()],
+        signer: "pool".to_owned(),
         grace_ms: 1000,
         authority: Some("pool-ca".to_owned()),
         archived: None,
@@ -229,7 +230,7 @@ fn put(observed: &mut Observed, name: &str, stage: pb::Stage, move_id: u64) {
             move_id
         },
         arrived_by: if name == "pool-c" { move_id } else { 0 },
-        created_revision: 1000,
+        created_revision: if name == "pool-c" { 1000 } else { 1 },
         ..row("main", 512 << 20)
     };
     observed.homes.insert(
@@ -352,9 +353,13 @@ fn h84_a_partition_switches_to_a_restored_copy_only_once_its_cluster_has_stopped
         unknown(it);
         it.rest = Some(Reason::Hibernated);
     });
+    let mut abandoned = serving();
+    abandoned.homes.remove("pool-a");
+    abandoned.abandoned.push("pool-a".to_owned());
     for (mut observed, adopt, home, reason) in [
         (serving(), true, "pool-a", Reason::ClusterOccupied),
         (with_first(unknown), true, "pool-a", Reason::Unreachable),
+        (abandoned, true, "pool-a", Reason::ClusterNotFound),
         (hibernated.clone(), false, "pool-a", Reason::Hibernated),
         (hibernated, true, "pool-c", Reason::Ready),
     ] {
@@ -388,17 +393,13 @@ fn a_keyspace_that_rejects_writes_is_not_ready() {
 
 #[test]
 fn a_move_rejects_a_deleted_target_and_warns_of_one_without_a_backup() {
-    let mut observed = with_first(|it| it.archived = Some(1));
-    let (keyspace, _) = moving(&observed);
-    assert_eq!(
-        warnings(&keyspace, &observed, &plan(&keyspace, &observed))[0].0,
-        "NoBackup"
+    let (mut keyspace, mut observed) = (
+        stored_with(json!({})),
+        with_first(|it| it.archived = Some(1)),
     );
+    "pool-c".clone_into(&mut keyspace.spec.partitions[0].cluster);
+    assert_eq!(warnings(&keyspace, &observed)[0].0, "NoBackup");
     change(&mut observed, "pool-c", |it| it.is_deleting = true);
-    let mut keyspace = KvKeyspace {
-        spec: keyspace.spec,
-        ..stored_with(json!({}))
-    };
     assert_eq!(
         pass(&mut keyspace, &observed),
         (vec![], Reason::ClusterNotFound)
@@ -406,25 +407,63 @@ fn a_move_rejects_a_deleted_target_and_warns_of_one_without_a_backup() {
 }
 
 #[test]
-fn a_move_waits_until_clients_have_a_certificate_that_its_target_accepts() {
-    let issued_by = |issuer: &str| {
+fn a_move_waits_until_clients_have_credentials_that_work_in_its_target() {
+    let credentials = |issuer: &str, trusted: &[&str]| {
         Some(CredentialsStatus {
             issuer: issuer.to_owned(),
+            trusted: trusted.iter().map(|it| (*it).to_owned()).collect(),
             ..CredentialsStatus::default()
         })
     };
-    let mut observed = Observed {
-        credentials: issued_by("own"),
-        ..serving()
+    for before in [
+        credentials("own", &["own", "pool"]),
+        credentials("pool", &["own"]),
+    ] {
+        let (mut keyspace, mut observed) = (moving(&serving()).0, serving());
+        keyspace.status.as_mut().unwrap().credentials = before;
+        observed.credentials = credentials("pool", &["own", "pool"]);
+        assert_eq!(pass(&mut keyspace, &observed), (vec![], Reason::Moving));
+        observed.now_ms = 1000;
+        assert_eq!(
+            pass(&mut keyspace, &observed).0,
+            ["move pool-a pool-c true"]
+        );
+    }
+}
+
+#[test]
+fn a_hibernated_cluster_hides_no_fault() {
+    let hibernate = |it: &mut Cluster| {
+        (it.rest, it.listed) = (Some(Reason::Hibernated), Seen::Unknown(String::new()))
     };
-    let (mut keyspace, _) = moving(&observed);
-    observed.credentials = issued_by("pool");
-    assert_eq!(pass(&mut keyspace, &observed), (vec![], Reason::Moving));
-    observed.now_ms = 1000;
+    let mut observed = with_first(hibernate);
+    change(&mut observed, "pool-b", |it| {
+        it.listed = Seen::Unknown("no quorum".to_owned())
+    });
     assert_eq!(
-        pass(&mut keyspace, &observed).0,
-        ["move pool-a pool-c true"]
+        pass(&mut stored_with(json!({})), &observed).1,
+        Reason::Unreachable
     );
+    let (mut keyspace, mut observed) = (moving(&serving()).0, serving());
+    change(&mut observed, "pool-c", hibernate);
+    assert_eq!(pass(&mut keyspace, &observed).1, Reason::Unreachable);
+}
+
+#[test]
+fn a_switch_to_an_older_copy_keeps_the_copy_that_a_move_has_left() {
+    let (mut observed, (mut keyspace, id)) = (serving(), moving(&serving()));
+    put(&mut observed, "pool-a", pb::Stage::Moved, id);
+    put(&mut observed, "pool-c", pb::Stage::Active, id);
+    pass(&mut keyspace, &observed);
+    let older = pb::Keyspace {
+        created_revision: 1,
+        ..row("main", 512 << 20)
+    };
+    observed
+        .homes
+        .insert("pool-c".to_owned(), cluster(3, Some(older)));
+    observed.now_ms = 60_000;
+    assert_eq!(pass(&mut keyspace, &observed), (vec![], Reason::Ready));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::{Findings, SettingsCheck};
 use crate::crd::backup_rules::{
     ARCHIVE_URL, BACKUP_VOLUMES, CRON, ENDPOINT, FOLLOW_OR_AT, INTERVAL_RANGE, KEPT_SNAPSHOT,
     NEEDS_CREDENTIALS, NEEDS_URL, NEEDS_VERSION, NEW_OR_TARGET, NO_SCHEDULE, NOT_KEPT, OLD_FIELDS,
-    ONLY_FOR_BUCKETS, ONLY_FOR_S3, REGION, RESTORE_TARGET, RETENTION, Syntax,
+    ONLY_FOR_BUCKETS, ONLY_FOR_S3, REGION, RESTORE_TARGET, RETENTION, Syntax, TARGET_SYNTAX,
     VERSION_WITHOUT_BACKUP,
 };
 use crate::crd::{Archive, ArchiveAccess, BackupSpec, IfEmpty, KvClusterSpec, RestoreSpec};
@@ -105,8 +105,7 @@ pub(super) fn restore(spec: &RestoreSpec, found: &mut Findings) -> Restore {
     }
     let at = spec.at.as_ref().map(ToString::to_string);
     if at.as_ref().is_some_and(|at| !matches(RESTORE_TARGET, at)) {
-        let problem = "must be a revision, or a time as in 2026-01-31T14:30:00Z";
-        found.refuse("spec.bootstrap.restore.at", problem);
+        found.refuse("spec.bootstrap.restore.at", TARGET_SYNTAX);
     }
     if spec.follow && at.is_some() {
         found.refuse(RESTORE, FOLLOW_OR_AT);

@@ -12,6 +12,7 @@ use serde_json::json;
 pub const ALL: &[Trial] = &[
     ("keyspace: 1,000 tenants", density),
     ("keyspace: a neighbor floods", fairness),
+    ("keyspace: 300 idle and 300 removed", leftovers),
 ];
 
 /// Keyspaces may multiply the CPU time by this.
@@ -59,6 +60,44 @@ fn density(stage: &Stage) -> Result<Vec<String>> {
     println!("  {with:.0} us of CPU per write with {tenants} keyspaces, and {without:.0} without");
     let missed = above("the ratio of CPU per write", with / without, CPU_GOAL);
     Ok(Vec::from_iter(missed))
+}
+
+/// Half of the idle keyspaces are copies that a move has left.
+fn leftovers(stage: &Stage) -> Result<Vec<String>> {
+    let count = stage.scaled(300, 10);
+    let [alone, among] = without_and_with(stage, |has_others| {
+        let (cluster, admin) = start(stage)?;
+        admin.add_keyspace("t0", json!({}))?;
+        for number in (0..2 * count).filter(|_| has_others) {
+            let name = format!("idle{number}");
+            let set = json!({"name": name, "settings": {"clients": [name]}});
+            let mut generation = admin.call("keyspace/set", &set)?["generation"].take();
+            let steps = [
+                ("freeze", json!({})),
+                ("seal", json!({"below_revision": 1 << 30})),
+            ];
+            for (step, fields) in steps.into_iter().filter(|_| number % 4 < 2) {
+                let body =
+                    json!({"name": name, "generation": generation, "move_id": 1, step: fields});
+                generation = admin.call("keyspace/move", &body)?["generation"].take();
+            }
+            if number % 2 == 0 {
+                admin.call(
+                    "keyspace/remove",
+                    &json!({"name": name, "generation": generation}),
+                )?;
+            }
+        }
+        Ok(Measured::run(&stage.tools.tenants, &cluster, "calm")?.cpu_us)
+    })?;
+    println!(
+        "  {among:.0} us of CPU per put with {count} keyspaces and {count} tombstones, and {alone:.0} without"
+    );
+    Ok(Vec::from_iter(above(
+        "the ratio of CPU per put",
+        among / alone,
+        CPU_GOAL,
+    )))
 }
 
 /// The flooding tenant has the rate limits of the manual's example.

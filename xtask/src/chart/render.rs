@@ -52,7 +52,7 @@ const RENDERED: &[Rendered] = &[
         path: "deploy/kustomize/namespaced/operator.yaml",
         about: "The operator for its own namespace only, with Roles instead of ClusterRoles.",
         set: "crds.enabled=false,watchNamespaces={quorate-system},rbac.clusterReads=false,\
-              rbac.aggregate=false,policies.warnings=false",
+              rbac.aggregate=false,policies.warnings=false,policies.keyspaceProtection=false",
         only: &[],
         namespace: true,
     },

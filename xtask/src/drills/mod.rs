@@ -3,11 +3,13 @@
 //!
 //! `actions` has the actions, and `model` checks after each of them that an operation gives the
 //! right data or stops, that OK means restorable, that the revision never falls, and that a restore
-//! has the users of its time. A seed fixes the actions, but not the timing of the processes.
+//! has the users of its time. A seed fixes the actions, but not the timing of the processes. Every
+//! fourth seed runs the drill of `tenants` instead.
 
 mod actions;
 mod leaving;
 mod model;
+mod tenants;
 
 use crate::compat::Generator;
 use anyhow::{Result, bail};
@@ -16,6 +18,7 @@ use model::Drill;
 use quorate_support::releases::{self, Release};
 use quorate_support::{cluster, shell, wait};
 use std::time::Duration;
+use tenants::TenantDrill;
 
 /// Options of `cargo xtask drills`.
 #[derive(Args)]
@@ -29,6 +32,9 @@ pub struct Options {
     /// Run the binary of this release, instead of this tree's or QUORATE_BIN.
     #[arg(long, value_name = "VERSION", value_parser = releases::parse)]
     pub release: Option<Release>,
+    /// Run every Nth seed. Seeds that leave the remainder 3 when divided by 4 have tenants.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    pub every: u64,
     /// Continue with the next seed after a failure, and print only one line for it.
     #[arg(long)]
     pub keep_going: bool,
@@ -48,9 +54,14 @@ pub fn run(options: &Options) -> Result<()> {
         drop(std::fs::remove_dir_all(&dir));
         // Neighboring seeds must not start alike.
         let random = Generator::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let mut drill = Drill::new(program.canonicalize()?, dir.clone(), random)?;
-        let result = drill.run(ACTIONS_PER_SEED);
-        let (actions, commands) = drill.end();
+        let program = program.canonicalize()?;
+        let (result, (actions, commands)) = if seed % 4 == 3 && options.release.is_none() {
+            let mut drill = TenantDrill::new(&program, dir.clone(), random)?;
+            (drill.run(ACTIONS_PER_SEED), (drill.actions, drill.commands))
+        } else {
+            let mut drill = Drill::new(program, dir.clone(), random)?;
+            (drill.run(ACTIONS_PER_SEED), drill.end())
+        };
         match result {
             Ok(()) => std::fs::remove_dir_all(&dir)?,
             Err(error) => {
@@ -68,14 +79,14 @@ pub fn run(options: &Options) -> Result<()> {
                 }
             }
         }
-        seed += 1;
+        seed += options.every;
         if wait::now() >= end {
             break;
         }
     }
     println!(
         "drills: {} seeds from {}, {failures} failures",
-        seed - options.seed,
+        (seed - options.seed) / options.every,
         options.seed
     );
     if failures > 0 {

@@ -44,16 +44,14 @@ pub fn entries(tree: &Path) -> Result<Entries> {
             .flat_map(|it| it.split(", "))
             .map(|it| format!("condition reason {it}")),
     );
-    for path in files(tree, &["operator/src/status"], ".rs")? {
-        entries.extend(conditions(&shell::read(&path)?));
-    }
-    for (file, kind) in [
-        ("plan/decision.rs", ""),
-        ("keyspace/plan.rs", "KvKeyspace "),
+    for (file, name, kind) in [
+        ("condition.rs", "Type", "type "),
+        ("condition.rs", "Reason", "reason "),
+        ("keyspace/plan.rs", "Reason", "reason KvKeyspace "),
     ] {
-        // Earlier releases have no keyspaces.
+        // Releases up to 0.1.1 lack these enums. The record has their names.
         let code = read(&format!("operator/src/{file}")).unwrap_or_default();
-        entries.extend(reason_names(&code).map(|name| format!("condition reason {kind}{name}")));
+        entries.extend(variant_names(&code, name).map(|it| format!("condition {kind}{it}")));
     }
     for line in read("cli/src/failure.rs")?
         .lines()
@@ -71,29 +69,21 @@ pub fn entries(tree: &Path) -> Result<Entries> {
     Ok(entries)
 }
 
-/// Returns the names that `Reason::name` gives to the variants of its enum.
-fn reason_names(code: &str) -> impl Iterator<Item = &str> {
-    let arms = without_tests(code).lines().map(str::trim_start);
-    let arms = arms.filter(|line| line.starts_with("Reason::"));
-    arms.filter_map(|line| line.split_once(" => \"")?.1.strip_suffix("\","))
-}
-
-/// Returns the condition types that a file lists, and the reasons that follow a status in it.
-fn conditions(code: &str) -> Vec<String> {
-    let code = Vec::from_iter(code.split_whitespace()).join(" ");
-    let types = code
-        .split("const TYPES")
-        .nth(1)
-        .and_then(|it| it.split("];").next());
-    let types = quoted(types.unwrap_or_default()).map(|it| format!("condition type {it}"));
-    let after_status = ["\"True\", \"", "\"False\", \""]
-        .into_iter()
-        .flat_map(|it| code.split(it).skip(1));
-    let reasons = after_status.filter_map(|rest| rest.split('"').next());
-    let reasons = reasons.filter(|it| it.chars().all(char::is_alphabetic));
-    types
-        .chain(reasons.map(|it| format!("condition reason {it}")))
-        .collect()
+/// Returns the names of the variants of an enum that the operator's `named!` declares.
+fn variant_names<'a>(code: &'a str, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let body = code.split_once(&format!("\n    pub enum {name} {{"));
+    let lines = body.unwrap_or_default().1.lines().map(str::trim);
+    let variants = lines
+        .take_while(|line| *line != "}")
+        .filter(|line| !line.starts_with("//"));
+    variants.filter_map(|line| {
+        Some(
+            line.strip_suffix(',')?
+                .rsplit(' ')
+                .next()?
+                .trim_matches('"'),
+        )
+    })
 }
 
 fn files(tree: &Path, directories: &[&str], suffix: &str) -> Result<Vec<PathBuf>> {
@@ -107,10 +97,6 @@ fn files(tree: &Path, directories: &[&str], suffix: &str) -> Result<Vec<PathBuf>
     let is_test = |path: &Path| path.iter().any(|part| part == "tests" || part == "sim");
     found.retain(|path| !is_test(path.strip_prefix(tree).unwrap_or(path)));
     Ok(found)
-}
-
-fn quoted(text: &str) -> impl Iterator<Item = &str> {
-    text.split('"').skip(1).step_by(2)
 }
 
 /// Returns the variables, labels and annotations that are string literals in Rust code.
@@ -260,6 +246,7 @@ mod tests {
         assert!(entries.contains("condition reason KvKeyspace PartitionLost"));
         assert!(entries.contains("condition reason KvKeyspace WaitingForCA"));
         assert!(entries.contains("condition reason StaleVolume"));
+        assert!(entries.contains("condition type TLSReady"));
     }
 
     #[test]

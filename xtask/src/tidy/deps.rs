@@ -205,6 +205,7 @@ const ONLY_IN_ENV: &[&str] = &[
 /// The modules of the operator from the bottom up: each uses only those before it.
 const OPERATOR: &[&str] = &[
     "ids",
+    "condition",
     "quantity",
     "seen",
     "record",

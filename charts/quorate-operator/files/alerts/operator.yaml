@@ -93,7 +93,7 @@ groups:
           runbook_url: docs/runbook.md#quoratestalled
       - alert: QuorateKeyspaceNotReady
         expr: |
-          max by (namespace, keyspace) (quorate_operator_keyspace_status{reason!~"Ready|Suspended|Moving"}) == 1
+          max by (namespace, keyspace) (quorate_operator_keyspace_status{reason!~"Ready|Suspended|Moving|Hibernated|Standby"}) == 1
         for: 15m
         labels:
           severity: warning

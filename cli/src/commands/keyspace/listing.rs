@@ -24,6 +24,13 @@ pub fn tombstones(printer: &Printer, all: &[pb::Tombstone]) -> Result<(), Failur
     )
 }
 
+pub fn warn_if_full(keyspace: &pb::Keyspace) {
+    if keyspace.stage() == pb::Stage::Active && !keyspace.full_reason.is_empty() {
+        let (name, why) = (&keyspace.name, printable(&keyspace.full_reason));
+        eprintln!("Warning: keyspace {name} rejects writes, because {why}.");
+    }
+}
+
 pub fn keyspaces(printer: &Printer, keyspaces: &[pb::Keyspace]) -> Result<(), Failure> {
     let heading = [
         "NAME",
@@ -38,16 +45,7 @@ pub fn keyspaces(printer: &Printer, keyspaces: &[pb::Keyspace]) -> Result<(), Fa
         "STORED",
     ];
     let (rows, documents): (_, Vec<Value>) = keyspaces.iter().map(describe).unzip();
-    for full in keyspaces
-        .iter()
-        .filter(|it| it.stage() == pb::Stage::Active && !it.full_reason.is_empty())
-    {
-        eprintln!(
-            "Warning: keyspace {} rejects writes, because {}.",
-            full.name,
-            printable(&full.full_reason)
-        );
-    }
+    keyspaces.iter().for_each(warn_if_full);
     printer.records(&heading, rows, &json!({ "keyspaces": documents }))
 }
 

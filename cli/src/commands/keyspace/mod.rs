@@ -306,6 +306,19 @@ fn require_active(keyspace: &pb::Keyspace) -> Result<(), Failure> {
     )))
 }
 
+fn warn_of_partitions(keyspace: &pb::Keyspace) {
+    if let Some(routes) = keyspace
+        .routes
+        .as_ref()
+        .filter(|it| it.partitions.len() > 1)
+    {
+        eprintln!(
+            "This covers only the partition {:?}. Repeat it in the clusters of the others.",
+            routes.partition
+        );
+    }
+}
+
 /// Returns the prefix under which root sees the keys of a keyspace.
 fn stored_prefix(name: &str) -> String {
     format!("keyspaces/{name}/")

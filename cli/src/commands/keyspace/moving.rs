@@ -13,7 +13,8 @@ use quorate_operator::partitions::{
     EXACT_LEVEL, Mover, Order, Outcome, Side, is_complete, move_id,
 };
 
-use super::{Named, client_of, find, list, set};
+use super::transfer::IMPORT_ID;
+use super::{Named, client_of, find, list, require_active, set};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
@@ -60,6 +61,21 @@ pub(super) fn require_level(cluster: &pb::ListResponse, action: &str) -> Result<
     }
 }
 
+/// Returns the target's copy if it belongs to an unfinished move from this source. The source may
+/// have been restored, or the keyspace removed from it, since that move began.
+fn begun_copy<'a>(from: &pb::ListResponse, to: &'a pb::ListResponse) -> Option<&'a pb::Keyspace> {
+    let copy = to.keyspaces.first()?;
+    let is_filling = copy.stage() == Stage::Filling;
+    let belongs = match from.keyspaces.first() {
+        Some(original) => is_filling && copy.identity != 0 && copy.identity == original.identity,
+        None => {
+            let mut tombstones = from.tombstones.iter();
+            is_filling || tombstones.any(|tombstone| tombstone.move_id == copy.arrived_by.max(1))
+        }
+    };
+    belongs.then_some(copy)
+}
+
 pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
     let common = patient(common);
     let (name, mut source) = (args.keyspace.name, Client::new(&common)?);
@@ -73,28 +89,14 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
              or --endpoints, and another cluster with --to.",
         ));
     }
-    // The source may have been restored or removed since the move began.
-    let begun = to
-        .keyspaces
-        .first()
-        .filter(|copy| match from.keyspaces.first() {
-            Some(original) => {
-                copy.stage() == Stage::Filling
-                    && copy.identity != 0
-                    && copy.identity == original.identity
-            }
-            None => {
-                copy.stage() == Stage::Filling
-                    || from
-                        .tombstones
-                        .iter()
-                        .any(|it| it.move_id == copy.arrived_by.max(1))
-            }
-        });
+    let begun = begun_copy(&from, &to);
     let stored = match (from.keyspaces.first(), begun) {
         (Some(stored), _) | (None, Some(stored)) => stored.clone(),
         (None, None) => find(&source, &name).await?,
     };
+    if stored.move_id == IMPORT_ID {
+        require_active(&stored)?;
+    }
     if stored.stage() == Stage::Active && !args.cancel {
         check_users(&stored, [&source, &target], &args.to).await?;
     }
@@ -167,7 +169,7 @@ pub(super) async fn step(
     request: pb::MoveRequest,
 ) -> Result<pb::MoveResponse, Failure> {
     let call = async |channel| api::keyspaces(channel).r#move(request).await;
-    client.again().write("moving the keyspace", call).await
+    client.again().write("copying the keyspace", call).await
 }
 
 /// A move copies no users, so a client that logs in with a password would be locked out.

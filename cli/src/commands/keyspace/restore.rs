@@ -5,7 +5,10 @@ use quorate_api::client as api;
 use quorate_api::keyspace::v1 as pb;
 use tonic::{Code, Response};
 
-use super::{Named, find, require_active, set_suspended, stored_prefix};
+use super::transfer::IMPORT_ID;
+use super::{
+    Named, list, listing, require_active, set_suspended, stored_prefix, warn_of_partitions,
+};
 use crate::archive::ArchiveArgs;
 use crate::changes::{self, Change, Scan};
 use crate::client::Client;
@@ -44,8 +47,14 @@ pub struct RestoreArgs {
 pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
     let (client, name) = (Client::new(common)?, &args.keyspace.name);
     args.at.check_is_past()?;
-    let keyspace = find(&client, name).await?;
+    let keyspace = list(&client, name).await?.keyspaces.pop().ok_or_else(|| {
+        Failure::refused(format!(
+            "keyspace {name:?} does not exist. If it was removed, add it again, and then restore it \
+             with --archive and --force."
+        ))
+    })?;
     require_active(&keyspace)?;
+    warn_of_partitions(&keyspace);
     let interval = Interval::prefix(stored_prefix(name).as_bytes());
     let mut then = if let Some(scan) = args.archive.scan(&interval, Some(args.at)).await? {
         scan
@@ -63,20 +72,29 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
         return Ok(());
     }
     let was_suspended = keyspace.settings.as_ref().is_some_and(|it| it.suspended);
+    let current = set_suspended(&client.again(), name, true).await?;
+    // Clients may have written since the changes were listed.
+    let listed = match check_same_tenant(&current, &mut then, args.force) {
+        Ok(()) => changes_to(&mut then, &client, &interval).await,
+        Err(failure) => Err(failure),
+    };
     let restore = async {
-        let current = set_suspended(&client.again(), name, true).await?;
-        check_same_tenant(&current, &mut then, args.force)?;
-        // Clients may have written since the changes were listed.
-        let mut all = changes_to(&mut then, &client, &interval).await?;
-        all.retain(|change| !change.has_lease());
-        changes::apply(&client, &all, drop).await?;
-        set_suspended(&client.again(), name, was_suspended).await?;
-        Ok::<_, Failure>(all.len())
+        let mut listed = listed;
+        if let Ok(all) = &mut listed {
+            all.retain(|change| !change.has_lease());
+            changes::apply(&client, all, drop).await?;
+        }
+        let restored = set_suspended(&client.again(), name, was_suspended).await?;
+        listing::warn_if_full(&restored);
+        Ok::<_, Failure>(listed)
     };
     let remedy = format!(
         "The keyspace may be suspended. Repeat the command, and then run `quorate keyspace resume {name}`"
     );
-    let count = restore.await.map_err(|failure| failure.and(&remedy))?;
+    let count = restore
+        .await
+        .map_err(|failure| failure.and(&remedy))??
+        .len();
     eprintln!(
         "Restored {} to revision {}.",
         counted(count, "key"),
@@ -145,13 +163,17 @@ fn check_same_tenant(
         .map(|it| it.keyspace_identity(name))
         .transpose()?;
     let why = match identity {
+        None if keyspace.arrived_by == IMPORT_ID && revision < keyspace.created_revision => {
+            "was imported later. Choose a later time"
+        }
         None if has_moved && revision < keyspace.created_revision => {
             "had not arrived in this cluster then. Add --archive with the archive of the cluster \
              that it came from"
         }
         // Its creation has no revision of its own, so this revision can be an earlier time.
         None if !has_moved && revision <= keyspace.created_revision => {
-            "had no keys yet then, and an earlier keyspace may have had its name. Choose a later time"
+            "had no keys yet then, and an earlier keyspace may have had its name. Choose a later \
+             time, or restore that one with --archive and --force"
         }
         Some(None) => {
             "was not in the archive's cluster then. Choose another time, or the archive of the \

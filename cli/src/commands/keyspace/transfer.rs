@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_api::keyspace::v1::cursor::Position;
-use quorate_api::keyspace::v1::move_request::{Import, Prepare, Serve, Step};
+use quorate_api::keyspace::v1::move_request::{Empty, Import, Prepare, Serve, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
 use quorate_backup::Scratch;
 use quorate_backup::restore::Observer;
@@ -12,8 +12,9 @@ use quorate_node::snapshot::{Format, Snapshot, Spool};
 use quorate_operator::partitions::Side as _;
 use ring::rand::{SystemRandom, generate};
 
+use super::listing::warn_if_full;
 use super::moving::{patient, require_level};
-use super::{Limits, Named, find, list, save, stored_prefix};
+use super::{Limits, Named, find, list, require_active, save, stored_prefix, warn_of_partitions};
 use crate::client::Client;
 use crate::commands::snapshot::export;
 use crate::commands::snapshot::part::Part;
@@ -44,8 +45,11 @@ the command is interrupted, run it again.")]
 pub struct ImportArgs {
     #[command(flatten)]
     keyspace: Named,
-    /// A snapshot of etcd or of Quorate. It is unpacked in $TMPDIR.
+    /// A snapshot of etcd, or of Quorate without keyspaces. It is unpacked in $TMPDIR.
     file: PathBuf,
+    /// Accept a file without a checksum, such as member/snap/db of a stopped etcd member.
+    #[arg(long)]
+    skip_hash_check: bool,
     /// A user name or certificate common name to confine to the keyspace. Can be repeated.
     #[arg(long = "client", value_name = "NAME")]
     clients: Vec<String>,
@@ -80,8 +84,14 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
             "keyspace {name} already exists. Remove it first, or choose another name."
         )));
     }
-    let mut scratch = unpack(&args.file).await?;
+    let mut scratch = unpack(&args.file, !args.skip_hash_check).await?;
     let reader = scratch.reader()?;
+    if reader.keyspaces().all().len() > 0 {
+        return Err(Failure::refused(
+            "the snapshot has keyspaces, so one tenant would get the keys of all. Use a file of \
+             `quorate keyspace export`, or `quorate keyspace restore`.",
+        ));
+    }
     let mut settings = pb::Settings {
         clients: args.clients,
         ..pb::Settings::default()
@@ -95,39 +105,24 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     };
     let random = generate::<[u8; 8]>(&SystemRandom::new());
     let random = random.map_err(|_| Failure::refused("the system has no random numbers."))?;
-    let copy = async {
-        let identity = u64::from_le_bytes(random.expose()).max(1);
-        target
-            .step(Step::Prepare(Prepare {
-                identity,
-                progress: exact(),
-                ..Prepare::default()
-            }))
-            .await?;
-        save(
-            &target.client.again(),
-            name.to_owned(),
-            target.generation,
-            settings,
-        )
+    let identity = u64::from_le_bytes(random.expose()).max(1);
+    target
+        .step(Step::Prepare(Prepare {
+            identity,
+            progress: exact(),
+            ..Prepare::default()
+        }))
         .await?;
-        target.generation = find(&target.client.again(), name).await?.generation;
-        let leases = Vec::from_iter(reader.leases().into_iter().map(|(id, lease)| pb::Lease {
-            id: id.0,
-            ttl: lease.ttl,
-        }));
-        target.copy(&mut scratch, &leases).await?;
-        let above_revision = reader.revision().0;
-        target
-            .step(Step::Serve(Serve {
-                above_revision,
-                above_all: true,
-            }))
-            .await
-    };
-    let remedy =
-        format!("Repeat the command, or run `quorate keyspace remove {name} --delete-keys`");
-    copy.await.map_err(|failure| failure.and(&remedy))?;
+    if let Err(failure) = target.fill(&mut scratch, settings).await {
+        let remedy = match target.step(Step::Discard(Empty {})).await {
+            Ok(()) => "Nothing was imported".to_owned(),
+            Err(_) => {
+                format!("Repeat the command, or run `quorate keyspace remove {name} --delete-keys`")
+            }
+        };
+        return Err(failure.and(&remedy));
+    }
+    warn_if_full(&find(&target.client.again(), name).await?);
     let (keys, leases) = (reader.keys_total() as usize, reader.leases_total() as usize);
     eprintln!(
         "Imported {} and {} of revision {}.",
@@ -138,14 +133,15 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn unpack(file: &Path) -> Result<Scratch, Failure> {
+async fn unpack(file: &Path, needs_checksum: bool) -> Result<Scratch, Failure> {
     let path = file.to_owned();
     let job = move || {
         let (scratch, _spinner) = (
             archive::scratch()?,
             progress::spinner("Reading the snapshot"),
         );
-        let unpacked = Snapshot::open(&path, true).and_then(|it| it.unpack(scratch.destination()));
+        let unpacked =
+            Snapshot::open(&path, needs_checksum).and_then(|it| it.unpack(scratch.destination()));
         Ok(unpacked.map(|()| scratch))
     };
     archive::blocking(job)
@@ -184,6 +180,28 @@ impl Target<'_> {
         self.step(Step::Import(Import {
             page: Some(page),
             progress: exact(),
+        }))
+        .await
+    }
+
+    async fn fill(&mut self, scratch: &mut Scratch, settings: pb::Settings) -> Result<(), Failure> {
+        save(
+            &self.client.again(),
+            self.name.to_owned(),
+            self.generation,
+            settings,
+        )
+        .await?;
+        self.generation = find(&self.client.again(), self.name).await?.generation;
+        let reader = scratch.reader()?;
+        let leases = reader.leases().into_iter().map(|(id, lease)| pb::Lease {
+            id: id.0,
+            ttl: lease.ttl,
+        });
+        self.copy(scratch, &Vec::from_iter(leases)).await?;
+        self.step(Step::Serve(Serve {
+            above_revision: reader.revision().0,
+            above_all: true,
         }))
         .await
     }
@@ -240,9 +258,8 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     let keyspace = find(&client, &name).await?;
     let listed = list(&client, &name).await?;
     require_level(&listed, "an export")?;
-    if keyspace.stage() == Stage::Filling {
-        super::require_active(&keyspace)?;
-    }
+    require_active(&keyspace)?;
+    warn_of_partitions(&keyspace);
     let (mut spool, prefix) = (
         Spool::new().map_err(|error| failed(&file, &error))?,
         stored_prefix(&name),
@@ -288,7 +305,7 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     let part = archive::work("Exporting", job)
         .await?
         .map_err(|error| failed(&file, &error))?;
-    if keyspace.stage() == Stage::Active && keyspace.settings.is_none_or(|it| !it.suspended) {
+    if keyspace.settings.is_none_or(|it| !it.suspended) {
         eprintln!(
             "Warning: the keyspace is not suspended, so its clients may see revisions after {revision}. \
              Give etcdutl --bump-revision and --mark-compacted when you restore the file."

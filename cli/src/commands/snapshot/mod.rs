@@ -94,8 +94,8 @@ struct RestoreArgs {
     #[arg(long, value_name = "TEXT")]
     initial_cluster_token: Option<String>,
     /// Increase the revision by this amount and compact the history, so that clients with later
-    /// revisions reload their state. 0 keeps the revision and the history [default: one billion,
-    /// and at least to the time at which the cluster starts, in microseconds].
+    /// revisions reload their state. 0 keeps the revision and the history [default: up to the
+    /// time at which the cluster starts, in microseconds, or one billion below feature level 4].
     #[arg(
         long,
         value_name = "N",
@@ -239,6 +239,14 @@ impl RestoreArgs {
     fn stage(&self, member: &NodeConfig, is_standby: bool) -> Result<Staging, Failure> {
         let mut staging = self.source.stage(member, is_standby)?;
         staging.follows_clock = self.bump_revision.is_none();
+        staging.on_fixed_bump = || {
+            eprintln!(
+                "Warning: this data is at feature level 3, so its revision rises by one billion. If \
+                 the cluster was later restored or received a keyspace, clients have seen more. In \
+                 that case, restore every member with --bump-revision={}000.",
+                archive::now_ms()
+            );
+        };
         Ok(staging)
     }
 

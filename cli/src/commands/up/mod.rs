@@ -13,6 +13,7 @@ use std::time::Duration;
 use clap::Args;
 use crossterm::terminal::{self, Clear, ClearType};
 use crossterm::{cursor, queue};
+use quorate_operator::condition::Type;
 use quorate_operator::local::{self, Ended, Local, Options, Pool, Progress, Report, Until};
 use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
 use serde_json::json;
@@ -476,8 +477,8 @@ fn state(member: &MemberStatus) -> &str {
 /// A condition, coloured by whether it is as it should be; if it is not, with its message.
 fn condition_line(condition: &ConditionStatus, colours: Colours) -> String {
     /// Conditions that are good when they are `False`.
-    const GOOD_WHEN_FALSE: [&str; 2] = ["Reconciling", "Stalled"];
-    let good = if GOOD_WHEN_FALSE.contains(&condition.type_.as_str()) {
+    const GOOD_WHEN_FALSE: [Type; 2] = [Type::Reconciling, Type::Stalled];
+    let good = if GOOD_WHEN_FALSE.iter().any(|it| condition.type_ == *it) {
         "False"
     } else {
         "True"

@@ -32,7 +32,7 @@ use source::Source;
 use std::sync::Arc;
 
 /// The amount by which a restore increases the revision by default, as for etcd.
-pub const BUMP_DEFAULT: u64 = 1_000_000_000;
+pub const BUMP_DEFAULT: u64 = quorate_kv::RESTORE_MARGIN;
 /// Appended records are written to disk when there are this many bytes of them.
 const FLUSH_BYTES: u64 = 8 << 20;
 /// A snapshot file is downloaded in pieces of this size.

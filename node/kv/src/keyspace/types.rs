@@ -296,8 +296,9 @@ impl KeyspaceOp {
 
 impl Keyspace {
     /// Returns the number that a move and a restore preserve. Another keyspace has another one.
-    pub fn identity(&self) -> u64 {
-        let derived = || identity_of(&[self.id, self.created.0.cast_unsigned()]);
+    /// That of a keyspace from below feature level 4 depends on the ID of its cluster.
+    pub fn identity(&self, cluster_id: u64) -> u64 {
+        let derived = || identity_of(&[cluster_id, self.id, self.created.0.cast_unsigned()]);
         self.lineage.identity.unwrap_or_else(derived)
     }
 

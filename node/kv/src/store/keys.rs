@@ -7,11 +7,18 @@ use crate::keyspace::{Keyspace, Origins};
 use crate::provenance::Made;
 use crate::state::ResponsePin;
 use crate::txn::{self, Check, Run};
-use crate::types::{DeleteRange, Put, REVISION_MAX, Revision, Txn, TxnOpResult, revision_by};
+use crate::types::{
+    DeleteRange, Put, RESTORE_MARGIN, REVISION_MAX, Revision, Txn, TxnOpResult, revision_by,
+};
 use crate::unread::Unread;
 use crate::walk::View;
 use bytes::Bytes;
 use quorate_storage::revision_log::Record;
+
+/// A leap of the whole store writes and deletes this key.
+const LEAP_KEY: &[u8] = b"\0quorate/revision";
+/// A clock that is before the year 2001 has not been set.
+const PLAUSIBLE_MS_MIN: u64 = 1_000_000_000_000;
 
 impl Store {
     pub(super) fn put(
@@ -100,23 +107,24 @@ impl Store {
 
     pub(super) fn raise_revision(&mut self, above: Revision, command: &Command) {
         if self.revision() <= above.0 {
-            let key = Bytes::from_static(b"\0quorate/revision");
+            let key = Bytes::from_static(LEAP_KEY);
             self.leap(&key, above.min(Revision(REVISION_MAX)), command);
         }
     }
 
     /// Passes every revision that the lost cluster can have reached, and makes watchers start over.
     pub(super) fn leap_after_restore(&mut self, command: &Command) {
-        let before = self.revision();
-        self.raise_revision(revision_by(command.stamp_ms), command);
-        if self.revision() > before {
-            let compact = Compact {
-                revision: Revision(self.revision()),
-                physical: false,
-            };
-            let made = self.made(command);
-            assert!(self.compact(compact, made).is_ok(), "the revision is new");
-        }
+        let (before, by_clock) = (self.revision(), revision_by(command.stamp_ms));
+        let is_clock_wrong = by_clock.0 <= before || command.stamp_ms < PLAUSIBLE_MS_MIN;
+        let by_margin = Revision(before + RESTORE_MARGIN.cast_signed());
+        let above = if is_clock_wrong { by_margin } else { by_clock };
+        self.leap(&Bytes::from_static(LEAP_KEY), above, command);
+        let compact = Compact {
+            revision: Revision(self.revision()),
+            physical: false,
+        };
+        let made = self.made(command);
+        assert!(self.compact(compact, made).is_ok(), "the revision is new");
         self.await_leap(false);
     }
 

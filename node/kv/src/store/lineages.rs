@@ -55,7 +55,13 @@ impl Store {
         if self.feature_level() < FeatureLevel::LINEAGES {
             return;
         }
-        for client in after.iter().flat_map(|it| &it.settings.clients) {
+        // A move that is canceled must not end the redirect of an earlier one.
+        let is_filling = |it: &Keyspace| matches!(it.stage, Stage::Filling { .. });
+        for client in after
+            .iter()
+            .filter(|it| !is_filling(it))
+            .flat_map(|it| &it.settings.clients)
+        {
             self.save_tombstone(table, client, None);
         }
         let Some(before) = table.get(name).cloned() else {
@@ -64,6 +70,9 @@ impl Store {
         let stays =
             |client: &&Arc<str>| after.is_some_and(|it| it.settings.clients.contains(*client));
         for client in before.settings.clients.iter().filter(|it| !stays(it)) {
+            if is_filling(&before) && table.tombstone(client).is_some() {
+                continue;
+            }
             let tombstone = Tombstone {
                 keyspace: Arc::clone(&before.name),
                 generation: before.generation,

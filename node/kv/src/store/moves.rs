@@ -105,7 +105,8 @@ impl Store {
     fn activate(&mut self, keyspace: &mut Keyspace, above: Revision, command: &Command) {
         if matches!(keyspace.stage, Stage::Moved { .. }) {
             // A derived identity would change with `created`.
-            self.save_identity(keyspace, Some(keyspace.identity()));
+            let identity = keyspace.identity(self.shared.members.load().cluster.id);
+            self.save_identity(keyspace, Some(identity));
         }
         // A backup holds the activation once it holds this revision.
         keyspace.created = self.leap(&keyspace.prefix(), above, command);

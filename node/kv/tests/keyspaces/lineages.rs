@@ -20,7 +20,7 @@ fn moved(source: &Cluster) -> Cluster {
     let mut target = Cluster::at(FeatureLevel::LINEAGES);
     let (reader, keyspace) = (source.store.reader(), source.keyspace());
     let mut steps = vec![MoveStep::PrepareExact {
-        identity: keyspace.identity(),
+        identity: keyspace.identity(1),
         progress: Bytes::new(),
     }];
     let (changes, mut next) = (
@@ -66,7 +66,7 @@ fn two_moves_keep_the_identity_and_the_mod_revisions_that_clients_use() {
     }
     let last = source.store.reader().revision();
     let mut target = moved(&moved(&source));
-    assert_eq!(target.keyspace().identity(), source.keyspace().identity());
+    assert_eq!(target.keyspace().identity(2), source.keyspace().identity(1));
     assert!(target.store.reader().revision() > last);
     let checksum = |it: &Cluster| {
         it.store
@@ -210,4 +210,31 @@ fn the_cursor_of_a_keyspace_visits_no_revision_of_a_neighbor() {
         }
         assert_eq!((visited, cursor.revision().0), (vec![3, 6], 7));
     }
+}
+
+#[test]
+fn a_canceled_move_back_keeps_the_redirect() {
+    let mut cluster = with_tenants();
+    let (below, endpoints) = (Revision(i64::MAX), Vec::new());
+    cluster.step(MoveStep::Freeze).unwrap();
+    cluster.step(MoveStep::Seal { below, endpoints }).unwrap();
+    cluster.remove("a", true).unwrap();
+    cluster
+        .step(MoveStep::PrepareExact {
+            identity: 1,
+            progress: Bytes::new(),
+        })
+        .unwrap();
+    cluster.save("a", &["a"], Serving::Active).unwrap();
+    cluster.step(MoveStep::Discard).unwrap();
+    assert_eq!(
+        cluster.apply("a", put("k", 0)),
+        Err(KeyspaceError::Moved(Vec::new()).into())
+    );
+}
+
+#[test]
+fn keyspaces_of_feature_level_3_in_two_clusters_have_different_identities() {
+    let keyspace = Cluster::new().keyspace();
+    assert_ne!(keyspace.identity(1), keyspace.identity(2));
 }

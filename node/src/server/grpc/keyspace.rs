@@ -41,7 +41,11 @@ pub async fn list(call: Call<'_>, request: pb::ListRequest) -> Result<pb::ListRe
         move_id: tombstone.moved.map_or(0, |(id, _)| id),
     };
     Ok(pb::ListResponse {
-        keyspaces: found.keyspaces.iter().map(keyspace).collect(),
+        keyspaces: found
+            .keyspaces
+            .iter()
+            .map(|it| keyspace(it, found.cluster_id))
+            .collect(),
         tombstones: found.tombstones.into_iter().map(tombstone).collect(),
         feature_level: found.feature_level.0,
         cluster_id: found.cluster_id,
@@ -144,7 +148,7 @@ fn settings(settings: pb::Settings) -> Settings {
     }
 }
 
-fn keyspace(listed: &Listed) -> pb::Keyspace {
+fn keyspace(listed: &Listed, cluster_id: u64) -> pb::Keyspace {
     let Listed {
         keyspace,
         usage,
@@ -167,7 +171,7 @@ fn keyspace(listed: &Listed) -> pb::Keyspace {
     };
     pb::Keyspace {
         id: keyspace.id,
-        identity: keyspace.identity(),
+        identity: keyspace.identity(cluster_id),
         stored_bytes: share.used.stored_bytes,
         share_bytes: share.allowed.stored_bytes,
         full_reason: full_reason.clone().unwrap_or_default(),

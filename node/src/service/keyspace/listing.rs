@@ -1,6 +1,6 @@
 //! Lists the keyspaces with their usage, and the tombstones.
 
-use super::share::Share;
+use super::share::{SMALL_WRITE_BYTES, Share};
 use crate::service::call::{Call, Service};
 use crate::service::errors::Status;
 use crate::service::permissions::Request;
@@ -8,9 +8,6 @@ use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::keyspace::{Keyspace, Stage, Tombstone, Usage};
 use quorate_kv::{Reader, Revision};
 use std::sync::Arc;
-
-/// A keyspace counts as full when a write of this cost would be rejected.
-const SMALL_WRITE_BYTES: u64 = 1024;
 
 /// Keyspaces, and the state of their cluster.
 pub struct Listing {

@@ -9,6 +9,8 @@ use quorate_kv::keyspace::{Footprint, Keyspace};
 
 /// One keyspace can therefore fill eight ninths of a cluster.
 const MULTIPLE: u64 = 8;
+/// A keyspace or a cluster counts as full when a write of this cost would be rejected.
+pub(super) const SMALL_WRITE_BYTES: u64 = 1024;
 
 /// What a keyspace takes from the cluster, and the most that it may take now.
 #[derive(Clone, Copy, Debug)]

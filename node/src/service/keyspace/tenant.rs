@@ -6,6 +6,7 @@
 use super::Scope;
 use super::departures::Connections;
 use super::rate::{Bucket, WAIT_NS_MAX};
+use super::share::SMALL_WRITE_BYTES;
 use crate::service::call::{Client, LONG_ANSWERS_MAX, Service};
 use crate::service::errors::{self, Status};
 use prometheus::IntCounter;
@@ -188,8 +189,12 @@ impl Scope {
         Box::pin(admit).await
     }
 
-    /// Waits until the keyspace's watchers are within their rate. Events are delayed, never dropped.
-    pub(in crate::service) async fn pace_watchers(&self, service: &Service) {
+    /// Waits until the keyspace's watchers are within their rate, or a response `is_urgent`.
+    pub(in crate::service) async fn pace_watchers(
+        &self,
+        service: &Service,
+        is_urgent: impl Fn() -> bool,
+    ) {
         let Some((keyspace, tenant)) = &self.0 else {
             return;
         };
@@ -197,7 +202,9 @@ impl Scope {
             let (per_second, now_ns) = (watch_rate(service, keyspace), tenant.clock.monotonic_ns());
             tenant.watched.lock().wait_ns(per_second, now_ns)
         };
-        while let wait_ns @ 1.. = remaining_ns() {
+        while let wait_ns @ 1.. = remaining_ns()
+            && !is_urgent()
+        {
             tenant.note_limit("rate");
             let wait = Duration::from_nanos(wait_ns.min(EVENTS_WAIT_NS_MAX));
             tenant.clock.timer(wait).await;
@@ -303,8 +310,8 @@ impl Service {
         };
         let is_within_share = bytes == 0 && cost.bounds_bytes <= FREE_BOUNDS_BYTES
             || self.share(&reader, keyspace).allows(added_bytes + cost.bounds_bytes)
-            // A full cluster gives its own error, and raises its alarm.
-            || self.shortage_for(bytes).is_some();
+            // A cluster that is full for everybody gives its own error, and raises its alarm.
+            || self.shortage_for(bytes.min(SMALL_WRITE_BYTES)).is_some();
         Ok((is_within_quota && is_within_share).then_some(pending))
     }
 

@@ -115,6 +115,12 @@ impl Hub {
         ]
     }
 
+    /// Returns whether a stream has to send an error, or a response without events.
+    pub fn has_notice(&mut self, stream: u64) -> bool {
+        let outbox = &self.stream(stream).outbox;
+        outbox.error.is_some() || outbox.items.iter().any(|it| matches!(it, Item::Notice(_)))
+    }
+
     pub fn set_tenancy(&mut self, stream: u64, tenancy: Tenancy) {
         self.stream(stream).tenancy.get_or_insert(tenancy);
         self.has_unchecked = true;

@@ -202,7 +202,8 @@ impl WatchStream {
         let (service, unsent) = (&self.client.service, &self.client.unsent);
         loop {
             if let Some(scope) = self.scope.get() {
-                scope.pace_watchers(service).await;
+                let is_urgent = || service.hub.lock().has_notice(self.number);
+                scope.pace_watchers(service, is_urgent).await;
             }
             let next = poll_fn(|task| {
                 let current = service.watched_revision();

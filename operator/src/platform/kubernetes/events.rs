@@ -4,6 +4,7 @@
 //! conditions, because events with the same reason are merged.
 
 use crate::certificates::{self, Use};
+use crate::condition::{Reason, Truth, Type};
 use crate::crd::{BackupHealth, ConditionStatus, KvClusterStatus, RestoreState};
 use crate::ids::{MemberId, Slot};
 use crate::plan::{Latch, Outcome, RestoreMode, Step};
@@ -286,79 +287,71 @@ fn of_certificates(of: Use, step: &certificates::Step, before: &KvClusterStatus)
     }
 }
 
-/// Condition, status, reason there; when that begins, whether it is a warning and what is said.
+/// A condition's type, status and reason, whether its event is a warning, and the event's reason.
 #[rustfmt::skip]
-const CONDITIONS: &[(&str, &str, &str, bool, &str)] = &[
-    ("QuorumHealthy", "False", "QuorumLost", true, "QuorumLost"),
-    ("StorageReady", "False", "VolumeDeleting", true, "VolumeDeleting"),
-    ("StorageReady", "False", "StaleVolume", true, "StaleVolume"),
-    ("StorageReady", "False", "NoSpace", true, "NoSpace"),
-    ("StorageReady", "False", "DiskStalled", true, "DiskStalled"),
-    ("StorageReady", "False", "ResizeFailed", true, "ResizeFailed"),
-    ("StorageReady", "False", "NotExpandable", true, "ResizeFailed"),
-    ("StorageReady", "False", "ShrinkRefused", true, "ResizeFailed"),
-    ("StorageReady", "False", "StorageClassBlocked", true, "StorageClassBlocked"),
-    ("TLSReady", "False", "NotInForce", true, "TLSNotInForce"),
-    ("TLSReady", "False", "PeerCANotShared", true, "TLSNotInForce"),
-    ("TLSReady", "False", "Expiring", true, "CertificateExpiring"),
-    ("TLSReady", "True", "AuthorityReplaced", true, "AuthorityReplaced"),
-    ("Ready", "False", "InvalidSpec", true, "InvalidSpec"),
-    ("Ready", "False", "StepFailed", true, "StepFailed"),
-    ("Ready", "False", "ForeignChange", true, "ForeignChange"),
-    ("Ready", "False", "WouldLoseQuorum", true, "WouldLoseQuorum"),
-    ("Ready", "False", "RecoveryRefused", true, "RecoveryRefused"),
-    ("Ready", "False", "LearnerStuck", true, "LearnerStuck"),
-    ("Ready", "False", "MemberLost", true, "MemberLost"),
-    ("Ready", "False", "UpdateStalled", true, "UpdateStalled"),
-    ("Ready", "False", "ClusterIDMismatch", true, "ClusterIDMismatch"),
-    ("Ready", "False", "BootstrapLost", true, "BootstrapLost"),
-    ("Ready", "False", "AdoptionRequired", true, "AdoptionRequired"),
-    ("Ready", "False", "PodStuckTerminating", true, "PodStuckTerminating"),
-    ("Ready", "False", "FailedCreate", true, "FailedCreate"),
-    ("Ready", "False", "Unschedulable", true, "Unschedulable"),
-    ("Ready", "False", "VolumePending", true, "VolumePending"),
-    ("Ready", "False", "ImagePullFailed", true, "ImagePullFailed"),
-    ("Ready", "False", "CrashLooping", true, "CrashLooping"),
-    ("Ready", "False", "RestoreFailed", true, "RestoreFailed"),
-    ("Ready", "False", "RestoreSecretMissing", true, "RestoreSecretMissing"),
-    ("Ready", "False", "StandbyBehind", true, "StandbyBehind"),
-    ("BackupReady", "False", "Lagging", true, "BackupFailed"),
-    ("BackupReady", "False", "Denied", true, "BackupFailed"),
-    ("BackupReady", "False", "Unreachable", true, "BackupFailed"),
-    ("BackupReady", "False", "Misconfigured", true, "BackupFailed"),
-    ("BackupReady", "False", "VerifyFailed", true, "VerifyFailed"),
-    ("BackupReady", "True", "Ready", false, "BackupReady"),
-    ("Reconciling", "False", "Standby", false, "Standby"),
-    ("Reconciling", "False", "Hibernated", false, "Hibernated"),
-    ("Reconciling", "False", "Paused", false, "Paused"),
+const CONDITIONS: &[(Type, Truth, Reason, bool, &str)] = &[
+    (Type::QuorumHealthy, Truth::False, Reason::QuorumLost, true, "QuorumLost"),
+    (Type::StorageReady, Truth::False, Reason::VolumeDeleting, true, "VolumeDeleting"),
+    (Type::StorageReady, Truth::False, Reason::StaleVolume, true, "StaleVolume"),
+    (Type::StorageReady, Truth::False, Reason::NoSpace, true, "NoSpace"),
+    (Type::StorageReady, Truth::False, Reason::DiskStalled, true, "DiskStalled"),
+    (Type::StorageReady, Truth::False, Reason::ResizeFailed, true, "ResizeFailed"),
+    (Type::StorageReady, Truth::False, Reason::NotExpandable, true, "ResizeFailed"),
+    (Type::StorageReady, Truth::False, Reason::ShrinkRefused, true, "ResizeFailed"),
+    (Type::StorageReady, Truth::False, Reason::StorageClassBlocked, true, "StorageClassBlocked"),
+    (Type::TlsReady, Truth::False, Reason::NotInForce, true, "TLSNotInForce"),
+    (Type::TlsReady, Truth::False, Reason::PeerCaNotShared, true, "TLSNotInForce"),
+    (Type::TlsReady, Truth::False, Reason::Expiring, true, "CertificateExpiring"),
+    (Type::TlsReady, Truth::True, Reason::AuthorityReplaced, true, "AuthorityReplaced"),
+    (Type::Ready, Truth::False, Reason::InvalidSpec, true, "InvalidSpec"),
+    (Type::Ready, Truth::False, Reason::StepFailed, true, "StepFailed"),
+    (Type::Ready, Truth::False, Reason::ForeignChange, true, "ForeignChange"),
+    (Type::Ready, Truth::False, Reason::WouldLoseQuorum, true, "WouldLoseQuorum"),
+    (Type::Ready, Truth::False, Reason::RecoveryRefused, true, "RecoveryRefused"),
+    (Type::Ready, Truth::False, Reason::LearnerStuck, true, "LearnerStuck"),
+    (Type::Ready, Truth::False, Reason::MemberLost, true, "MemberLost"),
+    (Type::Ready, Truth::False, Reason::UpdateStalled, true, "UpdateStalled"),
+    (Type::Ready, Truth::False, Reason::ClusterIdMismatch, true, "ClusterIDMismatch"),
+    (Type::Ready, Truth::False, Reason::BootstrapLost, true, "BootstrapLost"),
+    (Type::Ready, Truth::False, Reason::AdoptionRequired, true, "AdoptionRequired"),
+    (Type::Ready, Truth::False, Reason::PodStuckTerminating, true, "PodStuckTerminating"),
+    (Type::Ready, Truth::False, Reason::FailedCreate, true, "FailedCreate"),
+    (Type::Ready, Truth::False, Reason::Unschedulable, true, "Unschedulable"),
+    (Type::Ready, Truth::False, Reason::VolumePending, true, "VolumePending"),
+    (Type::Ready, Truth::False, Reason::ImagePullFailed, true, "ImagePullFailed"),
+    (Type::Ready, Truth::False, Reason::CrashLooping, true, "CrashLooping"),
+    (Type::Ready, Truth::False, Reason::RestoreFailed, true, "RestoreFailed"),
+    (Type::Ready, Truth::False, Reason::RestoreSecretMissing, true, "RestoreSecretMissing"),
+    (Type::Ready, Truth::False, Reason::StandbyBehind, true, "StandbyBehind"),
+    (Type::BackupReady, Truth::False, Reason::Lagging, true, "BackupFailed"),
+    (Type::BackupReady, Truth::False, Reason::Denied, true, "BackupFailed"),
+    (Type::BackupReady, Truth::False, Reason::Unreachable, true, "BackupFailed"),
+    (Type::BackupReady, Truth::False, Reason::Misconfigured, true, "BackupFailed"),
+    (Type::BackupReady, Truth::False, Reason::VerifyFailed, true, "VerifyFailed"),
+    (Type::BackupReady, Truth::True, Reason::Ready, false, "BackupReady"),
+    (Type::Reconciling, Truth::False, Reason::Standby, false, "Standby"),
+    (Type::Reconciling, Truth::False, Reason::Hibernated, false, "Hibernated"),
+    (Type::Reconciling, Truth::False, Reason::Paused, false, "Paused"),
 ];
 
 /// What is said about conditions that were not there before.
 pub fn of_conditions(before: &KvClusterStatus, after: &KvClusterStatus) -> Vec<Said> {
-    let find = |status: &KvClusterStatus, type_: &str| -> Option<ConditionStatus> {
-        let mut conditions = status.conditions.iter();
-        conditions
-            .find(|condition| condition.type_ == type_)
-            .cloned()
-    };
     let mut said = Vec::from_iter(of_timeline(before, after));
     for (type_, status, reason, warning, event) in CONDITIONS {
-        let holds = |condition: &Option<ConditionStatus>| {
-            condition
-                .as_ref()
-                .is_some_and(|condition| condition.status == *status && condition.reason == *reason)
-        };
-        let now = find(after, type_);
-        if holds(&now) && !holds(&find(before, type_)) {
-            let note = now.map(|condition| condition.message).unwrap_or_default();
+        let holds = |it: &&ConditionStatus| it.status == *status && it.reason == *reason;
+        if let Some(now) = after.condition(*type_).filter(holds)
+            && before.condition(*type_).filter(holds).is_none()
+        {
             said.push(Said {
                 warning: *warning,
-                ..Said::normal(event, note)
+                ..Said::normal(event, now.message.clone())
             });
         }
     }
-    let paused =
-        |status| find(status, "Reconciling").is_some_and(|condition| condition.reason == "Paused");
+    let paused = |status: &KvClusterStatus| {
+        let reconciling = status.condition(Type::Reconciling);
+        reconciling.is_some_and(|it| it.reason == Reason::Paused)
+    };
     if paused(before) && !paused(after) {
         let note = "The cluster is managed again.";
         said.push(Said::normal("Resumed", note));

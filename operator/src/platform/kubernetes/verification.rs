@@ -49,6 +49,7 @@ impl Kubernetes {
             restarted_at: None,
             exists: true,
         };
+        let backup = backup.filter(|it| it.last_base_time.is_some());
         let timeline = backup.and_then(|it| it.timeline.as_deref());
         let rendered = match objects::verification(&inputs, timeline) {
             Ok(rendered) => rendered,

@@ -235,6 +235,7 @@ async fn observe(name: &str, sighting: &Sighting, keyspace: &str) -> (Home, Cont
         exists: true,
         rest: None,
         trusted: Vec::new(),
+        signer: String::new(),
         grace_ms: 0,
         // Local clusters have no CA, so they all belong to one pool.
         authority: Some(String::new()),

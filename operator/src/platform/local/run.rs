@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::condition::{Truth, Type};
 use crate::crd::KvClusterStatus;
 use crate::plan::{Note, Plan, Reason, Requeue};
 use crate::reconcile::{Memory, Pass, reconcile};
@@ -165,7 +166,7 @@ async fn rest(local: &mut Local, pause: Duration) -> Result<(), Error> {
 
 fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
     let mut conditions = pass.status.conditions.iter();
-    let working = conditions.find(|it| it.type_ == "Reconciling" && it.status == "True");
+    let working = conditions.find(|it| it.is(Type::Reconciling, Truth::True));
     // The condition also describes a failure, which is reported separately here.
     let working = working.filter(|_| matches!(pass.failure, None | Some(Error::NotYet(_))));
     let doing = match pass.plan.as_ref().map(|plan| (&plan.step, foremost(plan))) {
@@ -214,7 +215,7 @@ fn converged(pass: &Pass<Error>) -> bool {
         return plan.notes.iter().all(|note| note.reason.is_requested());
     }
     let mut conditions = pass.status.conditions.iter();
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    conditions.any(|condition| condition.is(Type::Ready, Truth::True))
 }
 
 #[cfg(test)]

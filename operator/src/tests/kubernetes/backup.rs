@@ -93,6 +93,7 @@ async fn h80_ready_waits_only_for_the_first_base() {
     );
     assert_eq!(condition(&around, "BackupReady"), is("False", "Denied"));
     assert!(message(&around, "BackupReady").contains("403 Forbidden"));
+    assert!(message(&around, "BackupReady").contains("Secret s3"));
     assert_eq!(condition(&around, "Ready").0, "True");
     assert_eq!(status(&around).backup.expect("kept").last_revision, Some(7));
     let before = around.group().voters();
@@ -202,6 +203,23 @@ async fn failed_verification_is_reported_until_one_succeeds() {
         let quotes_it = message(&around, "BackupReady").contains("log/7 is damaged");
         assert_eq!(quotes_it, reason == "VerifyFailed");
         assert_eq!(condition(&around, "Ready").0, "True");
+    }
+}
+
+#[tokio::test]
+async fn verification_is_suspended_until_the_first_base() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 1).await;
+    enable(&around);
+    let started = State {
+        timeline: "one".to_owned(),
+        ..failing(Health::NoBase, "")
+    };
+    for (state, suspend) in [(started, json!(true)), (healthy(), Value::Null)] {
+        around.group().backup = Some(state);
+        operator.passes(40).await;
+        let cron_jobs = around.api.store().all("cronjobs");
+        assert_eq!(cron_jobs["orders-verify"]["spec"]["suspend"], suspend);
     }
 }
 

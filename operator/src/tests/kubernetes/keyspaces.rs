@@ -357,6 +357,23 @@ async fn h86_a_rotation_keeps_the_old_ca_while_a_tenant_depends_on_it() {
     operator.passes(80).await;
     assert_eq!(condition(&around, "TLSReady").1, "Ready");
     handshake(&around);
+
+    let annotate = |name: &str, value: &str| {
+        edit(
+            &around,
+            &json!({"metadata": {"annotations": {name: value}}}),
+        )
+    };
+    annotate("quorate.dev/rotate-certificates", "ca,token=2,grace=0s");
+    operator.passes(40).await;
+    let advice = message(&around, "TLSReady");
+    let (_, old) = advice
+        .trim_end_matches('.')
+        .split_once("quorate.dev/drop-ca=")
+        .unwrap();
+    annotate("quorate.dev/drop-ca", old);
+    operator.passes(80).await;
+    assert_eq!(condition(&around, "TLSReady").1, "Ready");
 }
 
 #[tokio::test]

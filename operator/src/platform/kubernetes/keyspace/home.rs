@@ -9,7 +9,7 @@ use quorate_api::keyspace::v1 as pb;
 use super::super::access::call;
 use super::super::names::{Names, PodAddresses, selector_text};
 use super::super::tls::{AdminCredentials, Secrets, peers_are_secure};
-use super::super::{Error, Kubernetes, lives};
+use super::super::{Error, Kubernetes, LABEL_CLUSTER, lives};
 use super::Keyspaces;
 use crate::crd::{KvCluster, KvClusterStatus, TlsSpec};
 use crate::ids::Slot;
@@ -33,6 +33,19 @@ impl Keyspaces {
     pub(super) fn platform(&self, cluster: &str) -> Kubernetes {
         let (client, domain) = (self.client.clone(), self.domain.clone());
         Kubernetes::new(client, &self.namespace, cluster, domain, self.settings)
+    }
+
+    /// Returns whether any member of a cluster has a pod.
+    pub(super) async fn has_pods(&self, cluster: &str) -> Result<bool, Error> {
+        let (pods, params) = (self.platform(cluster).pods(), ListParams::default());
+        let params = params.labels(&format!("{LABEL_CLUSTER}={cluster}"));
+        let pods = call("the pods cannot be listed", pods.list(&params)).await?;
+        let is_member = |name: String| {
+            name.strip_prefix(cluster)
+                .and_then(|it| it.strip_prefix('-')?.parse::<u32>().ok())
+                .is_some()
+        };
+        Ok(pods.iter().any(|pod| is_member(pod.name_any())))
     }
 
     pub(super) async fn read_home(
@@ -60,13 +73,14 @@ impl Keyspaces {
             .as_ref()
             .and_then(|it| it.restore.as_ref());
         let is_standby = restore.is_some_and(|it| it.follow) && !record.is_bootstrapped();
-        let phase = cluster.status.as_ref().and_then(|it| it.phase.as_deref());
-        let has_stopped = cluster.spec.hibernate && phase == Some("Hibernated");
+        let has_stopped =
+            cluster.spec.hibernate && self.has_pods(&cluster.name_any()).await.is_ok_and(|it| !it);
         let found = Cluster {
             rest: is_standby
                 .then_some(Reason::Standby)
                 .or(has_stopped.then_some(Reason::Hibernated)),
             trusted: connected.authorities.trusted_client_cas(),
+            signer: connected.authorities.client_signer(),
             grace_ms: connected.authorities.client_grace_s().saturating_mul(1000),
             archived: cluster.spec.archive().map(|_| archived),
             endpoints: Vec::new(),

@@ -65,6 +65,14 @@ impl Host for Reading<'_> {
             clusters.extend(connected.map(|it| (name.clone(), it)));
             observed.homes.insert(name, home);
         }
+        for name in clusters_named(keyspace) {
+            if keyspace.spec.adopt
+                && observed.is_missing(&name)
+                && self.keyspaces.has_pods(&name).await?
+            {
+                observed.abandoned.push(name);
+            }
+        }
         observed.now_ms = self.now().0;
         self.objects = self
             .keyspaces
@@ -113,20 +121,17 @@ impl Host for Reading<'_> {
 
 impl Reading<'_> {
     async fn call(&mut self, keyspace: &KvKeyspace, call: &Call) -> Result<Applied, Error> {
-        let Call::Move { from, order, .. } = call else {
-            return Ok(keyspaces::apply(&mut self.contacts, call).await?);
-        };
-        let key = format!("{}/{}", self.keyspaces.namespace, keyspace.name_any());
         // A partition that is down, and a cancellation, do not wait for a turn.
-        let source = self.observed.stored(from).ok().flatten();
-        if order.is_wanted && source.is_some_and(|it| it.stage() == Stage::Active) {
-            self.keyspaces.turns.take(&key, self.now())?;
+        if let Call::Move { from, order, .. } = call
+            && order.is_wanted
+            && matches!(self.observed.stored(from), Ok(Some(it)) if it.stage() == Stage::Active)
+        {
+            let name = (self.keyspaces.namespace.clone(), keyspace.name_any());
+            if !self.keyspaces.turns.take(&name, self.now()) {
+                return Ok(Applied::Queued);
+            }
         }
-        let outcome = keyspaces::apply(&mut self.contacts, call).await;
-        if !matches!(outcome, Ok(Applied::Unfinished)) {
-            self.keyspaces.turns.end(&key);
-        }
-        Ok(outcome?)
+        Ok(keyspaces::apply(&mut self.contacts, call).await?)
     }
 }
 

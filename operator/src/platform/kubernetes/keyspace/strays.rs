@@ -4,6 +4,7 @@
 
 use kube::ResourceExt as _;
 use kube::api::ListParams;
+use quorate_api::keyspace::v1::Stage;
 
 use super::super::Error;
 use super::super::access::call;
@@ -35,6 +36,11 @@ impl Keyspaces {
         };
         let (api, params, mut changed) = (self.api(), ListParams::default(), Vec::new());
         let resources = call("the KvKeyspaces cannot be listed", api.list(&params)).await?;
+        // A frozen keyspace cannot be changed, and serves again within seconds.
+        let mut is_done = listed
+            .keyspaces
+            .iter()
+            .all(|it| it.stage() != Stage::Frozen);
         for stored in &listed.keyspaces {
             let resource = resources.iter().find(|it| it.name_any() == stored.name);
             if without_strays(stored, resource, None).is_none() {
@@ -46,10 +52,22 @@ impl Keyspaces {
             let orphan = secret.filter(|it| has_no_owner(&it.metadata));
             let orphan = TenantCredentials::common_name(orphan.as_ref());
             if let Some(request) = without_strays(stored, resource, orphan.as_deref()) {
-                connected.contact.set(request).await?;
-                changed.push(stored.name.clone());
+                match connected.contact.set(request).await {
+                    Ok(()) => changed.push(stored.name.clone()),
+                    Err(error) => {
+                        tracing::warn!(keyspace = stored.name, %error, "a revocation has failed");
+                        is_done = false;
+                    }
+                }
             }
         }
-        Ok(Some((changed, Requeue::Idle)))
+        Ok(Some((
+            changed,
+            if is_done {
+                Requeue::Idle
+            } else {
+                Requeue::Soon
+            },
+        )))
     }
 }

@@ -6,7 +6,8 @@ use kube::{Api, ResourceExt as _};
 use super::super::access::call;
 use super::super::tls::Secrets;
 use super::super::{Error, Kubernetes};
-use crate::crd::{KvCluster, KvKeyspace};
+use crate::condition::{Truth, Type};
+use crate::crd::{ANNOTATION_DROP_CA, KvCluster, KvKeyspace};
 use crate::keyspace::uses;
 use crate::seen::Seen;
 use crate::validate::FieldError;
@@ -62,7 +63,8 @@ impl Kubernetes {
     ) -> Result<Secrets, Error> {
         let mut secrets = secrets?;
         if secrets.is_rotating_in_pool() {
-            secrets.hold_for(&self.tenants(cluster).await?, now_s);
+            let dropped = cluster.annotations().get(ANNOTATION_DROP_CA);
+            secrets.hold_for(&self.tenants(cluster).await?, dropped, now_s);
         }
         Ok(secrets)
     }
@@ -77,10 +79,18 @@ impl Kubernetes {
             let is_ready = status
                 .conditions
                 .iter()
-                .any(|it| it.type_ == "Ready" && it.status == "True");
+                .any(|it| it.is(Type::Ready, Truth::True));
             is_ready && status.observed_generation == cluster.metadata.generation
         });
         if is_accepted || cluster.spec.tls.client.authority_secret_name.is_some() {
+            return Ok(None);
+        }
+        // A cluster that never was in a pool must not depend on the keyspaces being readable.
+        if !self
+            .has_shared_ca(&self.names(cluster))
+            .await
+            .unwrap_or(false)
+        {
             return Ok(None);
         }
         Ok(self

@@ -1,37 +1,70 @@
 //! Lets only a few moves copy at once, so that draining a cluster does not lengthen their pauses.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::super::Error;
 use crate::ids::UnixMs;
 
 const MOVES_MAX: usize = 2;
-/// A move keeps its turn between passes, but not if its passes have stopped.
-const TURN_MS: i64 = 120_000;
+/// After this long, a move goes to the end of the line, so that it cannot block the others forever.
+const TURN_MS: i64 = 30 * 60_000;
 
-/// The keyspaces whose moves have a turn, with its end. All passes share it.
+/// The namespace and the name of a keyspace.
+type Name = (String, String);
+
+/// The moves that have a turn or wait for one. All passes share it.
 #[derive(Clone, Default)]
-pub struct Turns(Arc<Mutex<BTreeMap<String, UnixMs>>>);
+pub struct Turns(Arc<Mutex<Line>>);
+
+#[derive(Default)]
+struct Line {
+    /// The start of each turn.
+    running: BTreeMap<Name, UnixMs>,
+    waiting: VecDeque<Name>,
+    /// The moves that got a turn while they waited, and have not been told.
+    woken: Vec<Name>,
+}
+
+impl Line {
+    fn advance(&mut self, now: UnixMs) {
+        self.running
+            .retain(|_, start| *start <= now && now < start.plus(TURN_MS));
+        while self.running.len() < MOVES_MAX
+            && let Some(next) = self.waiting.pop_front()
+        {
+            self.running.insert(next.clone(), now);
+            self.woken.push(next);
+        }
+    }
+}
 
 impl Turns {
-    pub(super) fn take(&self, keyspace: &str, now: UnixMs) -> Result<(), Error> {
-        let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        turns.retain(|other, end| other != keyspace && now < *end);
-        if turns.len() >= MOVES_MAX {
-            return Err(Error::NotYet(format!(
-                "The move waits for its turn, because only {MOVES_MAX} run at once"
-            )));
-        }
-        turns.insert(keyspace.to_owned(), now.plus(TURN_MS));
-        Ok(())
+    fn line(&self) -> MutexGuard<'_, Line> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn end(&self, keyspace: &str) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(keyspace);
+    /// Returns whether a move has its turn. Otherwise, it waits in line.
+    pub(super) fn take(&self, keyspace: &Name, now: UnixMs) -> bool {
+        let mut line = self.line();
+        line.advance(now);
+        if !line.running.contains_key(keyspace) && !line.waiting.contains(keyspace) {
+            line.waiting.push_back(keyspace.clone());
+            line.advance(now);
+        }
+        line.running.contains_key(keyspace)
+    }
+
+    /// Ends the turn or the wait of a keyspace.
+    pub fn end(&self, keyspace: &Name, now: UnixMs) {
+        let mut line = self.line();
+        line.running.remove(keyspace);
+        line.waiting.retain(|other| other != keyspace);
+        line.advance(now);
+    }
+
+    /// Returns the keyspaces that need a pass, because their turn has come.
+    pub fn take_woken(&self) -> Vec<Name> {
+        std::mem::take(&mut self.line().woken)
     }
 }
 
@@ -40,15 +73,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_third_move_waits_until_another_has_ended_or_stopped() {
-        let turns = Turns::default();
-        let take = |name, ms| turns.take(name, UnixMs(ms)).is_ok();
+    fn moves_get_their_turns_in_order_and_none_keeps_one_forever() {
+        let (turns, name) = (Turns::default(), |it: &str| (String::new(), it.to_owned()));
+        let take = |it, ms| turns.take(&name(it), UnixMs(ms));
         assert_eq!(
-            ["a", "b", "c", "a"].map(|it| take(it, 0)),
-            [true, true, false, true]
+            ["a", "b", "c", "d", "a"].map(|it| take(it, 0)),
+            [true, true, false, false, true]
         );
-        turns.end("a");
-        assert_eq!(["c", "d"].map(|it| take(it, 1)), [true, false]);
-        assert_eq!(["d", "e"].map(|it| take(it, TURN_MS)), [true, false]);
+        turns.take_woken();
+        turns.end(&name("a"), UnixMs(1));
+        assert_eq!(turns.take_woken(), [name("c")]);
+        assert_eq!(["d", "c"].map(|it| take(it, 1)), [false, true]);
+        assert_eq!(["b", "d"].map(|it| take(it, TURN_MS)), [false, true]);
     }
 }

@@ -20,7 +20,8 @@ use crate::platform::backup::access_flags;
 const DEADLINE_S: i64 = 12 * 3_600;
 
 /// Returns the objects in the order in which they are applied, or their absence.
-/// `timeline` is the cluster's own, so that another cluster's is never verified in its place.
+/// `timeline` is the cluster's own, so that another cluster's is never verified in its place. It is
+/// `None` until the first base is complete, and the CronJob is suspended until then.
 pub fn render(inputs: &Inputs, timeline: Option<&str>) -> Result<[Object; 2], String> {
     let (name, spec) = (inputs.names.verify(), inputs.spec);
     let Some((archive, schedule)) = spec.archive().zip(spec.verify_schedule()) else {
@@ -33,7 +34,8 @@ pub fn render(inputs: &Inputs, timeline: Option<&str>) -> Result<[Object; 2], St
         true => present(&network_policy(inputs, archive), name.clone())?,
         false => absent::<NetworkPolicy>(name.clone()),
     };
-    let cron_job = cron_job(inputs, pod_spec(inputs, archive, timeline), schedule);
+    let pod = pod_spec(inputs, archive, timeline);
+    let cron_job = cron_job(inputs, pod, schedule, timeline.is_none());
     Ok([policy, present(&cron_job, name)?])
 }
 
@@ -51,7 +53,7 @@ fn network_policy(inputs: &Inputs, archive: Archive) -> NetworkPolicy {
     }
 }
 
-fn cron_job(inputs: &Inputs, pod: PodSpec, schedule: &str) -> CronJob {
+fn cron_job(inputs: &Inputs, pod: PodSpec, schedule: &str, is_suspended: bool) -> CronJob {
     let (names, spec) = (inputs.names, inputs.spec);
     let mut labels = spec.pod_metadata.labels.clone();
     labels.extend(names.labels());
@@ -81,6 +83,7 @@ fn cron_job(inputs: &Inputs, pod: PodSpec, schedule: &str) -> CronJob {
         metadata: names.metadata(names.verify()),
         spec: CronJobSpec {
             schedule: schedule.to_owned(),
+            suspend: is_suspended.then_some(true),
             concurrency_policy: Some("Forbid".to_owned()),
             successful_jobs_history_limit: Some(1),
             failed_jobs_history_limit: Some(1),

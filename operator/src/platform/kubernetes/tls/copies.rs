@@ -60,7 +60,7 @@ impl Kubernetes {
         {
             return Err(format!(
                 "the format Kamaji would reveal the key of the shared CA in Secret {pool}. Rotate \
-                 this cluster's client CA first"
+                 this cluster's client CA first, and remove that Secret from spec.clientSecrets until then"
             ));
         }
         let signer = signer.kept();

@@ -16,8 +16,8 @@ use super::super::access::call;
 use super::super::apply::{merge, post};
 use super::super::names::{FIELD_MANAGER, Names};
 use super::super::platform::Kubernetes;
-use super::cluster_names;
-use super::store::{CURRENT, annotation, entry, read_authority};
+use super::store::{CURRENT, NEXT, annotation, entry, read_authority};
+use super::{authority_name, cluster_names};
 use crate::certificates::{Authority, ClusterNames, Issued, Use};
 use crate::crd::TlsSpec;
 
@@ -52,6 +52,21 @@ pub(super) fn extra_names(names: &Names, spec: &TlsSpec) -> Vec<String> {
 }
 
 impl Kubernetes {
+    /// Returns whether the cluster trusts the client CA of a pool.
+    pub(in super::super) async fn has_shared_ca(&self, names: &Names) -> Result<bool, Error> {
+        let secret = self
+            .read_secret(&authority_name(names, Use::Client))
+            .await?;
+        for keys in [CURRENT, NEXT] {
+            if let Some(authority) = read_authority(secret.as_ref(), keys)?
+                && self.pool_of(names, &authority).await?.is_some()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the Secret of the pool that a CA comes from. A CA is named after its Secret.
     pub(super) async fn pool_of(
         &self,

@@ -9,7 +9,9 @@ use super::effect::life_s;
 use super::store::{Secrets, entry};
 use super::view::{grace_s, parse};
 use super::{BUNDLE, KEY, LEAF};
-use crate::certificates::{Authorities, IssueError, Phase, Use, common_signer, renew_at_s};
+use crate::certificates::{
+    Authorities, IssueError, Phase, Use, common_signer, last_word, renew_at_s,
+};
 use crate::crd::{CredentialsStatus, KvKeyspace, TlsSpec};
 use crate::ids::UnixMs;
 use crate::keyspace::depends_on_old_ca;
@@ -92,6 +94,17 @@ impl Secrets {
         offered.map(|it| it.facts.subject.clone()).collect()
     }
 
+    /// Returns the subject of the CA whose certificates the members present to clients.
+    pub(in super::super) fn client_signer(&self) -> String {
+        let signer = self
+            .managed
+            .get(&Use::Client)
+            .and_then(|kept| kept.signer());
+        signer
+            .map(|it| it.facts.subject.clone())
+            .unwrap_or_default()
+    }
+
     /// Returns the time that applications get in each phase of a rotation of the client CA.
     pub(in super::super) fn client_grace_s(&self) -> i64 {
         self.managed
@@ -107,8 +120,14 @@ impl Secrets {
         })
     }
 
-    /// Notes the keyspaces for which a rotation must stay in its phase.
-    pub(in super::super) fn hold_for(&mut self, tenants: &[KvKeyspace], now_s: i64) {
+    /// Notes the keyspaces for which a rotation must stay in its phase, unless an administrator has
+    /// `given_up` the old CA.
+    pub(in super::super) fn hold_for(
+        &mut self,
+        tenants: &[KvKeyspace],
+        given_up: Option<&String>,
+        now_s: i64,
+    ) {
         let since = UnixMs(
             now_s
                 .saturating_sub(self.client_grace_s())
@@ -117,10 +136,10 @@ impl Secrets {
         let Some(kept) = self.managed.get_mut(&Use::Client) else {
             return;
         };
-        let unexpired = kept
-            .current
-            .as_ref()
-            .filter(|it| now_s < it.facts.not_after_s);
+        let unexpired = kept.current.as_ref().filter(|it| {
+            now_s < it.facts.not_after_s
+                && given_up.is_none_or(|mark| mark != last_word(&it.facts.subject))
+        });
         let Some((old, new)) = unexpired.zip(kept.next.as_ref()) else {
             return;
         };

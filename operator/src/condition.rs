@@ -1,0 +1,243 @@
+//! The types, statuses and reasons of conditions.
+//!
+//! A stored status keeps them as text, so that it can be read after a newer operator has written
+//! it. Programs depend on every name here. `docs/troubleshooting.md` explains the reasons.
+
+/// Declares an enum whose variants have names. A name is that of its variant, unless one is given.
+macro_rules! named {
+    ($(#[$doc:meta])* pub enum $enum:ident {
+        $($(#[$about:meta])* $variant:ident $(= $name:literal)?,)*
+    }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        #[allow(missing_docs, reason = "most names explain themselves")]
+        pub enum $enum {
+            $($(#[$about])* $variant,)*
+        }
+
+        impl $enum {
+            /// Returns the name that users see.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => [$($name,)? stringify!($variant)][0],)*
+                }
+            }
+        }
+
+        impl PartialEq<$enum> for String {
+            fn eq(&self, other: &$enum) -> bool {
+                self == other.name()
+            }
+        }
+    };
+}
+pub(crate) use named;
+
+named! {
+    /// The type of a condition. Only a `KvKeyspace` has `Moving`.
+    pub enum Type {
+        Ready,
+        Reconciling,
+        Stalled,
+        Available,
+        QuorumHealthy,
+        StorageReady,
+        TlsReady = "TLSReady",
+        BackupReady,
+        Bootstrapped,
+        ClusterIdMismatch = "ClusterIDMismatch",
+        Degraded,
+        MembersReady,
+        Paused,
+        Progressing,
+        ScaleOperationComplete,
+        VersionUpToDate,
+        Moving,
+    }
+}
+
+named! {
+    /// The status of a condition.
+    pub enum Truth {
+        True,
+        False,
+        Unknown,
+    }
+}
+
+named! {
+    /// The reason of a `KvCluster`'s condition. Those of the planner's notes also label metrics.
+    pub enum Reason {
+        Bootstrapping,
+        Restoring,
+        /// The first pod cannot restore the backup, or the spec no longer names one.
+        RestoreFailed,
+        RestoreSecretMissing,
+        /// The first pod follows an archive, as the spec requests.
+        Standby,
+        /// A standby has data, but cannot apply new changes.
+        StandbyBehind,
+        ScalingUp,
+        ScalingDown,
+        Repairing,
+        /// Members are restarted with the newest template.
+        Updating,
+        /// A restarted member does not serve; no other is stopped.
+        UpdateStalled,
+        /// The cluster is going to sleep or waking.
+        Hibernating,
+        Hibernated,
+        Deleting,
+        Paused,
+        /// What a decision needs could not be read.
+        Unreachable,
+        QuorumLost,
+        /// The change asked for would leave too few voters.
+        WouldLoseQuorum,
+        /// A new member was given up; the next try comes later.
+        LearnerStuck,
+        /// A member or a volume is of another cluster.
+        ClusterIdMismatch = "ClusterIDMismatch",
+        /// A volume is not the one that belongs here.
+        StaleVolume,
+        /// It cannot be known whether the first member acknowledged writes.
+        BootstrapLost,
+        /// Volumes of this cluster exist and its records do not.
+        AdoptionRequired,
+        /// A member is lost and the policy is to report it.
+        MemberLost,
+        CrashLooping,
+        Resizing,
+        ResizeFailed,
+        /// Volumes are to grow, and their class does not let them.
+        NotExpandable,
+        /// Volumes are to grow, and whether their class lets them could not be read.
+        ExpansionUnknown,
+        /// The spec asks for less than the volumes have.
+        ShrinkRefused,
+        /// Members are replaced so that their volumes have the StorageClass of the spec.
+        ChangingStorageClass,
+        /// The StorageClass cannot be changed until the user does something.
+        StorageClassBlocked,
+        /// Certificates that somebody else provides are not there or cannot be used.
+        CertificatesMissing,
+        /// Members keep their certificates for peers: with those that the spec names, they would refuse
+        /// each other.
+        CertificatesRefused,
+        /// Members have not taken the newest settings yet.
+        SettingsPending,
+        /// A member cannot use the newest settings.
+        SettingsRefused,
+        /// Whether users and roles are as declared is not known yet.
+        AuthPending,
+        /// A Secret that the spec names for a user holds no password that can be used.
+        PasswordMissing,
+        Recovering,
+        RecoveryRefused,
+        StepFailed,
+        // The planner gives none of the following reasons.
+        AllReady,
+        AuthorityReplaced,
+        BackupPending,
+        Complete,
+        Consistent,
+        Denied,
+        Disabled,
+        DiskStalled,
+        Done,
+        Expanding,
+        Expiring,
+        FailedCreate,
+        ForeignChange,
+        FullTolerance,
+        Idle,
+        ImagePullFailed,
+        InvalidSpec,
+        Lagging,
+        Learner,
+        MemberDown,
+        MemberNotReady,
+        Misconfigured,
+        Mismatch,
+        NoBase,
+        NoQuorum,
+        NoRedundancy,
+        NoSpace,
+        NotConfigured,
+        NotInForce,
+        NotPaused,
+        NotReady,
+        NotStalled,
+        PausedBySpec,
+        PeerCaNotShared = "PeerCANotShared",
+        Pending,
+        PodStuckTerminating,
+        QuorumPresent,
+        Ready,
+        Reconciling,
+        ReducedTolerance,
+        RollingOut,
+        Scaling,
+        Serving,
+        SidecarFailed,
+        Unschedulable,
+        UpToDate,
+        VerifyFailed,
+        VolumeDeleting,
+        VolumeMissing,
+        VolumePending,
+        Waiting,
+        WaitingForClients,
+        WaitingForIssuer,
+        WaitingForMember,
+    }
+}
+
+impl Reason {
+    /// The spec requests this state, so there is nothing to wait for.
+    pub fn is_requested(self) -> bool {
+        matches!(self, Reason::Paused | Reason::Hibernated | Reason::Standby)
+    }
+
+    /// It stands until somebody changes something. Other refusals may end by themselves, when
+    /// members come back.
+    pub fn needs_somebody(self) -> bool {
+        let may_end = [
+            Reason::WouldLoseQuorum,
+            Reason::QuorumLost,
+            Reason::CrashLooping,
+        ];
+        self.is_refusal() && !may_end.contains(&self)
+    }
+
+    /// A refusal stands until somebody or something changes; otherwise it is a matter of time.
+    pub fn is_refusal(self) -> bool {
+        matches!(
+            self,
+            Reason::QuorumLost
+                | Reason::WouldLoseQuorum
+                | Reason::LearnerStuck
+                | Reason::ClusterIdMismatch
+                | Reason::StaleVolume
+                | Reason::BootstrapLost
+                | Reason::RestoreFailed
+                | Reason::RestoreSecretMissing
+                | Reason::StandbyBehind
+                | Reason::AdoptionRequired
+                | Reason::MemberLost
+                | Reason::CrashLooping
+                | Reason::CertificatesMissing
+                | Reason::CertificatesRefused
+                | Reason::UpdateStalled
+                | Reason::ResizeFailed
+                | Reason::NotExpandable
+                | Reason::ExpansionUnknown
+                | Reason::ShrinkRefused
+                | Reason::StorageClassBlocked
+                | Reason::SettingsRefused
+                | Reason::PasswordMissing
+                | Reason::RecoveryRefused
+                | Reason::StepFailed
+        )
+    }
+}

@@ -1,0 +1,348 @@
+//! A drill with two clusters and their tenants, which are added, removed, moved and restored.
+//!
+//! After each action, every tenant has its keys with their mod revisions in exactly one cluster. Its
+//! revision never falls, and no cluster that it has left gives it back its role, which is root.
+
+use super::model::{PATIENCE, pause};
+use crate::compat::Generator;
+use anyhow::{Context, Result, bail, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_support::keyspaces::Admin;
+use quorate_support::site::{self, Site};
+use quorate_support::wait;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+type Action = fn(&mut TenantDrill, usize) -> Result<()>;
+
+const ACTIONS: [(&str, Action); 5] = [
+    ("remove a tenant and reuse its name", TenantDrill::reuse),
+    ("move a tenant", TenantDrill::relocate),
+    ("restore a tenant", TenantDrill::restore_tenant),
+    (
+        "restore a cluster during a move",
+        TenantDrill::restore_cluster,
+    ),
+    ("interrupt a move", TenantDrill::interrupt),
+];
+const NAMES: [&str; 2] = ["shop", "blog"];
+/// A move is interrupted within this time, which is about as long as it takes.
+const MOVE_MS: usize = 400;
+
+#[derive(Clone, Default)]
+struct Tenant {
+    home: usize,
+    /// Counts the tenants that have had this name.
+    life: u64,
+    /// The mod revision of each key. The keys are encoded.
+    keys: BTreeMap<String, u64>,
+    /// The highest revision that it has seen.
+    revision: u64,
+    /// Whether the other cluster has had its keyspace.
+    has_left: bool,
+}
+
+pub struct TenantDrill {
+    program: PathBuf,
+    dir: PathBuf,
+    random: Generator,
+    sites: [Site; 2],
+    tenants: [Tenant; 2],
+    /// Earlier states of each name, with their times.
+    marks: [Vec<(String, Tenant)>; 2],
+    count: u64,
+    pub actions: Vec<&'static str>,
+    pub commands: Vec<String>,
+}
+
+impl TenantDrill {
+    pub fn new(program: &Path, dir: PathBuf, random: Generator) -> Result<Self> {
+        let site = |number: u16| {
+            let port = 14_000 + (std::process::id() % 20) as u16 * 300 + number * 6;
+            let archive = dir.join(format!("archive{number}"));
+            std::fs::create_dir_all(&archive)?;
+            let flags = format!(
+                "--bcrypt-cost=4 --backup-url=file://{} --backup-interval=1s",
+                archive.display()
+            );
+            Site::new(program, dir.join(format!("site{number}")), port, 1, &flags)
+        };
+        Ok(Self {
+            sites: [site(0)?, site(1)?],
+            program: program.to_owned(),
+            dir,
+            random,
+            tenants: Default::default(),
+            marks: Default::default(),
+            count: 0,
+            actions: Vec::new(),
+            commands: Vec::new(),
+        })
+    }
+
+    pub fn run(&mut self, actions: usize) -> Result<()> {
+        for cluster in 0..2 {
+            self.sites[cluster].start_all("")?;
+            let (endpoint, role) = (self.sites[cluster].endpoint(0), "root");
+            let admin = Admin::enable(endpoint.clone())?;
+            for user in NAMES {
+                admin.add_user(user)?;
+                admin.call("auth/user/grant", &json!({"user": user, "role": role}))?;
+            }
+            self.quorate(&format!(
+                "context add c{cluster} --endpoints={endpoint} --user=root"
+            ))?;
+            self.await_backup(cluster)?;
+        }
+        (0..2).try_for_each(|who| self.add(who))?;
+        for _ in 0..actions {
+            (0..2).try_for_each(|who| self.write(who))?;
+            let ((name, action), who) = (
+                ACTIONS[self.random.below(ACTIONS.len())],
+                self.random.below(2),
+            );
+            self.actions.push(name);
+            self.commands.push(format!("# {name}"));
+            action(self, who)?;
+            (0..2).try_for_each(|who| self.check(who))?;
+        }
+        Ok(())
+    }
+
+    fn command(&mut self, line: &str) -> Command {
+        self.commands.push(format!("quorate {line}"));
+        let mut command = Command::new(&self.program);
+        command
+            .args(line.split_whitespace())
+            .current_dir(&self.dir)
+            .env("TMPDIR", &self.dir);
+        command
+            .env("QUORATE_CONTEXTS", "contexts.json")
+            .env("QUORATE_PASSWORD", "root");
+        command
+    }
+
+    fn quorate(&mut self, line: &str) -> Result<String> {
+        let output = self.command(line).output()?;
+        let message = String::from_utf8_lossy(&output.stderr);
+        if !output.status.success() {
+            self.commands
+                .push(format!("#   failed: {}", message.trim()));
+            bail!("`quorate {line}` has failed: {}", message.trim());
+        }
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    fn keyspace(&mut self, cluster: usize, verb: &str, who: usize, more: &str) -> Result<String> {
+        self.quorate(&format!(
+            "keyspace {verb} {} {more} --context=c{cluster} --timeout=1m",
+            NAMES[who]
+        ))
+    }
+
+    fn await_backup(&mut self, cluster: usize) -> Result<()> {
+        let line = format!("backup wait --context=c{cluster} --timeout=20s");
+        wait::until(&line, PATIENCE, || self.quorate(&line).is_ok())
+    }
+
+    fn call(&self, cluster: usize, who: usize, route: &str, body: &Value) -> Result<Value> {
+        Admin::logged_in(self.sites[cluster].endpoint(0), NAMES[who])?.call(route, body)
+    }
+
+    fn read(&self, cluster: usize, who: usize) -> Result<BTreeMap<String, u64>> {
+        let found = self.call(
+            cluster,
+            who,
+            "kv/range",
+            &json!({"key": "AA==", "range_end": "AA=="}),
+        )?;
+        let pair = |kv: &Value| {
+            Ok((
+                kv["key"].as_str().context("no key")?.to_owned(),
+                number(&kv["mod_revision"])?,
+            ))
+        };
+        found["kvs"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(pair)
+            .collect()
+    }
+
+    /// Writes a new key, and notes the time after it.
+    fn write(&mut self, who: usize) -> Result<()> {
+        self.count += 1;
+        let key = STANDARD.encode(self.count.to_string());
+        let put = self.call(self.tenants[who].home, who, "kv/put", &json!({"key": key}))?;
+        let (tenant, revision) = (&mut self.tenants[who], number(&put["header"]["revision"])?);
+        let seen = std::mem::replace(&mut tenant.revision, revision);
+        ensure!(
+            revision > seen,
+            "the revision has fallen from {seen} to {revision}"
+        );
+        tenant.keys.insert(key, revision);
+        pause(Duration::from_millis(50));
+        self.marks[who].push((site::now()?, tenant.clone()));
+        pause(Duration::from_millis(50));
+        Ok(())
+    }
+
+    fn check(&self, who: usize) -> Result<()> {
+        let (name, tenant) = (NAMES[who], &self.tenants[who]);
+        let keys = self.read(tenant.home, who)?;
+        ensure!(
+            keys == tenant.keys,
+            "{name} has {keys:?} instead of {:?}",
+            tenant.keys
+        );
+        let is_rejected = !tenant.has_left || self.read(1 - tenant.home, who).is_err();
+        ensure!(
+            is_rejected,
+            "{name} is served by the cluster that it has left"
+        );
+        Ok(())
+    }
+
+    fn add(&mut self, who: usize) -> Result<()> {
+        let (home, before) = (self.random.below(2), self.tenants[who].clone());
+        self.keyspace(home, "add", who, &format!("--client={}", NAMES[who]))?;
+        self.tenants[who] = Tenant {
+            home,
+            life: before.life + 1,
+            has_left: before.life > 0 && (before.home != home || before.has_left),
+            ..Tenant::default()
+        };
+        Ok(())
+    }
+
+    fn reuse(&mut self, who: usize) -> Result<()> {
+        let home = self.tenants[who].home;
+        self.keyspace(home, "remove", who, "--delete-keys")?;
+        ensure!(self.read(home, who).is_err(), "a removed tenant is served");
+        self.add(who)
+    }
+
+    fn restore_tenant(&mut self, who: usize) -> Result<()> {
+        let (time, then) = self.marks[who][self.random.below(self.marks[who].len())].clone();
+        self.await_backup(then.home)?;
+        let (home, is_same) = (self.tenants[who].home, then.life == self.tenants[who].life);
+        let archive = format!("--archive=archive{}", then.home);
+        for source in ["", &archive] {
+            if self
+                .keyspace(home, "restore", who, &format!("--at={time} --yes {source}"))
+                .is_err()
+            {
+                ensure!(
+                    source.is_empty() || !is_same,
+                    "the archive's time is rejected"
+                );
+                self.check(who)?;
+                continue;
+            }
+            let keys = self.read(home, who)?;
+            ensure!(
+                is_same,
+                "a tenant was restored to the time of its predecessor"
+            );
+            ensure!(
+                keys.keys().eq(then.keys.keys()),
+                "the restore gave {keys:?} instead of {:?}",
+                then.keys
+            );
+            self.tenants[who].keys = keys;
+        }
+        Ok(())
+    }
+
+    fn relocate(&mut self, who: usize) -> Result<()> {
+        let from = self.tenants[who].home;
+        self.keyspace(from, "move", who, &format!("--to=c{}", 1 - from))?;
+        self.settle(who)
+    }
+
+    fn interrupt(&mut self, who: usize) -> Result<()> {
+        self.start_and_kill_move(who)?;
+        self.settle(who)
+    }
+
+    /// Returns a time at which the move was under way, or had ended.
+    fn start_and_kill_move(&mut self, who: usize) -> Result<String> {
+        let from = self.tenants[who].home;
+        let line = format!(
+            "keyspace move {} --context=c{from} --to=c{}",
+            NAMES[who],
+            1 - from
+        );
+        let mut mover = self
+            .command(&line)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        pause(Duration::from_millis(self.random.below(MOVE_MS) as u64));
+        let time = site::now();
+        pause(Duration::from_millis(self.random.below(MOVE_MS) as u64));
+        drop(mover.kill().and_then(|()| mover.wait()));
+        time
+    }
+
+    fn restore_cluster(&mut self, who: usize) -> Result<()> {
+        let (time, cluster) = (self.start_and_kill_move(who)?, self.random.below(2));
+        self.await_backup(cluster)?;
+        self.sites[cluster].kill_all();
+        std::fs::remove_dir_all(self.sites[cluster].data(0))?;
+        let identity = self.sites[cluster].identity(0);
+        self.quorate(&format!(
+            "snapshot restore archive{cluster} --at={time} {identity}"
+        ))?;
+        self.sites[cluster].start_all("")?;
+        self.await_backup(cluster)?;
+        self.settle(who)
+    }
+
+    /// Ends a move as the table in docs/partitions.md says, and removes the other copy.
+    fn settle(&mut self, who: usize) -> Result<()> {
+        let from = self.tenants[who].home;
+        let to = format!("--to=c{}", 1 - from);
+        let home = loop {
+            let states = [self.state(from, who)?, self.state(1 - from, who)?];
+            match states.each_ref().map(String::as_str) {
+                ["", "active"] => break 1 - from,
+                ["active", ""] => break from,
+                [_, "active"] => self.keyspace(from, "remove", who, "--delete-keys")?,
+                ["moved", ""] => self.keyspace(from, "activate", who, "--force")?,
+                _ => match self.keyspace(from, "move", who, &to) {
+                    Err(error) if error.to_string().contains("may have later writes") => {
+                        self.keyspace(from, "move", who, &format!("{to} --cancel"))?
+                    }
+                    moved => moved?,
+                },
+            };
+        };
+        let tenant = &mut self.tenants[who];
+        tenant.has_left |= std::mem::replace(&mut tenant.home, home) != home;
+        Ok(())
+    }
+
+    /// Returns the state of a tenant's keyspace in a cluster, which is empty if it has none.
+    fn state(&mut self, cluster: usize, who: usize) -> Result<String> {
+        let listed = self.quorate(&format!(
+            "keyspace list --context=c{cluster} --timeout=1m -o json"
+        ))?;
+        let listed: Value = serde_json::from_str(&listed)?;
+        let mut all = listed["keyspaces"].as_array().into_iter().flatten();
+        let state = all
+            .find(|it| it["name"] == NAMES[who])
+            .and_then(|it| it["state"].as_str());
+        Ok(state.unwrap_or_default().to_owned())
+    }
+}
+
+/// The gateway sends 64-bit numbers as strings.
+fn number(value: &Value) -> Result<u64> {
+    Ok(value.as_str().context("no number")?.parse()?)
+}
