@@ -121,8 +121,8 @@ named! {
         StorageClassBlocked,
         /// Certificates that somebody else provides are not there or cannot be used.
         CertificatesMissing,
-        /// Members keep their certificates for peers: with those that the spec names, they would refuse
-        /// each other.
+        /// Members keep their certificates for peers: with those that the spec names, they would
+        /// refuse each other.
         CertificatesRefused,
         /// Members have not taken the newest settings yet.
         SettingsPending,

@@ -1,9 +1,10 @@
 //! The list of scenarios, and which of them CI runs for a commit.
 
 use super::{
-    backup, cel, chaos, cleanup, diagnostics, fields, fleet, full, hosted, install, keyspaces,
-    kubeadm, leave, life, manifests, manual, mishaps, namespace, nodes, objects, platforms, plugin,
-    pool_restore, production, recover, release, rewind, store, switch, tls, upgrade, users,
+    backup, cel, chaos, cleanup, diagnostics, drain, fields, fleet, full, hosted, install,
+    keyspaces, kubeadm, leave, life, manifests, manual, mishaps, namespace, nodes, objects,
+    platforms, plugin, pool_restore, production, recover, release, rewind, store, switch, tls,
+    upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -236,6 +237,12 @@ pub const LONG: &[Scenario] = &[
         run: pool_restore::underneath_keyspaces,
     },
     Scenario {
+        name: "drain",
+        shows: "30 tenants are moved at once, and none pauses much longer than in a single move",
+        needs: Needs::Operator,
+        run: drain::thirty_tenants,
+    },
+    Scenario {
         name: "backup",
         shows: "a cluster is restored from S3 after its namespace is deleted, and a standby is promoted",
         needs: Needs::Operator,
@@ -326,9 +333,10 @@ const LONG_GROUPS: [&[&str]; 10] = [
     &["pool-restore"],
 ];
 
-/// Only the nightly command runs these, because they also build a released commit.
+/// Only the nightly command runs these, because they also build a released commit, or need an
+/// optimized build.
 #[cfg(test)]
-const NIGHTLY: &[&str] = &["release"];
+const NIGHTLY: &[&str] = &["release", "drain"];
 
 /// Returns all scenarios in the order in which they run.
 pub fn all() -> impl Iterator<Item = &'static Scenario> {

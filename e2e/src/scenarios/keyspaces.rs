@@ -155,7 +155,7 @@ pub(super) fn wait_for(pool: &Cluster, keyspace: &str, phase: &str) -> Result<()
 pub(super) struct Tenant<'a> {
     pool: &'a Cluster,
     name: &'a str,
-    files: Files,
+    pub files: Files,
 }
 
 impl<'a> Tenant<'a> {

@@ -14,6 +14,7 @@ mod chart;
 mod cleanup;
 mod cluster;
 mod diagnostics;
+mod drain;
 mod fields;
 mod fleet;
 mod follow;

@@ -267,6 +267,17 @@ pub fn ask(
         *connection = Some(BufReader::new(stream));
     }
     let stream = connection.as_mut().context("a connection")?;
+    exchange(stream, address, method, path, body)
+}
+
+/// Sends one request of HTTP/1.1, and returns the status and the body of the response.
+pub fn exchange(
+    stream: &mut BufReader<impl Read + Write>,
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> Result<(u16, String)> {
     let request = format!(
         "{method} {path} HTTP/1.1\r\nhost: {address}\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
@@ -294,7 +305,7 @@ pub fn ask(
     Ok((status, text))
 }
 
-fn read_line(stream: &mut BufReader<TcpStream>, line: &mut String) -> Result<()> {
+fn read_line(stream: &mut impl BufRead, line: &mut String) -> Result<()> {
     line.clear();
     let bytes = stream.take(8 << 10).read_line(line)?;
     ensure!(bytes > 0, "the connection was closed");

@@ -145,7 +145,8 @@ impl Cursor {
     }
 
     /// Moves to the next revision that has writes, but not beyond `last`. Returns false if there is
-    /// none yet. A move leaves a gap in the revisions, and a keyspace's cursor skips those of others.
+    /// none yet. A move leaves a gap in the revisions, and a keyspace's cursor skips those of
+    /// others.
     pub fn advance(&mut self, last: Revision) -> bool {
         let state = self.shared.state.read();
         let last = last.0.min(state.revision);

@@ -9,6 +9,7 @@ mod keyspaces;
 mod leases;
 mod lineages;
 mod moves;
+mod provenance;
 
 use super::access::{Access, authorize};
 use super::alarms::{self, Alarm};
@@ -21,13 +22,13 @@ use super::error::{Error, Fatal};
 use super::keyspace::KeyspaceError;
 use super::leases::Lease;
 use super::membership::Members;
-use super::provenance::{Authors, CORRECTION_ROW, Made, RESTORED_ROW, TIME_ROW};
+use super::provenance::{Authors, Made, RESTORED_ROW};
 use super::quota::check_alarms;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
 use super::state::{Shared, Tables};
 use super::types::{LeaseId, RESTORE_MARGIN, Revision};
-use quorate_base::caller::{Caller, Identity};
+use quorate_base::caller::Identity;
 use quorate_base::codec::{Codec, DecodeError, encoded};
 use quorate_base::env::Disk;
 use quorate_base::feature_level::FeatureLevel;
@@ -472,61 +473,6 @@ impl Store {
         }
         self.save_members(members);
         Ok(response)
-    }
-
-    /// Returns when and by whom a command changes something. Below feature level 4, a timestamp
-    /// never decreases. From that level on, the leader decides whether it does.
-    fn made(&mut self, command: &Command) -> Made {
-        let is_clamped = self.feature_level() < FeatureLevel::TIMESTAMPS;
-        let floor_ms = if is_clamped { self.last_change_ms() } else { 0 };
-        Made {
-            unix_ms: command.stamp_ms.max(floor_ms),
-            author: self.author(&command.caller),
-        }
-    }
-
-    /// Records the time of a command that has changed rows, so that a restore can place them.
-    fn save_time(&mut self, command: &Command) {
-        if self.feature_level() >= FeatureLevel::TIMESTAMPS {
-            self.record(&Record::Meta {
-                kind: MetaKind::Cluster,
-                key: TIME_ROW,
-                bytes: &command.stamp_ms.to_le_bytes(),
-            });
-        }
-    }
-
-    /// Puts the timestamps that are ahead of `now_ms` in doubt, and returns the revision.
-    fn correct_time(&mut self, now_ms: u64) -> i64 {
-        self.record(&Record::Meta {
-            kind: MetaKind::Cluster,
-            key: &[CORRECTION_ROW, &self.revision().to_be_bytes()].concat(),
-            bytes: &now_ms.to_le_bytes(),
-        });
-        let state = &mut *self.shared.state.write();
-        state.made_ms = now_ms;
-        state.timeline.note(state.revision, now_ms);
-        state.revision
-    }
-
-    /// The number of an author, who is written down when he is new.
-    fn author(&mut self, caller: &Caller) -> u16 {
-        if *caller == Caller::UNKNOWN {
-            return 0;
-        }
-        let known = self.shared.authors.read().find(caller);
-        if let Some(number) = known {
-            return number;
-        }
-        let Some(number) = self.shared.authors.write().add(caller.clone()) else {
-            return 0;
-        };
-        self.record(&Record::Meta {
-            kind: MetaKind::Author,
-            key: &number.to_be_bytes(),
-            bytes: &Authors::row(caller),
-        });
-        number
     }
 
     fn change(&mut self, made: Made) -> Change<'_> {

@@ -1,6 +1,7 @@
 //! etcd's `Maintenance.Defragment`, which waits until compacted data has left this member's disk.
 //!
-//! The member keeps serving during the call. Tools rely on the smaller size once the call has returned.
+//! The member keeps serving during the call. Tools rely on the smaller size once the call has
+//! returned.
 
 use super::call::Call;
 use super::errors::{Code, Status};

@@ -1,7 +1,7 @@
 //! Turns the pages of one keyspace into a store of its own, which can be written as a snapshot.
 //!
-//! Pages arrive in key order, but a revision log is written in revision order. The entries therefore
-//! wait in a temporary file, and only their positions are sorted in memory.
+//! Pages arrive in key order, but a revision log is written in revision order. The entries
+//! therefore wait in a temporary file, and only their positions are sorted in memory.
 
 use super::error::Error;
 use bytes::Bytes;

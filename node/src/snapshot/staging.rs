@@ -158,7 +158,7 @@ pub struct Staging {
     life: String,
     /// Whether the new cluster raises the revision to the time of its start.
     pub follows_clock: bool,
-    /// Is called if it should, but the data is at the one feature level that has keyspaces and cannot.
+    /// Is called if the data is at feature level 3, where the revision cannot follow the clock.
     pub on_fixed_bump: fn(),
     dir: DataDir,
     to: Destination,

@@ -11,6 +11,10 @@ use super::rotation::{Facts, MemberFacts, Phase, Step, next};
 use crate::condition::{Reason, Truth};
 use crate::seen::Seen;
 
+/// Annotation: end a CA rotation although keyspaces depend on the old CA. Its value is the last
+/// word of that CA's name.
+pub const ANNOTATION_DROP_CA: &str = "quorate.dev/drop-ca";
+
 /// A certificate that expires within this is told to people, s; of a short life, a sixth of it.
 const EXPIRES_SOON_S: i64 = 7 * 86_400;
 
@@ -312,6 +316,6 @@ fn for_keyspaces(names: &[String], facts: &Facts) -> String {
          this cluster with {}={old}",
         names.len(),
         names[0],
-        crate::crd::ANNOTATION_DROP_CA
+        ANNOTATION_DROP_CA
     )
 }

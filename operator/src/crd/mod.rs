@@ -48,8 +48,6 @@ pub const ANNOTATION_RECOVER_QUORUM: &str = "quorate.dev/recover-quorum";
 pub const ANNOTATION_FORCE_PROMOTION: &str = "quorate.dev/force-promotion";
 /// Annotation: delete a cluster although keyspaces use it, in order to replace it; `true`.
 pub const ANNOTATION_REPLACE_CLUSTER: &str = "quorate.dev/replace-cluster";
-/// Annotation: end a CA rotation although keyspaces depend on the old CA; the last word of its name.
-pub const ANNOTATION_DROP_CA: &str = "quorate.dev/drop-ca";
 /// Annotation: restart all pods, one by one; an RFC 3339 time.
 pub const ANNOTATION_RESTARTED_AT: &str = "quorate.dev/restarted-at";
 /// Annotation: renew a certificate or a CA, `leaf|ca,token=<any>[,grace=<duration>]`.

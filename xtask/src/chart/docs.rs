@@ -1,6 +1,7 @@
 //! The documents that people read when something is wrong name what exists: every reason of every
 //! condition, every file, every command of this repository.
 
+use crate::surface::variant_names;
 use crate::tidy::{Finding, without_tests};
 use anyhow::Result;
 use quorate_support::shell;
@@ -12,7 +13,7 @@ const SOURCES: [&str; 4] = [
     "operator/src/status/pending.rs",
     "operator/src/status/conditions.rs",
     "operator/src/status/ready.rs",
-    "operator/src/plan/mod.rs",
+    "operator/src/certificates/view.rs",
 ];
 const DOCUMENTS: [&str; 23] = [
     "docs/restore.md",
@@ -40,63 +41,30 @@ const DOCUMENTS: [&str; 23] = [
     "charts/quorate-operator/README.md",
 ];
 
-/// Words in quotes that look like a reason and are none: statuses and types of conditions.
-fn no_reasons(conditions: &str) -> BTreeSet<String> {
-    let types = conditions
-        .split_once("const TYPES")
-        .and_then(|(_, rest)| rest.split_once("];"))
-        .map_or("", |(list, _)| list);
-    let mut words: BTreeSet<String> = quoted(types).collect();
-    words.extend(["True", "False", "Unknown"].map(str::to_owned));
-    words
-}
-
-/// Words in quotes that begin with a capital letter and hold nothing but letters.
-fn quoted(text: &str) -> impl Iterator<Item = String> {
-    text.split('"')
-        .filter(|word| {
-            word.starts_with(|c: char| c.is_ascii_uppercase())
-                && word.len() > 2
-                && word.chars().all(|c| c.is_ascii_alphanumeric())
-        })
-        .map(str::to_owned)
-}
-
-/// A tidy rule: every reason that a condition can carry has an entry, and every entry is of a
+/// A tidy rule: every reason that a main condition can carry has an entry, and every entry is of a
 /// reason that the operator gives.
 pub fn every_reason_is_explained() -> Result<Vec<Finding>> {
-    let mut reasons = BTreeSet::new();
-    let mut types = BTreeSet::new();
+    let read = |path: &str| shell::read(&shell::root().join(path));
+    // The names differ from their variants only in case.
+    let mut used = BTreeSet::new();
     for path in SOURCES {
-        let text = shell::read(&shell::root().join(path))?;
-        let production = without_tests(&text);
-        types.extend(no_reasons(production));
-        reasons.extend(quoted(production));
+        let text = read(path)?;
+        let rests = without_tests(&text).split("Reason::").skip(1);
+        let variants = rests.filter_map(|rest| rest.split(|c: char| !c.is_alphabetic()).next());
+        used.extend(variants.map(str::to_lowercase));
     }
-    let text = shell::read(&shell::root().join(TROUBLESHOOTING))?;
-    let explained: BTreeSet<&str> = text
-        .lines()
-        .filter_map(|line| line.strip_prefix("### "))
-        .flat_map(|line| line.split(", "))
-        .collect();
-    let mut found = Vec::new();
-    for reason in reasons.difference(&types) {
-        if !explained.contains(reason.as_str()) {
-            found.push(format!("{TROUBLESHOOTING}: no entry `### {reason}`"));
-        }
-    }
-    let mut given = BTreeSet::new();
-    for path in shell::files("operator/src", ".rs")? {
-        given.extend(quoted(&shell::read(&path)?));
-    }
-    for reason in explained {
-        if !given.contains(reason) {
-            found.push(format!(
-                "{TROUBLESHOOTING}: `### {reason}` is no reason that the operator gives"
-            ));
-        }
-    }
-    Ok(found)
+    let (code, page) = (read("operator/src/condition.rs")?, read(TROUBLESHOOTING)?);
+    let given = BTreeSet::from_iter(variant_names(&code, "Reason"));
+    let headings = page.lines().filter_map(|line| line.strip_prefix("### "));
+    let explained = BTreeSet::from_iter(headings.flat_map(|line| line.split(", ")));
+    let missing = given
+        .difference(&explained)
+        .filter(|reason| used.contains(&reason.to_lowercase()))
+        .map(|reason| format!("{TROUBLESHOOTING}: no entry `### {reason}`"));
+    let unknown = explained.difference(&given).map(|reason| {
+        format!("{TROUBLESHOOTING}: `### {reason}` is no reason that the operator gives")
+    });
+    Ok(missing.chain(unknown).collect())
 }
 
 /// A tidy rule: a path of this repository that a document names exists.

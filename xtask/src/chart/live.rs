@@ -122,7 +122,8 @@ impl LiveCluster {
 
 impl Drop for LiveCluster {
     fn drop(&mut self) {
-        // The test cluster may be in use afterward, so the KvCluster is deleted while its operator runs.
+        // The test cluster may be in use afterward, so the KvCluster is deleted while its operator
+        // runs.
         let delete = ["delete", "-n", NAMESPACE, "kvc/demo", "--timeout=60s"];
         let deleted = kubectl(&delete);
         let namespace = ["delete", "namespace", NAMESPACE, "--wait=false"];

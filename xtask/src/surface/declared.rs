@@ -70,7 +70,7 @@ pub fn entries(tree: &Path) -> Result<Entries> {
 }
 
 /// Returns the names of the variants of an enum that the operator's `named!` declares.
-fn variant_names<'a>(code: &'a str, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+pub fn variant_names<'a>(code: &'a str, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let body = code.split_once(&format!("\n    pub enum {name} {{"));
     let lines = body.unwrap_or_default().1.lines().map(str::trim);
     let variants = lines

@@ -9,6 +9,7 @@ mod outputs;
 mod rust;
 
 pub use commands::subcommands;
+pub use declared::variant_names;
 
 use anyhow::{Result, bail};
 use quorate_support::releases::{self, Release};

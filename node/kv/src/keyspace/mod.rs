@@ -34,7 +34,8 @@ pub struct Keyspaces {
     by_client: Arc<BTreeMap<Arc<str>, Arc<str>>>,
     /// The keyspaces that are not [`Stage::Active`], by ID.
     moving: BTreeMap<u64, Arc<Keyspace>>,
-    /// The former clients, by name. Only the clients of a keyspace that is being filled can have one.
+    /// The former clients, by name. Only the clients of a keyspace that is being filled can have
+    /// one.
     pub(crate) tombstones: Arc<BTreeMap<Arc<str>, Tombstone>>,
     /// Counts the changes to the settings of all keyspaces, so that no generation is used twice.
     pub(crate) generation: u64,

@@ -90,7 +90,8 @@ pub enum MoveStep {
     Activate,
     /// Removes the target.
     Discard,
-    /// Like [`MoveStep::Prepare`], for an exact copy, which keeps the identity and the mod revisions.
+    /// Like [`MoveStep::Prepare`], for an exact copy, which keeps the identity and the mod
+    /// revisions.
     PrepareExact {
         /// The identity of the source.
         identity: u64,

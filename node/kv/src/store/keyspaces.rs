@@ -204,8 +204,8 @@ impl Store {
         self.empty_keyspace(&mut keyspace.clone(), command);
     }
 
-    /// Deletes the keys in one revision, and the leases and the lineage. A keyspace's leases have no
-    /// keys outside its prefix.
+    /// Deletes the keys in one revision, and the leases and the lineage. A keyspace's leases have
+    /// no keys outside its prefix.
     pub(super) fn empty_keyspace(&mut self, keyspace: &mut Keyspace, command: &Command) {
         self.forget_lineage(keyspace);
         let made = self.made(command);

@@ -18,7 +18,8 @@ impl Store {
         }
     }
 
-    /// Records the mod revisions of the keys that were stored at `first` and the revisions after it.
+    /// Records the mod revisions of the keys that were stored at `first` and the revisions after
+    /// it.
     pub(super) fn save_origins(
         &mut self,
         keyspace: &mut Keyspace,

@@ -2,8 +2,9 @@
 //!
 //! Two independent checks confine a client. `view` adds the keyspace's prefix to the request and
 //! strips it from the response. `kv/access.rs` then allows only keys with that prefix, so a mistake
-//! in `view` rejects a request and leaks nothing. `tenant`, `rate` and `share` enforce the limits. `routes`,
-//! `moves` and `departures` serve keyspaces that have several partitions or change their cluster.
+//! in `view` rejects a request and leaks nothing. `tenant`, `rate` and `share` enforce the limits.
+//! `routes`, `moves` and `departures` serve keyspaces that have several partitions or change their
+//! cluster.
 
 mod departures;
 mod listing;

@@ -276,7 +276,8 @@ fn copied_by_txn(reader: &Reader, txn: &Txn) -> u64 {
     branch(&txn.success).max(branch(&txn.failure))
 }
 
-/// Returns the bytes per second for all watchers of a keyspace. A stream outlives a change of limits.
+/// Returns the bytes per second for all watchers of a keyspace. A stream outlives a change of
+/// limits.
 fn watch_rate(service: &Service, keyspace: &Keyspace) -> u64 {
     let table = service.handle.reader().map(|reader| reader.keyspaces());
     let current = table.as_ref().and_then(|table| table.current(keyspace));

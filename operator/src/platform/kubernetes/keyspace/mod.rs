@@ -1,8 +1,8 @@
 //! The Kubernetes side of a pass over a `KvKeyspace`.
 //!
-//! `home.rs` reads the cluster of a partition, and `objects.rs` compares and writes the Services and
-//! Secrets. `turns.rs` limits the moves, `strays.rs` revokes revived tenants, and `tenants.rs` finds
-//! the keyspaces of a cluster. A keyspace holds no connection between passes.
+//! `home.rs` reads the cluster of a partition, and `objects.rs` compares and writes the Services
+//! and Secrets. `turns.rs` limits the moves, `strays.rs` revokes revived tenants, and `tenants.rs`
+//! finds the keyspaces of a cluster. A keyspace holds no connection between passes.
 //!
 //! Must not know: the planner's rules, the queue.
 

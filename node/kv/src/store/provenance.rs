@@ -1,0 +1,65 @@
+//! Records the time and the author of each change.
+
+use super::Store;
+use crate::command::Command;
+use crate::provenance::{Authors, CORRECTION_ROW, Made, TIME_ROW};
+use quorate_base::caller::Caller;
+use quorate_base::feature_level::FeatureLevel;
+use quorate_storage::revision_log::{MetaKind, Record};
+
+impl Store {
+    /// Returns when and by whom a command changes something. Below feature level 4, a timestamp
+    /// never decreases. From that level on, the leader decides whether it does.
+    pub(super) fn made(&mut self, command: &Command) -> Made {
+        let is_clamped = self.feature_level() < FeatureLevel::TIMESTAMPS;
+        let floor_ms = if is_clamped { self.last_change_ms() } else { 0 };
+        Made {
+            unix_ms: command.stamp_ms.max(floor_ms),
+            author: self.author(&command.caller),
+        }
+    }
+
+    /// Records the time of a command that has changed rows, so that a restore can place them.
+    pub(super) fn save_time(&mut self, command: &Command) {
+        if self.feature_level() >= FeatureLevel::TIMESTAMPS {
+            self.record(&Record::Meta {
+                kind: MetaKind::Cluster,
+                key: TIME_ROW,
+                bytes: &command.stamp_ms.to_le_bytes(),
+            });
+        }
+    }
+
+    /// Puts the timestamps that are ahead of `now_ms` in doubt, and returns the revision.
+    pub(super) fn correct_time(&mut self, now_ms: u64) -> i64 {
+        self.record(&Record::Meta {
+            kind: MetaKind::Cluster,
+            key: &[CORRECTION_ROW, &self.revision().to_be_bytes()].concat(),
+            bytes: &now_ms.to_le_bytes(),
+        });
+        let state = &mut *self.shared.state.write();
+        state.made_ms = now_ms;
+        state.timeline.note(state.revision, now_ms);
+        state.revision
+    }
+
+    /// Returns the number of an author, and records the author if it is new.
+    fn author(&mut self, caller: &Caller) -> u16 {
+        if *caller == Caller::UNKNOWN {
+            return 0;
+        }
+        let known = self.shared.authors.read().find(caller);
+        if let Some(number) = known {
+            return number;
+        }
+        let Some(number) = self.shared.authors.write().add(caller.clone()) else {
+            return 0;
+        };
+        self.record(&Record::Meta {
+            kind: MetaKind::Author,
+            key: &number.to_be_bytes(),
+            bytes: &Authors::row(caller),
+        });
+        number
+    }
+}
