@@ -285,10 +285,6 @@ fn expectation(pattern: &str) -> String {
             "[0-9a-f]{8}",
             "is not a lower-case UUID, as `status.clusterUUID` shows it",
         ),
-        (
-            "[T ][0-2][0-9]:",
-            "is not a revision or a time; write it as in `2026-01-31T14:30:00Z`",
-        ),
         ("[KMGT]i", "is not a size; write it as in `512Mi` or `512M`"),
         (
             "*/[a-z0-9]+$",

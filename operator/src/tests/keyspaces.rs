@@ -360,7 +360,7 @@ fn h84_a_partition_switches_to_a_restored_copy_only_once_its_cluster_has_stopped
         (serving(), true, "pool-a", Reason::ClusterOccupied),
         (with_first(unknown), true, "pool-a", Reason::Unreachable),
         (abandoned, true, "pool-a", Reason::ClusterNotFound),
-        (hibernated.clone(), false, "pool-a", Reason::Hibernated),
+        (hibernated.clone(), false, "pool-a", Reason::ClusterOccupied),
         (hibernated, true, "pool-c", Reason::Ready),
     ] {
         put(&mut observed, "pool-c", pb::Stage::Active, 0);

@@ -319,7 +319,7 @@ fn backup_and_restore_errors_name_the_field_and_the_remedy() {
         ("{}", "spec.bootstrap.restore: url is required"),
         (
             "{url: 'file:///a', at: yesterday}",
-            "is not a revision or a time",
+            "must be a revision, or a time",
         ),
         (
             "{url: 'file:///a', at: 0}",

@@ -215,7 +215,7 @@ async fn verification_is_suspended_until_the_first_base() {
         timeline: "one".to_owned(),
         ..failing(Health::NoBase, "")
     };
-    for (state, suspend) in [(started, json!(true)), (healthy(), Value::Null)] {
+    for (state, suspend) in [(started, true), (healthy(), false)] {
         around.group().backup = Some(state);
         operator.passes(40).await;
         let cron_jobs = around.api.store().all("cronjobs");

@@ -83,7 +83,7 @@ fn cron_job(inputs: &Inputs, pod: PodSpec, schedule: &str, is_suspended: bool) -
         metadata: names.metadata(names.verify()),
         spec: CronJobSpec {
             schedule: schedule.to_owned(),
-            suspend: is_suspended.then_some(true),
+            suspend: Some(is_suspended),
             concurrency_policy: Some("Forbid".to_owned()),
             successful_jobs_history_limit: Some(1),
             failed_jobs_history_limit: Some(1),
