@@ -19,7 +19,7 @@ use super::types::{DeleteRange, Interval, LeaseId, Put, Txn, TxnOp};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// What a request needs while auth is on. Root has all of it.
+/// The permission that a request needs while auth is enabled. Root has every permission.
 #[derive(Clone, Copy)]
 pub enum Access<'a> {
     /// Needs no credentials, even while auth is enabled.
@@ -28,9 +28,9 @@ pub enum Access<'a> {
     AnyUser,
     /// Needs a user that has the `root` role.
     Root,
-    /// To be this user.
+    /// Needs the credentials of this user.
     User(&'a str),
-    /// To have this role.
+    /// Needs a user that has this role.
     Role(&'a str),
     /// Needs a client of this keyspace, or root.
     Keyspace(&'a str),
@@ -42,9 +42,10 @@ pub enum Access<'a> {
     Delete(&'a DeleteRange),
     /// Needs the permissions for every compare and for every operation in both branches.
     Txn(&'a Txn),
-    /// To read the keys of a lease.
+    /// Needs read permission on the keys of a lease.
     ReadLease(LeaseId),
-    /// To write them: whoever renews or revokes a lease decides when they end.
+    /// Needs write permission on the keys of a lease, because renewing or revoking the lease
+    /// decides when they are deleted.
     WriteLease(LeaseId),
     /// Needs read permission on every key that is attached to a lease.
     ReadAllLeases,
@@ -68,7 +69,8 @@ impl<'a> Access<'a> {
             | Op::CorrectTime
             | Op::RaiseRevision(_)
             | Op::BackupRecord(_) => Self::Root,
-            // Raft changes the membership before it is applied: who asks is checked on arrival.
+            // Raft changes the membership before the entry is applied, so the caller is checked
+            // when the request arrives.
             Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,
         }
     }
@@ -103,7 +105,7 @@ impl<'a> Access<'a> {
     }
 }
 
-/// All that a user may do. The intervals are disjoint, and in order.
+/// The effective permissions of a user. The key ranges are disjoint and sorted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Granted {
     /// Whether the user has the `root` role. Always true while auth is disabled.
@@ -115,7 +117,7 @@ pub struct Granted {
 }
 
 impl Reader {
-    /// What a caller may do: everything while auth is off.
+    /// Returns the caller's permissions. While auth is disabled, every caller has all of them.
     pub fn granted(&self, credentials: Option<&Credentials>) -> Result<Granted, Error> {
         if let Some(keyspace) = self.keyspace_of(credentials) {
             return Ok(Granted {
@@ -212,7 +214,7 @@ fn authorize_confined(keyspace: &Arc<Keyspace>, access: Access<'_>) -> Result<()
         Access::Read(_) | Access::Put(_) | Access::Delete(_) | Access::Txn(_) => {
             access.all_ranges(&mut |range, _| keyspace.covers(range))
         }
-        // The leases of others do not exist for this caller, so using one fails later.
+        // Leases outside the keyspace are invisible to this caller, so using one fails later.
         Access::ReadLease(_) | Access::WriteLease(_) | Access::ReadAllLeases => true,
     };
     if !is_allowed {

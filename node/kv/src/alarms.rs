@@ -15,9 +15,9 @@ pub struct Alarm {
 /// The problem that an alarm reports, as in etcd's `AlarmType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmKind {
-    /// Nothing is added; deletions and compactions go through.
+    /// Requests that add data are rejected. Deletions and compactions are still allowed.
     NoSpace,
-    /// Clients change no key and no lease.
+    /// Clients cannot change keys, or grant or revoke leases.
     Corrupt,
 }
 
@@ -36,7 +36,7 @@ impl AlarmKind {
     }
 }
 
-/// Returns whether it was raised before.
+/// Raises or clears an alarm. Returns whether it was raised before the call.
 pub(super) fn set(alarms: &mut BTreeSet<Alarm>, alarm: Alarm, raised: bool) -> bool {
     if raised {
         !alarms.insert(alarm)

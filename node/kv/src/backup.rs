@@ -15,10 +15,10 @@ use quorate_storage::revision_log::{
 };
 use std::sync::Arc;
 
-/// What an import holds in memory before it writes.
+/// The number of bytes that an import buffers in memory before it flushes.
 const BATCH_BYTES: u64 = 8 << 20;
 
-/// A snapshot that is to hold all that was applied when it was asked for.
+/// A pending snapshot that will contain everything that was applied when it was requested.
 pub struct Backup {
     snapshotter: Snapshotter,
     at_least: LogIndex,
@@ -61,7 +61,7 @@ pub fn changed_at_ms(record: &Record<'_>) -> Option<u64> {
     }
 }
 
-/// Like [`changed_at_ms`], but also for the row that dates the rows before it.
+/// Like [`changed_at_ms`], but also accepts the row that holds the time of the preceding rows.
 pub fn dated_at_ms(record: &Record<'_>) -> Option<u64> {
     match *record {
         Record::Meta {
@@ -85,14 +85,14 @@ pub fn recovered_at_ms(record: &Recovered<'_>) -> u64 {
 }
 
 impl Backup {
-    /// Only what is durable goes into a snapshot.
+    /// Returns whether all required entries are durable. A snapshot contains only durable data.
     pub fn is_ready(&self) -> bool {
         self.snapshotter.mark().applied.index >= self.at_least
     }
 
-    /// Copies up to a segment.
+    /// Takes the snapshot, which copies at most one segment.
     pub fn take(self) -> Result<Archive, Error> {
-        // It names no position: whoever restores it begins a log of their own.
+        // The snapshot has no Raft position, because a restored cluster starts a new log.
         let meta = encoded(&SnapshotMeta::default());
         Ok(Archive::new(self.snapshotter.take(|_| meta)?))
     }
@@ -100,13 +100,13 @@ impl Backup {
 
 /// One part of another store's state.
 pub enum Imported<'a> {
-    /// A version of a key. They come oldest first.
+    /// A version of a key. Versions must be added oldest first.
     Version {
-        /// Its version is 0 for a deletion.
+        /// The key-value pair. Its `version` is 0 for a deletion.
         kv: KeyValue,
         /// Its position within its revision.
         sub: u32,
-        /// Its time and author as a record has them, or 0 if they are not known.
+        /// The timestamp and author, packed as in a record, or 0 if they are unknown.
         made: u64,
     },
     /// The revision at which the source store was last compacted.

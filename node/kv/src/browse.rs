@@ -16,22 +16,23 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 /// The maximum number of children in one [`Page`].
 pub const CHILDREN_MAX: usize = 1_000;
-/// A page ends behind the key that takes it beyond this.
+/// A page ends after the key that brings its total key length to this many bytes.
 const PAGE_BYTES: usize = 256 << 10;
-/// Work for one page, some milliseconds. The unit is a look at a key, or at [`WORK_BYTES`] bytes.
+/// The work budget of one page, which takes a few milliseconds. Visiting one key costs one unit,
+/// and so does scanning [`WORK_BYTES`] bytes.
 const WORK_MAX: usize = 100_000;
 const WORK_BYTES: usize = 128;
-/// The work of reading a value from disk, however short.
+/// The fixed work cost of reading a value from disk, however short it is.
 const READ_WORK: usize = 64;
 
-/// Which page is wanted.
+/// A request for one page of keys.
 #[derive(Clone, Debug, Default)]
 pub struct Browse {
     /// The prefix that all listed keys share. Empty selects all keys.
     pub prefix: Bytes,
-    /// The `next` of the page before.
+    /// The key at which to continue: the `next` value of the previous page.
     pub from: Bytes,
-    /// 0, and whatever is too much, means [`CHILDREN_MAX`].
+    /// The maximum number of children. 0, or a value above [`CHILDREN_MAX`], means that maximum.
     pub limit: usize,
     /// The revision to read at. 0 or less selects the current revision.
     pub revision: Revision,
@@ -51,17 +52,17 @@ pub struct Page {
 /// One entry of a [`Page`]: a single key, or a prefix that groups keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Child {
-    /// Of a folder: the prefix of all that is in it.
+    /// The key or, for a group, the prefix that all of its keys share.
     pub key: Bytes,
     /// Whether this entry groups all keys under a prefix that ends in the delimiter.
     pub is_folder: bool,
     /// The number of visible keys in this entry: 1 for a key, a lower bound if `is_partial`.
     pub keys: u64,
-    /// On disk, older versions not counted.
+    /// The size on disk in bytes, excluding older versions.
     pub bytes: u64,
-    /// 0 for a folder.
+    /// The revision that last modified the key, or 0 for a group.
     pub mod_revision: Revision,
-    /// Counting was cut short.
+    /// Whether the work budget ran out before all keys of the group were counted.
     pub is_partial: bool,
 }
 
@@ -78,7 +79,8 @@ impl Child {
 }
 
 impl Reader {
-    /// What lies right below a prefix, of the keys in `visible`, which are disjoint and in order.
+    /// Lists the direct children of a prefix. Only keys in the `visible` ranges are included, which
+    /// must be disjoint and sorted.
     pub fn children(
         &self,
         browse: &Browse,
@@ -112,7 +114,7 @@ impl Reader {
         Ok(scan.page(next))
     }
 
-    /// The keys that contain a text, and with `in_values` those whose values do.
+    /// Lists the keys that contain `text`. With `in_values`, it also searches their values.
     pub fn search(
         &self,
         browse: &Browse,
@@ -124,7 +126,7 @@ impl Reader {
         let text = Finder::new(text);
         let mut next = Some(scan.start());
         while let Some(from) = next.take_if(|_| scan.has_room()) {
-            // Values are read outside of the lock, so the scan stops at each.
+            // Values are read without holding the lock, so the scan stops at each candidate key.
             let mut found = None;
             next = scan.keys(&from, |key, version| {
                 let is_match = text.find(key).is_some();
@@ -153,16 +155,16 @@ impl Reader {
     }
 }
 
-/// A page while it is made.
+/// The state of a page that is being built.
 struct Scan<'a> {
     shared: &'a Shared,
     browse: &'a Browse,
     visible: &'a [Interval],
     revision: i64,
     _pin: RevisionPin<'a>,
-    /// Of the prefix.
+    /// The exclusive end of the prefix's key range, or `None` if it is unbounded.
     end: Option<Bytes>,
-    /// Work that may still be done.
+    /// The remaining work budget, in the units of [`WORK_MAX`].
     left: usize,
     children: Vec<Child>,
     key_bytes: usize,
@@ -203,7 +205,7 @@ impl<'a> Scan<'a> {
     }
 
     fn page(mut self, next: Option<Bytes>) -> Page {
-        // A page that is full to the last key is the last one.
+        // Check for another key, so that a page that ends at the last key has no `next`.
         self.left = 0;
         let next = next.filter(|from| {
             let mut has_more = false;
@@ -220,8 +222,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Hands over the keys from `from` on until `take` breaks. Returns where to go on, if the work
-    /// for this page is used up before.
+    /// Passes the keys from `from` on to `take` until it breaks. Returns the key at which to
+    /// continue if the page's work budget runs out first.
     fn keys(
         &mut self,
         from: &[u8],
@@ -267,7 +269,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Surveys what is visible, a chunk for each hold of the lock.
+    /// Surveys the visible key ranges, and releases the lock after each chunk.
     fn run(
         &mut self,
         survey: Survey<'_>,

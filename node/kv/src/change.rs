@@ -28,9 +28,10 @@ fn revision(main: i64, sub: u32) -> Revision {
 /// How the deletion of a range is recorded. It decides the sub-revisions, which the hash covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RangeDeletion {
-    /// One record and one sub-revision for the range.
+    /// One record and one sub-revision for the entire range.
     Whole,
-    /// One of each for every key, as on a member that applied the command in on-disk format 1.
+    /// One record and one sub-revision per key, as on a member that applied the command in on-disk
+    /// format 1.
     KeyByKey,
 }
 
@@ -67,7 +68,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// What a response header says now: one more than before once something was written.
+    /// Returns the revision for a response header. It increases by one with the first write.
     pub(super) fn revision(&self) -> i64 {
         self.start + i64::from(self.sub > 0)
     }
@@ -80,16 +81,16 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Gives the lock back. Must be called before IO and before reading through `walk`.
+    /// Releases the lock. Must be called before I/O and before reading through `walk`.
     pub(super) fn release(&mut self) {
         if let Some(mut state) = self.lock.take() {
             state.writing = self.sub > 0;
         }
     }
 
-    /// Writes a key; the version before, if the key existed.
+    /// Writes a key, and returns its previous version if it existed.
     ///
-    /// A missing key under `ignore_value` or `ignore_lease` was refused by the check before.
+    /// The caller has already rejected `ignore_value` or `ignore_lease` on a missing key.
     pub(super) fn put(&mut self, put: &Put) -> Result<Option<Version>, Fatal> {
         let (mut value, mut lease) = (put.value.clone(), put.lease);
         if put.ignore_value || put.ignore_lease {
@@ -113,7 +114,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Makes this change take at least the given revision. The revisions in between never exist.
+    /// Raises the revision of this change to at least `revision`. Skipped revisions never exist.
     pub(super) fn leap_to(&mut self, revision: i64) {
         assert_eq!(self.sub, 0, "a change has one revision");
         self.start = self.start.max(revision - 1);
@@ -187,7 +188,7 @@ impl<'a> Change<'a> {
         count.cast_signed()
     }
 
-    /// Deletes keys that exist, and lets readers in between.
+    /// Deletes existing keys, and releases the lock between chunks so that readers can proceed.
     fn delete_keys(&mut self, keys: Vec<Bytes>) {
         for key in keys {
             self.end_all(&Interval::Key(key), 1);
@@ -197,7 +198,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Deletes the keys of a lease. The lease ends for readers when this change is published.
+    /// Deletes the keys of a lease. Readers see the lease disappear when the change is published.
     pub(super) fn end_lease(&mut self, id: LeaseId) {
         loop {
             let state = self.lock.get_or_insert_with(|| self.shared.state.write());
@@ -209,7 +210,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Ends the keys that exist in an interval.
+    /// Deletes the live keys in a range with a single record. `keys` is their number.
     fn end_all(&mut self, interval: &Interval, keys: u64) {
         let (main, sub) = self.next_revision();
         let (made, mod_rev) = (self.made.to_bits(), revision(main, sub));
@@ -266,7 +267,7 @@ impl<'a> Change<'a> {
         (self.start + 1, sub)
     }
 
-    /// Shows readers what was written; the revision after.
+    /// Makes the writes visible to readers, and returns the resulting revision.
     pub(super) fn publish(mut self) -> i64 {
         let revision = self.revision();
         if self.sub > 0 {

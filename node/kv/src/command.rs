@@ -21,22 +21,22 @@ use quorate_base::feature_level::FeatureLevel;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The newest format this code writes, and all it reads.
+/// The format version that this code writes, and the only one that it reads.
 const FORMAT: u8 = 3;
-/// Where the time stands: in one place and of one length, so that it can be filled in later.
+/// The bytes that hold the timestamp. Their position is fixed, so they can be filled in later.
 const STAMP: Range<usize> = 1..9;
-/// Nested transactions deeper than this are refused; validation refuses them earlier. etcd has no
-/// such bound, but each level takes from `--max-txn-ops`: with its default this is what remains.
+/// The maximum nesting depth of a transaction, which both validation and decoding enforce. etcd has
+/// no such limit, but each level uses up part of `--max-txn-ops`, whose default allows this depth.
 pub const TXN_DEPTH_MAX: usize = DEPTH_MAX;
 /// The most compares and operations in one command, including nested ones. It bounds the memory
 /// that a small command expands to. It decides the result of applying an entry, so every member
 /// and every version must use the same value.
 pub const TXN_ITEMS_MAX: usize = 1 << 16;
 
-/// Who waits for a command: never used twice within a cluster.
+/// Identifies the request that waits for a command. It is never reused within a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
-    /// The member (or one life of it) that took the request.
+    /// The member, or the incarnation of a member, that received the request.
     pub member: u64,
     /// Distinguishes the requests that have the same `member`.
     pub counter: u64,
@@ -55,19 +55,20 @@ impl RequestId {
 /// The payload of a Raft log entry: an operation, its origin and its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// When its leader proposed it, ms since 1970; 0 until then.
+    /// The time at which the leader proposed the command, in milliseconds since 1970. It is 0 until
+    /// then.
     pub stamp_ms: u64,
     /// Identifies the request, so that the proposing member can return the result to its caller.
     pub request: RequestId,
     /// The client or member that sent the request, recorded as the author of its changes.
     pub caller: Caller,
-    /// Written last, and only if there are any.
+    /// The caller's credentials. They are encoded last, and only if present.
     pub credentials: Option<Credentials>,
     /// The operation that every member applies.
     pub op: Op,
 }
 
-/// Fills in when a command is proposed. Copies it only if somebody else holds it.
+/// Sets the proposal time of an encoded command. Copies the command only if it is shared.
 pub fn stamp(command: &mut Arc<[u8]>, unix_ms: u64) {
     if let Some(place) = Arc::make_mut(command).get_mut(STAMP) {
         place.copy_from_slice(&unix_ms.to_le_bytes());
@@ -77,7 +78,7 @@ pub fn stamp(command: &mut Arc<[u8]>, unix_ms: u64) {
 /// An operation on the replicated state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// Nothing; moves the applied index.
+    /// Does nothing except advance the applied index.
     Noop,
     /// Creates or overwrites one key.
     Put(Put),
@@ -117,7 +118,7 @@ pub enum Op {
 /// A request to discard old key versions, as in etcd's `CompactionRequest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compact {
-    /// Versions that are neither newest at this revision nor newer go.
+    /// The oldest revision that stays readable. Versions that it has superseded are discarded.
     pub revision: Revision,
     /// The caller also waits until the responding member has removed the versions from its index.
     pub physical: bool,
@@ -127,33 +128,34 @@ pub struct Compact {
 /// of a Raft membership entry; the others are plain commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberOp {
-    /// Give the cluster its identity and first members. Once per cluster.
+    /// Sets the cluster's identity and initial members. It is applied once per cluster.
     Bootstrap {
         /// The IDs of the new cluster.
         cluster: ClusterInfo,
         /// The cluster's initial members.
         members: Vec<Member>,
     },
-    /// A new member, not started yet: its name is empty until it publishes itself, unless given.
+    /// Adds a member that has not started yet. Unless a name is given, the name is empty until the
+    /// member publishes it.
     Add(Member),
     /// Promotes a learner to a voting member.
     Promote {
         /// The ID of the learner to promote.
         id: u64,
     },
-    /// The member is gone for good; its ID never returns.
+    /// Removes a member permanently. Its ID is never reused.
     Remove {
         /// The ID of the member to remove.
         id: u64,
     },
-    /// New peer URLs.
+    /// Replaces a member's peer URLs.
     Update {
         /// The ID of the member to update.
         id: u64,
         /// The URLs that replace the current ones. No other member may be using any of them.
         peer_urls: Vec<String>,
     },
-    /// A started member tells its name and client URLs.
+    /// Publishes the name and client URLs of a member that has started.
     Publish {
         /// The ID of the publishing member. A member may publish only its own attributes.
         id: u64,
@@ -164,10 +166,10 @@ pub enum MemberOp {
     },
 }
 
-/// What a command does, in one word: for counting.
+/// The category of a command, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpKind {
-    /// Nothing, or something of the cluster's own.
+    /// A no-op, or any operation that has no category of its own.
     Internal,
     /// A put outside a transaction.
     Put,
@@ -215,7 +217,7 @@ impl Op {
 pub struct Applied {
     /// The command's category, which is set even if the command was rejected.
     pub kind: OpKind,
-    /// The store's revision after the command: that of the write if it changed something.
+    /// The store's revision after the command. If the command changed keys, it created this one.
     pub revision: Revision,
     /// The response, or the reason why every member rejected the command.
     pub result: Result<Response, Error>,
@@ -226,14 +228,14 @@ pub struct Applied {
 pub enum Response {
     /// The command has no data to return.
     Done,
-    /// By the entry of this index.
+    /// The login succeeded. The value is the log index of its entry.
     LoggedIn(u64),
     /// The result of raising or disarming an alarm.
     Alarm {
         /// Whether the alarm was active before the command.
         was_raised: bool,
     },
-    /// To a grant or a renewal.
+    /// The result of granting or renewing a lease.
     Lease {
         /// The lease ID, which the store chooses if the grant specified 0.
         id: LeaseId,
@@ -246,18 +248,18 @@ pub enum Response {
     DeleteRange(DeleteRangeResult),
     /// The result of an [`Op::Txn`] command, whichever branch ran.
     Txn(TxnResult),
-    /// One of those three, before its keys and values have been read.
+    /// The result of a put, delete or transaction whose keys and values have not been read yet.
     Unread(Box<crate::Unread>),
-    /// To a compaction: in force, not yet physical.
+    /// The compaction is in effect, but the old versions have not been removed yet.
     Compact,
-    /// To a member change: all members after it, by ID.
+    /// The result of a member change: all members after the change, ordered by ID.
     Members(Vec<Member>),
     /// The keyspace after it was created or changed, or before it was removed.
     Keyspace(Arc<Keyspace>),
 }
 
 impl Command {
-    /// A command of this member's own that is still to be proposed.
+    /// Creates a command that this member issues itself. It has no timestamp until it is proposed.
     pub fn new(request: RequestId, op: Op) -> Self {
         Self {
             stamp_ms: 0,
@@ -289,7 +291,7 @@ impl Command {
         out.into()
     }
 
-    /// Reads what [`Command::encode`] wrote; byte strings share the input.
+    /// Parses the output of [`Command::encode`]. Byte strings share the input buffer.
     pub fn decode(input: &Bytes) -> Result<Self, DecodeError> {
         let mut from = Reader::sharing(input, TXN_ITEMS_MAX);
         let (stamp_ms, request) = read_header(&mut from)?;

@@ -14,7 +14,7 @@ use quorate_storage::revision_log::{self, Compacted, KeyIndex, Moved, Revision};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Entries looked at in one step: without a finding an entry costs a few nanoseconds.
+/// The most index entries scanned per step. One with nothing to remove costs a few nanoseconds.
 const SCAN_ENTRIES: usize = 8 * CHUNK_ENTRIES;
 
 /// The outcome of one [`Compactor::step`] call.
@@ -24,12 +24,12 @@ pub enum Pruned {
     Idle,
     /// The step made progress, and more work may remain.
     Worked,
-    /// A long read still needs what is to be removed, or something must become durable first: try
-    /// again later.
+    /// A long read still needs the versions to be removed, or some data must become durable first.
+    /// Try again later.
     Waiting,
 }
 
-/// What compaction has done since it was last asked.
+/// The work that compaction has done since the last call of [`Compactor::take_progress`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The number of key versions removed from the index.
@@ -38,13 +38,14 @@ pub struct Progress {
     pub finished: bool,
 }
 
-/// One pass through the index at a time, then segments. One per store.
+/// Prunes the index one pass at a time, and then rewrites segments. A store has one compactor.
 pub struct Compactor {
     shared: Arc<Shared>,
     log: revision_log::Compactor,
-    /// The revision of the pass and where it goes on; none between passes.
+    /// The target revision of the current pass and the key at which it continues, or `None` between
+    /// passes.
     pass: Option<(i64, Vec<u8>)>,
-    /// Found by this pass so far.
+    /// The totals that the current pass has counted so far for the same fields of `State`.
     spared_bytes: u64,
     spared_memory_bytes: u64,
     /// The compacted revision at the last call of [`Compactor::expire_responses`].
@@ -66,11 +67,11 @@ impl Compactor {
     }
 
     /// Does a bounded amount of work: a chunk of the index, or else about `budget_bytes` of a
-    /// segment. Holds the index's lock for some ten microseconds at a time.
+    /// segment. Holds the index lock for tens of microseconds at a time.
     ///
     /// # Errors
-    /// Those of [`revision_log::Compactor::step`]; unless `is_fatal`, nothing was changed, and a
-    /// later step begins again.
+    /// The errors of [`revision_log::Compactor::step`]. Unless the error `is_fatal`, nothing was
+    /// changed, and a later step retries.
     pub fn step(&mut self, budget_bytes: u64) -> Result<Pruned, revision_log::Error> {
         match self.pass.take().ok_or(()).or_else(|()| self.next_target()) {
             Ok((target, from)) => {
@@ -85,8 +86,8 @@ impl Compactor {
         }
     }
 
-    /// Does a whole pass at once, if one is due. At a start the log learns by it again which
-    /// records are dead, and so how much room the store takes.
+    /// Runs a complete pass if one is due. At startup, this reports the dead records to the log
+    /// again, so that it knows how much space the store uses.
     pub(super) fn prune_all(&mut self) {
         while let Ok((target, from)) = self.pass.take().ok_or(()).or_else(|()| self.next_target()) {
             self.prune_chunk(target, &from);
@@ -175,8 +176,9 @@ impl Compactor {
         }
     }
 
-    /// The revision up to which pruning may go now. A read that begins later is at the compacted
-    /// revision or above it, so the target stays right for the whole pass.
+    /// Returns the revision up to which the next pass may prune, and its start key. A read that
+    /// starts later is at or above the compacted revision, so the target is safe for the whole
+    /// pass.
     fn next_target(&self) -> Result<(i64, Vec<u8>), Pruned> {
         let state = self.shared.state.read();
         if state.pruned >= state.compacted {
@@ -189,7 +191,7 @@ impl Compactor {
         }
     }
 
-    /// Keys with something to remove, and where to look further.
+    /// Returns the next keys that have versions to remove, and the key at which to continue.
     fn find(&mut self, target: i64, from: &[u8]) -> (Vec<Box<[u8]>>, Option<Vec<u8>>) {
         let mut keys: Vec<Box<[u8]>> = Vec::new();
         let mut next = None;

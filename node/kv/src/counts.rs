@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_base::env::locks::Mutex;
 use std::collections::VecDeque;
 
-/// Pages remembered; one per listing in progress is needed.
+/// The number of cached pages. Each listing in progress needs one.
 const PAGES_MAX: usize = 256;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ struct Page {
     end: Option<Bytes>,
 }
 
-/// The newest pages last.
+/// The cached key counts, with the most recent page last.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pages: Mutex<VecDeque<(Page, u64)>>,
@@ -39,7 +39,7 @@ fn page(revision: i64, start: Bytes, interval: &Interval) -> Option<Page> {
 }
 
 impl Counts {
-    /// How many keys of `interval` are alive at `revision`, if a page before it told.
+    /// Returns the number of live keys in `interval` at `revision`, if an earlier page cached it.
     pub(super) fn get(&self, revision: i64, interval: &Interval) -> Option<u64> {
         let wanted = page(revision, interval.start().clone(), interval)?;
         let pages = self.pages.lock();
@@ -52,7 +52,7 @@ impl Counts {
 
     /// Notes that `count` keys of `interval` follow `last`.
     pub(super) fn note(&self, revision: i64, interval: &Interval, last: &[u8], count: u64) {
-        // Where a client goes on: the smallest key after `last`.
+        // The client's next page starts at the smallest key after `last`.
         let start = Bytes::from([last, &[0]].concat());
         let Some(next) = page(revision, start, interval) else {
             return;

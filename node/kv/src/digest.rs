@@ -59,7 +59,7 @@ impl Digest {
     }
 
     fn fold(&mut self, kind: u64, numbers: [u64; 6], key: &[u8], value: &[u8]) {
-        // Lengths stand in front, so that no two records give the same bytes.
+        // The lengths come first, so that no two records produce the same bytes.
         let lengths = [kind, key.len() as u64, value.len() as u64];
         let mut head = [0; 72];
         for (place, number) in head.chunks_exact_mut(8).zip(lengths.iter().chain(&numbers)) {
@@ -68,8 +68,8 @@ impl Digest {
         let crc = crc32c(&head);
         let crc = crc32c_append(crc, key);
         let crc = crc32c_append(crc, value);
-        // A multiplication by an odd number and xor-shifts are reversible: no two digests
-        // before give the same digest after.
+        // Multiplying by an odd number and xor-shifting are reversible, so different digests stay
+        // different after the same record is added.
         let mut mixed = self.0 ^ (u64::from(crc) | numbers[0] << 32);
         mixed = (mixed ^ mixed >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.0 = (mixed ^ mixed >> 29)

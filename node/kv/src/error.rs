@@ -9,8 +9,8 @@ use quorate_base::codec::DecodeError;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log;
 
-/// A refusal. It depends on nothing but the command and the state before it, so every member
-/// refuses alike and the client may be told.
+/// The reason why a request was rejected. It depends only on the command and the preceding state,
+/// so every member reaches the same result, and it can be returned to the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The key, or the start of the key range, is empty.
@@ -58,10 +58,10 @@ pub enum Error {
     /// One branch of a transaction puts a key twice, or both puts and deletes it.
     #[error("duplicate key given in txn request")]
     DuplicateKey,
-    /// Sort order or target outside the enumeration.
+    /// The sort order or sort target is not a value of etcd's enumeration.
     #[error("invalid sort option")]
     InvalidSortOption,
-    /// Read below, or compaction at or below, the compacted revision.
+    /// A read is below the compacted revision, or a compaction is at or below it.
     #[error("required revision has been compacted (compacted up to {compacted})")]
     Compacted {
         /// The compacted revision, which is the oldest one that can still be read.
@@ -115,8 +115,8 @@ pub enum Error {
          was still being read a minute after its revision was compacted"
     )]
     Expired,
-    /// This member cannot read its own history; others may. From readers only: while applying,
-    /// the same trouble is [`Fatal`].
+    /// This member cannot read its revision log, although other members may be able to. Only
+    /// readers return this. During apply, the same failure is [`Fatal`].
     #[error("this member cannot read its revision log: {0}")]
     Unreadable(String),
 }
@@ -133,7 +133,8 @@ impl From<revision_log::Error> for Error {
     }
 }
 
-/// The member must stop: it cannot say what the others do. Never answered to a client.
+/// An error that stops the member, because it cannot produce the same results as the others. It is
+/// never returned to a client.
 #[derive(Debug, thiserror::Error)]
 pub enum Fatal {
     /// A committed entry cannot be decoded: it is damaged, or a newer version wrote it.

@@ -19,9 +19,9 @@ use std::sync::Arc;
 /// A key was written or deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What it has become. Of a deleted key only `key` and `mod_revision` are set.
+    /// The key's new state. For a deleted key, only `key` and `mod_revision` are set.
     pub kv: KeyValue,
-    /// What it was one revision earlier, if that was asked for and is not compacted.
+    /// The key's state one revision earlier, if it was requested and is not compacted.
     pub prev_kv: Option<KeyValue>,
 }
 
@@ -40,18 +40,18 @@ impl Event {
         self.kv.version == 0
     }
 
-    /// About how much memory it takes.
+    /// Returns the approximate memory that the event uses, in bytes.
     pub fn bytes(&self) -> usize {
         let pairs = [&self.kv].into_iter().chain(&self.prev_kv);
         size_of::<Self>() + pairs.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>()
     }
 }
 
-/// What one record of the history says.
+/// The change that one record of the revision log describes.
 pub enum Write {
     /// A put or a deletion of a single key.
     Key(Event),
-    /// [`Cursor::expand`] makes events of it.
+    /// A deletion of a key range, which [`Cursor::expand`] turns into events.
     Range(RangeDeletion),
 }
 
@@ -64,19 +64,19 @@ pub struct RangeDeletion {
     pub(super) sub: u32,
 }
 
-/// A position in the history. While it lives, no compaction takes away what follows it.
+/// A position in the revision log. While it exists, compaction keeps all later revisions.
 pub struct Cursor {
     shared: Arc<Shared>,
     /// The revision that was read last.
     revision: i64,
-    /// Nothing is pruned that can be read at this revision.
+    /// The pinned revision. Versions that are readable at it are not pruned.
     pinned: i64,
-    /// The keyspace outside of which revisions are skipped.
+    /// If set, the cursor skips revisions that do not affect this keyspace.
     keyspace: Option<Arc<str>>,
 }
 
 impl Reader {
-    /// A cursor whose first revision is `from`.
+    /// Returns a cursor whose first revision is `from`.
     pub fn cursor(&self, from: Revision) -> Result<Cursor, Error> {
         let state = self.shared.state.read();
         // The revision at which a keyspace was created can hold its predecessor's deletions.
@@ -91,7 +91,7 @@ impl Reader {
         Ok(cursor)
     }
 
-    /// A cursor behind everything that has happened.
+    /// Returns a cursor that is positioned after the current revision.
     pub fn cursor_at_end(&self) -> Cursor {
         let state = self.shared.state.read();
         self.cursor_after(&state, state.revision)
@@ -145,8 +145,8 @@ impl Cursor {
     }
 
     /// Moves to the next revision that has writes, but not beyond `last`. Returns false if there is
-    /// none yet. A move leaves a gap in the revisions, and a keyspace's cursor skips those of
-    /// others.
+    /// none yet. Revisions are not always consecutive: a keyspace move leaves a gap, and a
+    /// keyspace's cursor skips the revisions of other keyspaces.
     pub fn advance(&mut self, last: Revision) -> bool {
         let state = self.shared.state.read();
         let last = last.0.min(state.revision);
@@ -198,7 +198,7 @@ impl Cursor {
         }
     }
 
-    /// Visits the events of a deletion of the present revision, as far as they lie in `wanted`.
+    /// Visits the events of a range deletion in the current revision, for the keys in `wanted`.
     pub fn expand(
         &self,
         deletion: &RangeDeletion,
@@ -252,9 +252,9 @@ impl Cursor {
         self.previous(event).map_or(0, bytes)
     }
 
-    /// Looks up what the key was before an event of the present revision.
+    /// Sets `prev_kv` to the key's state before an event of the current revision.
     pub fn add_previous(&self, event: &mut Event) -> Result<(), Error> {
-        // Before the index is read, so that the location stays readable.
+        // Pin the log before reading the index, so that the location stays readable.
         let pin = self.shared.log.pin();
         let read = |version| Found::new(event.kv.key.clone(), version).read(&pin);
         event.prev_kv = self.previous(event).map(read).transpose()?;
@@ -273,7 +273,7 @@ impl Cursor {
             .copied()
     }
 
-    /// Lets compaction have what was read.
+    /// Allows compaction to remove the revisions that this cursor has already read.
     pub fn release(&mut self) {
         if self.revision > self.pinned {
             self.shared.add_pin(self.revision);

@@ -21,14 +21,14 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// The journal does not have the versions before the compacted revision, so they are sorted. Each
-/// pass over the index finds one for this many of its bytes. That takes at most 16 passes, and adds
-/// less than 3% to its memory.
+/// The journal lacks the versions before the compacted revision, so the export sorts them itself.
+/// Each pass over the index collects one version per this many bytes of index memory. That takes at
+/// most 16 passes, and adds less than 3% to the index memory.
 const INDEX_BYTES_PER_SORTED: u64 = 2048;
 /// The most bytes of records that are read together.
 const READ_BYTES: u64 = 1 << 20;
 
-/// The state between two commands. Compaction frees nothing of it until this is dropped.
+/// The state between two commands. Compaction cannot free any of it until this is dropped.
 pub struct Export {
     /// The store's revision.
     pub revision: i64,
@@ -117,7 +117,8 @@ impl Export {
         })
     }
 
-    /// Returns the corrections of the clock, which belong after their revisions.
+    /// Visits the rows, except for clock corrections. It returns those, because each must be
+    /// exported after its revision.
     fn visit_rows<E: From<Error>>(
         &self,
         visit: Visit<'_, E>,

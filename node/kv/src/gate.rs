@@ -12,13 +12,14 @@ use std::sync::Arc;
 
 /// The most bytes of a command that changes a member's name or URLs. All members share one row.
 const PUBLISHED_BYTES_MAX: usize = 64 << 10;
-/// A step of a move may exceed the request limit by this, so that it can carry the largest value.
+/// The bytes by which a keyspace move step may exceed the request limit, so that it can carry the
+/// largest value.
 const MOVE_EXTRA_BYTES: usize = 2048;
 
 /// Why a command is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Inadmissible {
-    /// This version cannot read it, so others might not either.
+    /// This version cannot decode the command, so other members might not either.
     #[error("the command cannot be decoded: {0}")]
     Unreadable(#[from] DecodeError),
     /// The encoded command exceeds the size limit.
@@ -29,7 +30,7 @@ pub enum Inadmissible {
         /// The largest size that this member accepts, in bytes.
         bytes_max: usize,
     },
-    /// A change of the membership travels as a call, which the leader checks.
+    /// The command is a membership change, which must be sent as a call that the leader checks.
     #[error("the command is a membership change, which only the leader may propose")]
     Membership,
     /// The command is a lease checkpoint, which only the leader may propose.
@@ -42,13 +43,13 @@ pub enum Inadmissible {
          leader may propose"
     )]
     FeatureLevel,
-    /// A member publishes its own name and addresses only.
+    /// The command publishes another member's name and URLs. A member may publish only its own.
     #[error("the command publishes the name and URLs of another member, {0:x}")]
     Impostor(u64),
 }
 
-/// Checks a command that member `from` wants proposed, and says what it may add to the store, in
-/// bytes.
+/// Checks a command that member `from` wants to propose. Returns the most bytes that it can add to
+/// the store.
 pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, Inadmissible> {
     let bytes = command.len();
     let too_large = Inadmissible::TooLarge { bytes, bytes_max };

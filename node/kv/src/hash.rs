@@ -32,11 +32,11 @@ pub(super) fn hash_kv(shared: &Shared, wanted: i64) -> Result<HashKv, Error> {
     let (revision, current, compacted, _kept) = {
         let state = shared.state.read();
         let revision = state.resolve(wanted)?;
-        // What is hashed is what a compaction at `compacted` keeps, so that must not go.
+        // The hash covers the versions that a compaction at `compacted` keeps, so pin them.
         let kept = shared.pin(&state, state.compacted);
         (revision, state.revision, state.compacted, kept)
     };
-    // Not 0, which JSON would leave out.
+    // Start with a nonzero hash, because JSON responses omit a zero.
     let mut hash = crc32c(b"key");
     let mut from = Some(Vec::new());
     while let Some(start) = from.take() {
@@ -67,7 +67,7 @@ pub(super) fn hash_kv(shared: &Shared, wanted: i64) -> Result<HashKv, Error> {
     })
 }
 
-/// The versions of a key that count.
+/// Returns the versions of a key that the hash covers.
 fn counted(entry: Entry<'_>, revision: i64, compacted: i64) -> impl Iterator<Item = Version> {
     let next = entry
         .versions()

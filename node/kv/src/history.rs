@@ -11,17 +11,17 @@ use super::types::Revision;
 use quorate_base::caller::Caller;
 use quorate_storage::revision_log::Record;
 
-/// Changes told at once: so many are collected in one hold of the lock.
+/// The most changes that one call returns. They are collected without releasing the lock.
 pub const CHANGES_MAX: usize = 10_000;
 
 /// One change of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyChange {
-    /// The revision that it made.
+    /// The revision that the change created.
     pub revision: Revision,
-    /// When, ms since 1970.
+    /// The time of the change, in milliseconds since 1970.
     pub unix_ms: u64,
-    /// By whom; [`Caller::UNKNOWN`] where that was not noted.
+    /// The author of the change, or [`Caller::UNKNOWN`] if it was not recorded.
     pub author: Caller,
     /// Puts since the key was created, counting this one; 0 for a deletion.
     pub version: i64,
@@ -37,8 +37,8 @@ impl Reader {
         latest.map(Revision)
     }
 
-    /// The last changes of a key, the newest first; at most `limit`, never more than
-    /// [`CHANGES_MAX`], and none that a compaction has made unreadable.
+    /// Returns the latest changes of a key, newest first. It returns at most `limit` and at most
+    /// [`CHANGES_MAX`] changes, and omits those that a compaction has made unreadable.
     pub fn history(&self, key: &[u8], limit: usize) -> Result<Vec<KeyChange>, Error> {
         self.confine(0, || self.read_history(key, limit))
     }
@@ -54,7 +54,7 @@ impl Reader {
             let newest = entry.into_iter().flat_map(|entry| entry.versions().rev());
             let visible = newest.skip_while(|version| version.main > state.revision);
             let mut next = None;
-            // What is older than a version that is gone is gone as well.
+            // Once a version is unreadable, all older versions are unreadable too.
             let readable = visible.take_while(|version| {
                 let next = next.replace(version.main);
                 version.main > created && kept(version, next, state.compacted.max(compacted))

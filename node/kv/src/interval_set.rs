@@ -7,7 +7,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Disjoint intervals by their start; no end means "all from here".
+/// Maps the start of each disjoint range to its end. An end of `None` is unbounded.
 #[derive(Debug, Default)]
 pub(super) struct IntervalSet {
     merged: BTreeMap<Bytes, Option<Bytes>>,
@@ -34,7 +34,7 @@ impl IntervalSet {
         }
     }
 
-    /// Disjoint, and in order.
+    /// Returns the ranges, which are disjoint and sorted.
     pub(super) fn intervals(&self) -> Vec<Interval> {
         let interval = |(start, end): (&Bytes, &Option<Bytes>)| match (start.clone(), end.clone()) {
             (start, Some(end)) => Interval::Between { start, end },
@@ -56,7 +56,8 @@ impl IntervalSet {
             .then_some(end)
     }
 
-    /// Whether it contains every key of `interval`; of an empty one, its start.
+    /// Returns whether the set contains every key of `interval`. An empty range counts as its
+    /// start.
     pub(super) fn covers(&self, interval: &Interval) -> bool {
         // No key is smaller than a zero byte.
         let end = self.end_around(interval.start().as_ref().max(&[0]));
@@ -64,7 +65,7 @@ impl IntervalSet {
     }
 
     fn insert(&mut self, mut start: Bytes, mut end: Option<Bytes>) {
-        // Those that touch or overlap are the last ones that begin at or before our end.
+        // Merge the ranges that touch or overlap. They are the last that start at or before `end`.
         loop {
             let upto = (
                 Bound::Unbounded,
@@ -79,7 +80,7 @@ impl IntervalSet {
             let (from, to) = (from.clone(), to.clone());
             self.merged.remove(&from);
             start = start.min(from);
-            // No end is later than any end.
+            // An unbounded end (`None`) is later than any other end.
             end = end.zip(to).map(|(ours, theirs)| ours.max(theirs));
         }
         self.merged.insert(start, end);

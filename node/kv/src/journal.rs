@@ -52,7 +52,7 @@ impl Journal {
         }
     }
 
-    /// The block, and the place in it, of the first entry at or after this one.
+    /// Returns the block and offset of the first entry at or after the given revision.
     fn seek(&self, main: i64, sub: u32) -> (usize, usize) {
         let is_before = |written: &Written| (written.main, written.sub) < (main, sub);
         let block = self

@@ -22,11 +22,11 @@ use std::sync::Arc;
 /// The replicated state of one lease, without its attached keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// As granted, in seconds.
+    /// The granted TTL, in seconds.
     pub ttl: u64,
-    /// What remained of an idle lease when `written` was proposed; `None` while it is active.
+    /// The remaining time of an idle lease when `written` was proposed, or `None` while active.
     pub remaining_ms: Option<u64>,
-    /// The entry that changed it last.
+    /// The index of the log entry that last changed the lease.
     pub written: LogIndex,
     /// The ID of the keyspace that it belongs to, or 0 for none.
     pub owner: u64,
@@ -35,7 +35,7 @@ pub struct Lease {
 /// A replicated change to one or more leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaseOp {
-    /// With ID 0 one is chosen.
+    /// Creates a lease.
     Grant {
         /// The requested lease ID, or 0 to let the store choose one.
         id: LeaseId,
@@ -44,10 +44,10 @@ pub enum LeaseOp {
     },
     /// Deletes the lease, and all keys attached to it in one revision.
     Revoke(LeaseId),
-    /// Makes it active.
+    /// Renews the lease, which makes it active.
     Renew(LeaseId),
-    /// The leader says how many ms remain of these: they become idle, or expire at 0. It had
-    /// applied the log up to `seen`, and is not believed about a lease that was changed later.
+    /// Records the remaining times that the leader has measured. Each lease becomes idle, or
+    /// expires at 0. A lease that changed after the index `seen` is skipped.
     Checkpoint {
         /// The leader's applied index when it measured the remaining times.
         seen: LogIndex,
@@ -104,7 +104,7 @@ impl Lease {
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     leases: BTreeMap<LeaseId, Lease>,
-    /// These two share one copy of each key. A `Bytes` would take twice the memory.
+    /// `by_key` and `by_lease` share one copy of each key. `Bytes` would take twice the memory.
     by_key: BTreeMap<Arc<[u8]>, LeaseId>,
     by_lease: BTreeSet<(LeaseId, Arc<[u8]>)>,
     /// The total length of those keys.
@@ -154,12 +154,12 @@ impl Leases {
             .collect()
     }
 
-    /// In the order of their IDs.
+    /// Returns the lease IDs from `from` on, in ascending order.
     pub(super) fn ids(&self, from: LeaseId) -> impl Iterator<Item = LeaseId> {
         self.leases.range(from..).map(|(id, _)| *id)
     }
 
-    /// Every key that has a lease, in order.
+    /// Returns the keys from `from` on that are attached to a lease, in order.
     pub(super) fn attached(&self, from: &Bytes) -> impl Iterator<Item = (Bytes, LeaseId)> {
         self.attached_from(from)
             .map(|(key, id)| (Bytes::copy_from_slice(key), *id))
@@ -190,7 +190,7 @@ impl Leases {
         }
     }
 
-    /// In the order of the keys.
+    /// Returns the keys attached to a lease, in order.
     pub(super) fn keys(&self, id: LeaseId) -> impl Iterator<Item = Bytes> {
         self.key_names(id).map(Bytes::copy_from_slice)
     }
@@ -201,7 +201,7 @@ impl Leases {
         from.map_while(move |(lease, key)| (*lease == id).then_some(&**key))
     }
 
-    /// Whether all keys of a lease are in the set: one look for each interval, not for each key.
+    /// Returns whether all keys of a lease are in `set`. It does one lookup per range, not per key.
     pub(super) fn is_within(&self, id: LeaseId, set: &IntervalSet) -> bool {
         let mut from = Arc::default();
         while let Some((_, key)) = self
@@ -218,7 +218,7 @@ impl Leases {
         true
     }
 
-    /// Moves a key to a lease; 0 is none.
+    /// Attaches a key to a lease, and detaches it from its previous one. ID 0 only detaches it.
     pub(super) fn attach(&mut self, key: &[u8], id: LeaseId) {
         if id != LeaseId(0) && self.by_key.get(key) == Some(&id) {
             return;

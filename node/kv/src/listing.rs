@@ -21,7 +21,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Pairs {
     pin: Arc<ResponsePin>,
-    /// Without `keys`, its interval shrinks with every piece.
+    /// The read. Unless `keys` is set, its key range shrinks with every piece.
     read: Read,
     /// All keys, if the range had to select them in advance.
     keys: Option<Arc<Vec<Bytes>>>,
@@ -30,7 +30,7 @@ pub struct Pairs {
 }
 
 impl Pairs {
-    /// Returns the result of a range without its pairs, and those if it has any.
+    /// Returns the result of a range without its pairs, and a list of the pairs if there are any.
     pub(super) fn begin(
         shared: &Shared,
         log: &Pin,

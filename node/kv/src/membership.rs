@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One cluster member, as etcd's `MemberList` call reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its identity; never 0.
+    /// The member ID, which is never 0.
     pub id: u64,
     /// Its name; empty until it has started and published itself.
     pub name: String,
@@ -23,15 +23,16 @@ pub struct Member {
     pub client_urls: Vec<String>,
     /// Receives the log without voting.
     pub learner: bool,
-    /// A learner that the leader promotes by itself, once it has caught up.
+    /// Whether the leader promotes this learner automatically once it has caught up.
     pub becomes_voter: bool,
 }
 
 impl Member {
-    /// Whether it has ever run, as far as is known here: every member publishes its name when it
-    /// starts. Stands for "it may have voted and acknowledged", so that no other data directory may
-    /// take its place. A member does both before its name is applied; until then only what its
-    /// peers remember of it keeps another directory out.
+    /// Returns whether the member is known to have run. Every member publishes its name at startup.
+    ///
+    /// Such a member may have voted and acknowledged entries, so no other data directory may
+    /// replace its own. A member can do both before its name is applied. Until then, only its
+    /// peers' memory of it keeps another directory out.
     pub fn has_started(&self) -> bool {
         !self.name.is_empty()
     }
@@ -40,9 +41,9 @@ impl Member {
 /// The cluster's identity, which is assigned at bootstrap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterInfo {
-    /// Identity of this one history; all zero before the bootstrap.
+    /// The UUID of this cluster. It is all zeros before the bootstrap.
     pub uuid: [u8; 16],
-    /// etcd's short form of it, in every response header.
+    /// The short cluster ID that etcd's response headers carry.
     pub id: u64,
 }
 
@@ -53,7 +54,7 @@ pub struct Members {
     pub cluster: ClusterInfo,
     /// All current voters and learners, by member ID.
     pub members: BTreeMap<u64, Member>,
-    /// IDs that were removed and never return.
+    /// The IDs of removed members, which are never reused.
     pub removed: BTreeSet<u64>,
     /// What continuous backup must remember across elections, such as its timeline. Earlier
     /// versions store this text without reading it, so it needs no feature level.
@@ -66,7 +67,7 @@ pub struct Members {
 const FORMAT: u8 = 2;
 /// The format at every later level. It appends the level, so older versions reject such a state.
 const FORMAT_WITH_LEVEL: u8 = 3;
-/// Members and URLs that it may hold, and IDs that were removed.
+/// The maximum total number of members, URLs and removed IDs in the encoded row.
 const ITEMS_MAX: usize = 1 << 20;
 
 codec! {
@@ -90,15 +91,15 @@ impl Members {
         self.removed.len() >= ITEMS_MAX / 2
     }
 
-    /// Whether `op` is in order now. The leader asks before it proposes a Raft membership change,
-    /// and apply asks for plain commands.
+    /// Checks that `op` is valid in the current state. The leader calls this before it proposes a
+    /// Raft membership change. For plain commands, it is called during apply.
     pub fn check(&self, op: &MemberOp) -> Result<(), Error> {
         match op {
             MemberOp::Bootstrap { .. } if self.is_bootstrapped() => Err(Error::AlreadyBootstrapped),
             MemberOp::Bootstrap { .. } => Ok(()),
             MemberOp::Add(member) => {
-                // In etcd's order: its clients hear "member not found" for a removed ID on every
-                // call, also on an addition.
+                // The checks are in etcd's order. etcd returns "member not found" for a removed ID
+                // in every call, including an add.
                 if self.removed.contains(&member.id) {
                     return Err(Error::MemberIdRemoved);
                 }
@@ -129,7 +130,7 @@ impl Members {
         }
     }
 
-    /// Refuses a URL that a member other than `id` has.
+    /// Rejects a peer URL that a member other than `id` uses.
     fn check_urls_free(&self, id: u64, urls: &[String]) -> Result<(), Error> {
         let taken = self
             .members
@@ -152,8 +153,9 @@ impl Members {
 
     /// Executes the context of a committed Raft membership entry, then mirrors `raft`.
     ///
-    /// Never refuses: Raft's membership is in force since the entry was appended, and saying "no"
-    /// afterwards would be a failure with an effect. The leader runs [`Members::check`] before.
+    /// This never fails. Raft's membership took effect when the entry was appended, so an error
+    /// here would report a failure for a change that has happened. The leader runs
+    /// [`Members::check`] before it proposes the entry.
     pub fn apply_raft(&mut self, raft: &Membership, op: Option<&MemberOp>) {
         if let Some(op) = op {
             self.execute(op);
@@ -199,8 +201,8 @@ impl Members {
         }
     }
 
-    /// Makes the data agree with Raft's sets: who is in none of them is gone, who is only a
-    /// learner does not vote, who is unknown appears without name and address.
+    /// Makes the member list match Raft's membership. It removes members that Raft does not have,
+    /// updates the learner flags, and adds unknown members without a name or URLs.
     fn mirror(&mut self, raft: &Membership) {
         let everyone: BTreeSet<MemberId> = raft
             .voters

@@ -1,6 +1,6 @@
 //! Estimates the memory that the state takes, and how much a command may add to it.
 //!
-//! The sizes include the overhead of the allocator that ships.
+//! The sizes include the overhead of the allocator that release builds use.
 
 use super::command::Op;
 use super::keyspace::KeyspaceOp;
@@ -8,12 +8,12 @@ use super::leases::LeaseOp;
 use super::reader::Reader;
 use super::types::{LeaseId, Put, Txn, TxnOp};
 
-/// A key in the index, besides its own bytes and its versions.
+/// The overhead of a key in the index, excluding its own bytes and its versions.
 pub(super) const KEY_BYTES: u64 = 8;
 /// A version, in the index and in the journal. Every live key also counts the version that will
 /// delete it, so that deleting keys never needs more memory than the estimate.
 pub(super) const VERSION_BYTES: u64 = 120;
-/// A lease and its timer at their peak during a restart, and its part of a list of all leases.
+/// The peak memory of a lease and its timer during a restart, plus its entry in a lease listing.
 pub(super) const LEASE_BYTES: u64 = 336;
 /// The attachment of a key to a lease, besides a copy of the key.
 pub(super) const ATTACHED_BYTES: u64 = 128;

@@ -18,24 +18,26 @@ use std::ops::RangeInclusive;
 pub const CLOCK_TOLERANCE_MS: u64 = 2000;
 /// The key of the row that follows a change of users, roles or keyspaces, and holds its time.
 pub(super) const TIME_ROW: &[u8] = b"time";
-/// The row that makes a restored store leap to the time of its first command.
+/// The key of the row that makes a restored store raise its revision to match the time of its first
+/// command.
 pub(super) const RESTORED_ROW: &[u8] = b"restored";
-/// Starts the key of a row that holds the time at which a clock that was ahead had been corrected.
-/// The revision follows, so that a rewritten segment keeps every correction.
+/// The key prefix of a row that holds the time at which a fast clock was corrected. The revision
+/// follows in the key, so that a rewritten segment keeps every correction.
 pub(super) const CORRECTION_ROW: &[u8] = b"correction";
 
-/// Bits of a packed [`Made`] that name the author. The other 48 last for some thousand years.
+/// The bits of a packed [`Made`] that hold the author. The other 48 hold the time, which is enough
+/// for thousands of years.
 const AUTHOR_BITS: u32 = u16::BITS;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Made {
     pub(super) unix_ms: u64,
-    /// 0 is nobody known.
+    /// The author's number in [`Authors`], or 0 if the author is unknown.
     pub(super) author: u16,
 }
 
 impl Made {
-    /// As records carry it.
+    /// Packs the timestamp and author into the form that records store.
     pub(super) const fn to_bits(self) -> u64 {
         self.unix_ms << AUTHOR_BITS | self.author as u64
     }
@@ -48,7 +50,7 @@ impl Made {
     }
 }
 
-/// All who have ever changed something, by number from 1.
+/// Every caller that has made a change, numbered from 1.
 #[derive(Debug, Default)]
 pub(super) struct Authors {
     callers: Vec<Caller>,
@@ -78,7 +80,8 @@ impl Authors {
         Ok(authors)
     }
 
-    /// Gives a new caller its number; `None` when all are given away: it stays unknown.
+    /// Assigns a number to a new caller. Returns `None` if all numbers are in use, and the caller
+    /// then stays unknown.
     pub(super) fn add(&mut self, caller: Caller) -> Option<u16> {
         let number = u16::try_from(self.callers.len() + 1).ok()?;
         self.callers.push(caller.clone());
@@ -87,7 +90,7 @@ impl Authors {
     }
 }
 
-/// The revisions between which a time lies, if a wrong clock has made the exact one unknown.
+/// The revisions that bound a point in time, if a wrong clock has made the exact one unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Uncertain {
     /// The last revision before the clock was wrong.
@@ -100,7 +103,8 @@ pub struct Uncertain {
 #[derive(Debug)]
 struct Doubt {
     revisions: Uncertain,
-    /// When they were written if the later clock is right, and if the earlier one was.
+    /// The periods in which they were written: first according to the later clock, and then
+    /// according to their own timestamps.
     periods: [RangeInclusive<u64>; 2],
 }
 
@@ -151,7 +155,8 @@ impl Timeline {
         let (latest_ms, latest) = latest.unwrap_or((0, FIRST_REVISION));
         let covers = |it: &&Doubt| {
             let [written, dated] = &it.periods;
-            // Once the later clock has dated a write in the second period, it overrules the other.
+            // Once the later clock has stamped a write in `dated`, that period is no longer in
+            // doubt.
             written.contains(&unix_ms) || dated.contains(&unix_ms) && !dated.contains(&latest_ms)
         };
         let past = self.doubts.iter().find(covers).map(|it| it.revisions);

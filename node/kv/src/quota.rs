@@ -10,14 +10,15 @@ use super::types::{DeleteRange, Interval, Put, Txn, TxnOp};
 use quorate_storage::revision_log::Sizes;
 use std::collections::BTreeSet;
 
-/// Far more than a cluster has members. Any member ID may be named, and every write looks at them.
+/// The most active alarms, far more than a cluster has members. A limit is needed because an alarm
+/// can name any member ID, and every write checks the alarms.
 const ALARMS_MAX: usize = 256;
-/// Charged for every put beside its key and value, in bytes.
+/// The bytes charged for every put in addition to its key and value.
 const PUT_OVERHEAD_BYTES: u64 = 256;
 /// The quota cost of one lease grant, in bytes.
 pub const LEASE_BYTES: u64 = 64;
 
-/// What `op` may add to the store, in bytes; 0 for what is always allowed, however full it is.
+/// Returns the most bytes that `op` can add to the store, or 0 if a full store still allows it.
 pub fn cost(op: &Op) -> u64 {
     match op {
         Op::Put(put) => put_cost(put),
@@ -42,10 +43,14 @@ pub fn cost(op: &Op) -> u64 {
     }
 }
 
-/// Refuses what would take the store to its quota. What is dead goes by itself, when it is worth a
-/// rewrite: counted in full, it would keep a store shut whose keys were deleted because it was
-/// full; not counted at all, it could fill the disk faster than it goes. Asked before proposing, on
-/// the member that serves; never at apply, where a refusal would come after the effect on others.
+/// Rejects a request that would make the store reach its quota.
+///
+/// Dead records are reclaimed automatically once a rewrite is worthwhile, so they have a separate,
+/// higher limit. Counting them in full would keep a store closed after keys were deleted to free
+/// space. Not counting them could fill the disk faster than they are reclaimed.
+///
+/// The serving member calls this before proposing. It is never called during apply, where other
+/// members could already have applied the command.
 pub fn check(cost_bytes: u64, sizes: Sizes, quota_bytes: u64) -> Result<(), Error> {
     let total_max = quota_bytes
         .saturating_add(quota_bytes / 2)
@@ -64,7 +69,7 @@ pub fn put_cost(put: &Put) -> u64 {
     PUT_OVERHEAD_BYTES + put.key.len() as u64 + put.value.len() as u64
 }
 
-/// What the larger branch of a txn may add to the store, in bytes.
+/// Returns the most bytes that the larger branch of a transaction can add to the store.
 pub fn txn_cost(txn: &Txn) -> u64 {
     let branch = |ops: &[TxnOp]| {
         ops.iter()
@@ -98,7 +103,7 @@ pub fn txn_bounds_bytes(txn: &Txn) -> u64 {
     branch(&txn.success).max(branch(&txn.failure))
 }
 
-/// Refuses what the gravest alarm forbids.
+/// Rejects an operation that the most severe active alarm forbids.
 pub(super) fn check_alarms(alarms: &BTreeSet<Alarm>, op: &Op) -> Result<(), Error> {
     let Some(gravest) = alarms.last() else {
         return Ok(());

@@ -24,7 +24,7 @@ pub(super) const SELECTION_SLACK: usize = 1024;
 /// The number of records that are sorted by location and read together.
 const READ_BATCH: usize = 1024;
 
-/// The revision to read for the one a request names: 0 or less is the newest.
+/// Returns the revision to read for a requested revision. 0 or less means the latest.
 pub(super) fn resolve(wanted: i64, current: i64, compacted: i64) -> Result<i64, Error> {
     if wanted > current {
         return Err(Error::FutureRevision {
@@ -57,7 +57,7 @@ impl Found {
         }
     }
 
-    /// Reads value and lease, unless that was done.
+    /// Reads the value and lease, unless they are already loaded.
     fn load(&mut self, pin: &Pin) -> Result<(), revision_log::Error> {
         if self.record.is_none() {
             self.record = Some(read(pin, &self.version)?);
@@ -83,10 +83,10 @@ impl Found {
     }
 }
 
-/// Value and lease of a version.
+/// Reads the value and lease of a version.
 ///
 /// # Panics
-/// If the record is not that of a put at this revision: index and log disagree.
+/// If the record is not a put at this revision, which means that the index and the log disagree.
 pub(super) fn read(pin: &Pin, version: &Version) -> Result<(Bytes, LeaseId), revision_log::Error> {
     Ok(content(&pin.read(version.location)?, version))
 }
@@ -140,7 +140,7 @@ pub(super) fn run(
     Ok(result)
 }
 
-/// Answers a range over one key from the version that was found.
+/// Builds the result of a single-key range from the version that was found.
 pub(super) fn single(
     pin: &Pin,
     request: &RangeRequest,
@@ -176,8 +176,8 @@ fn signed(count: u64) -> i64 {
 pub(super) struct Plan {
     pub(super) limit: Option<usize>,
     pub(super) direction: Direction,
-    /// Stop collecting after so many matches: walking order is the order of the answer, or etcd
-    /// fetches no more.
+    /// The number of matches after which to stop collecting. It is set if the scan order is the
+    /// response order, or if etcd would fetch no more keys.
     stop_after: Option<usize>,
     sort: Option<(SortTarget, SortOrder)>,
 }
@@ -222,9 +222,9 @@ pub(super) fn passes(request: &RangeRequest, version: &Version, origins: &Origin
 
 pub(super) struct Selected {
     pub(super) found: Vec<Found>,
-    /// How many passed the filters: all, or one more than the limit.
+    /// The number of keys that passed the filters. Counting may stop at one more than the limit.
     pub(super) matched: usize,
-    /// Alive in the interval.
+    /// The number of live keys in the range.
     pub(super) count: u64,
 }
 
@@ -253,7 +253,7 @@ pub(super) fn select(
                     matched += 1;
                     chunk.push(key, version);
                 }
-                // Without a count from elsewhere, the rest has to be counted.
+                // Unless the count is already known, continue in order to count the remaining keys.
                 match plan.stop_after {
                     Some(stop) if matched >= stop && count.is_some() => ControlFlow::Break(()),
                     _ => ControlFlow::Continue(()),
@@ -295,7 +295,7 @@ pub(super) fn select(
     })
 }
 
-/// The count of a page of an old revision, when the page before it told.
+/// Returns the key count for a page of an old revision, if the previous page has cached it.
 fn known_count(counts: &Counts, view: View, interval: &Interval) -> Option<u64> {
     match view {
         View::At(revision) => counts.get(revision, interval),
@@ -303,7 +303,7 @@ fn known_count(counts: &Counts, view: View, interval: &Interval) -> Option<u64> 
     }
 }
 
-/// Tells the count of the next page, if this is one of a listing in key order.
+/// Caches the key count for the next page, if this read is a page of a listing in key order.
 pub(super) fn remember_rest(shared: &Shared, read: &Read, plan: &Plan, last: &[u8], rest: u64) {
     let listing = plan.sort.is_none()
         && plan.direction == Direction::Forward
@@ -315,7 +315,7 @@ pub(super) fn remember_rest(shared: &Shared, read: &Read, plan: &Plan, last: &[u
     }
 }
 
-/// Order of the answer. Ties go by key, so that all members answer alike.
+/// Compares two keys in response order. Ties are broken by key, so that all members agree.
 fn compare(
     target: SortTarget,
     order: SortOrder,

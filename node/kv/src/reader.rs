@@ -77,7 +77,7 @@ impl Reader {
 
     /// Returns the revision log's sizes, which are reported as `db_size` and `db_size_in_use`.
     pub fn sizes(&self) -> Sizes {
-        // Counted, they would keep a full store from making the revision that frees them.
+        // Exclude the spared bytes, or a full store could not create the revision that frees them.
         let (sizes, spared_bytes) = (
             self.shared.log.sizes(),
             self.shared.state.read().spared_bytes,
@@ -88,8 +88,8 @@ impl Reader {
         }
     }
 
-    /// What is wrong with the stored history, once a read has found damage. The damage is never
-    /// served, and other members have the history whole.
+    /// Describes the damage that a read has found in the revision log, if any. Damaged data is
+    /// never served, and other members have an intact copy.
     pub fn damage(&self) -> Option<String> {
         self.shared.log.damage().map(str::to_owned)
     }
@@ -161,13 +161,13 @@ impl Reader {
         state.leases.keys(id).take(limit).collect()
     }
 
-    /// Keys that have a lease, in order.
+    /// Returns up to `limit` keys from `from` on that are attached to a lease, in key order.
     pub fn leased_keys(&self, from: &Bytes, limit: usize) -> Vec<(Bytes, LeaseId)> {
         let state = self.shared.state.read();
         state.leases.attached(from).take(limit).collect()
     }
 
-    /// Stops counting at `limit`.
+    /// Counts the keys attached to a lease, up to `limit`.
     pub fn count_lease_keys(&self, id: LeaseId, limit: usize) -> usize {
         self.shared
             .state
@@ -178,7 +178,7 @@ impl Reader {
             .count()
     }
 
-    /// Executes a range, checked by [`super::validate::range`] before.
+    /// Executes a range request that has passed [`super::validate::range`].
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         self.confine(request.revision.0, || self.run_range(request))
     }
@@ -188,7 +188,7 @@ impl Reader {
         let state = self.shared.state.read();
         let revision = state.resolve(request.revision.0)?;
         let current = state.revision;
-        // One key is found in one hold of the lock: nothing can be pruned meanwhile.
+        // A single key needs no revision pin, because nothing is pruned while the lock is held.
         if let Interval::Key(key) = &request.interval {
             let version = state
                 .index
@@ -229,11 +229,11 @@ impl Reader {
         scans::check(self, txn)
     }
 
-    /// Executes a transaction that only reads ([`Txn::is_read_only`]), checked by
-    /// [`super::validate::txn`] before; with the revision for the response header.
+    /// Executes a read-only transaction ([`Txn::is_read_only`]) that has passed
+    /// [`super::validate::txn`]. Also returns the revision for the response header.
     ///
     /// # Panics
-    /// If the transaction may write: such a one goes through the log.
+    /// If the transaction may write. Such a transaction must go through the Raft log.
     pub fn txn(&self, txn: &Txn) -> Result<(Revision, TxnResult), Error> {
         let (revision, unread) = self.begin_txn(txn)?;
         match unread.read()? {

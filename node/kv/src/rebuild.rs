@@ -208,7 +208,7 @@ impl Rebuild {
                 self.last_ms = u64::from_le_bytes(decode_row(bytes)?);
                 self.timeline.note(self.revision, self.last_ms);
             }
-            // Each was written once, in the order of their numbers.
+            // Each author was written once, in the order of the author numbers.
             (MetaKind::Author, _) => self.authors.push(Bytes::copy_from_slice(bytes)),
             (MetaKind::Lease, _) => self
                 .leases
@@ -223,7 +223,7 @@ impl Rebuild {
             },
             (MetaKind::Keyspace, _) => self.keyspaces.add(key, bytes)?,
             (MetaKind::Cluster, RESTORED_ROW) => self.awaits_leap = !bytes.is_empty(),
-            // Tables of later versions: kept in the log, not understood here.
+            // Rows that this version does not know stay in the log, and are ignored here.
             _ => {}
         }
         Ok(())
@@ -274,7 +274,7 @@ impl Rebuild {
     fn delete(&mut self, interval: &Interval, place: (i64, u32), location: Location) {
         self.note_write(owner_of_range(interval), place, location);
         self.leases.detach(interval);
-        // It ends what came before it, and nothing else.
+        // Insert the pending batch first, because the deletion must apply to all earlier writes.
         self.insert_batch();
         self.index
             .delete(interval.start(), interval.end().as_deref(), place, location);
@@ -309,8 +309,8 @@ impl Rebuild {
         }
     }
 
-    /// What readers and the writer begin with. After a single pass, the index still has compacted
-    /// versions. They are invisible, and must be pruned.
+    /// Returns the initial state for readers and the writer. After a single pass, the index still
+    /// has compacted versions. They are invisible, and must be pruned.
     pub(super) fn finish(mut self, log: &LogReader) -> Result<(State, Tables), Fatal> {
         self.insert_batch();
         for (&segment, &bytes) in &self.dead {
@@ -330,7 +330,8 @@ impl Rebuild {
             self.made_ms = self.last_ms;
         }
         if revision > self.revision {
-            // What was written at it is gone, so all that is known is that it was made by now.
+            // The records of this revision are compacted, so only an upper bound of its time is
+            // known.
             self.timeline.note(revision, self.made_ms);
         }
         let state = State {
@@ -367,7 +368,7 @@ pub(super) fn decode_unless_gone<T: Codec>(bytes: &[u8]) -> Result<Option<T>, De
     (!bytes.is_empty()).then(|| decode_row(bytes)).transpose()
 }
 
-/// Records to be inserted together. Their keys lie one behind the other in one buffer.
+/// Records to be inserted together. Their keys are stored consecutively in one buffer.
 #[derive(Default)]
 struct Batch {
     keys: Vec<u8>,
@@ -375,8 +376,8 @@ struct Batch {
 }
 
 struct Collected {
-    /// The eight bytes of the key behind what all keys of the batch begin with: decides most
-    /// comparisons without a look at the key.
+    /// The eight bytes of the key that follow the batch's common prefix. They decide most
+    /// comparisons without reading the key.
     head: u64,
     key: Range<usize>,
     version: Version,
@@ -400,7 +401,7 @@ impl Batch {
         for record in &mut self.records {
             record.head = head(&keys[record.key.clone()][shared..]);
         }
-        // Stable: versions of a key stay in the order in which they came.
+        // The sort is stable, so the versions of a key stay in their original order.
         self.records.sort_by(|a, b| {
             let by_key = || keys[a.key.clone()].cmp(&keys[b.key.clone()]);
             a.head.cmp(&b.head).then_with(by_key)
@@ -427,7 +428,7 @@ fn shared_prefix(keys: &[u8], records: &[Collected]) -> usize {
     })
 }
 
-/// The first eight bytes, such that the order of numbers is that of bytes, ties aside.
+/// Returns the first eight bytes as a number that sorts like the bytes, except for ties.
 fn head(bytes: &[u8]) -> u64 {
     let mut head = [0; 8];
     let len = bytes.len().min(8);

@@ -15,16 +15,16 @@ use super::types::{Compare, Interval, RangeRequest, SortOrder, SortTarget, Txn, 
 use super::walk::{self, Direction, View, Walk};
 use std::ops::ControlFlow;
 
-/// Keys that any transaction may look at, however small the store.
+/// The number of keys that any transaction may scan, however small the store is.
 const KEYS_MIN: u64 = 100_000;
-/// Bytes that the ranges of any transaction may answer with, however small the store. The member
-/// that is asked holds all of them at once.
+/// The bytes that the ranges of any transaction may return, however small the store is. The serving
+/// member holds all of them in memory at the same time.
 const BYTES_MIN: u64 = 64 << 20;
 
-/// What a transaction reads.
+/// The amount of data that a transaction reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scanned {
-    /// The keys that its compares and ranges look at.
+    /// The number of keys that its compares and ranges scan.
     pub keys: u64,
     /// The stored bytes that its compares read. They are counted only in a keyspace.
     pub compared_bytes: u64,
@@ -82,7 +82,8 @@ impl Scans<'_> {
                     self.answer(request, View::Own)?;
                 }
                 TxnOp::Txn(nested) => self.txn(nested)?,
-                // What is deleted is found once: the next one does not find it again.
+                // Deletions are not counted, because a key that one deletes is not found by the
+                // next.
                 TxnOp::Put(_) | TxnOp::DeleteRange(_) | TxnOp::Empty => {}
             }
         }
@@ -116,8 +117,8 @@ impl Scans<'_> {
         self.add(keys.min(keys_max))
     }
 
-    /// Nobody has counted the keys of an earlier revision, and passing deleted ones takes time too:
-    /// what was looked at is added chunk by chunk.
+    /// Counts the keys that a range at an earlier revision scans. The index has no count for that
+    /// revision, and skipping deleted keys takes time too, so every scanned chunk counts in full.
     fn earlier(&mut self, request: &RangeRequest) -> Result<(), Error> {
         let view = View::At(request.revision.0);
         let mut walk = Walk::new(&request.interval, view, Direction::Forward);
@@ -136,8 +137,8 @@ impl Scans<'_> {
         Ok(())
     }
 
-    /// Adds the values that a range answers with. A large one is named in a few bytes, and as often
-    /// as a request has room for.
+    /// Counts the bytes of the values that a range returns. A few bytes in a request can select a
+    /// large value, and the request can repeat them many times.
     fn answer(&mut self, request: &RangeRequest, view: View) -> Result<(), Error> {
         if request.count_only || request.keys_only {
             return Ok(());
@@ -170,8 +171,8 @@ impl Scans<'_> {
     }
 }
 
-/// How many keys a range over the newest revision looks at, at most: counting them costs nothing,
-/// and one in key order ends behind its limit.
+/// Returns the most keys that a range at the latest revision scans. Counting needs no scan, and a
+/// range in key order stops at its limit.
 fn listed_max(request: &RangeRequest) -> u64 {
     let in_order = request.sort_order == SortOrder::None && request.sort_target == SortTarget::Key;
     match request.limit {

@@ -23,7 +23,7 @@ use quorate_storage::revision_log::{LogReader, Pin};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-/// Entries looked at in one hold of the lock: some ten microseconds.
+/// The number of entries processed before the lock is released, which takes tens of microseconds.
 pub(super) const CHUNK_ENTRIES: usize = 256;
 
 #[derive(Debug)]
@@ -34,14 +34,14 @@ pub(super) struct State {
     pub(super) alarms: BTreeSet<Alarm>,
     /// The newest revision that readers may see.
     pub(super) revision: i64,
-    /// When the last change was made; see `provenance`.
+    /// The timestamp of the last change, in milliseconds since 1970. See `provenance`.
     pub(super) made_ms: u64,
     pub(super) timeline: Timeline,
-    /// Reads below are refused; -1 before the first compaction.
+    /// Reads below this revision are rejected. It is -1 before the first compaction.
     pub(super) compacted: i64,
-    /// The index is pruned up to here; below `compacted` while work is left.
+    /// The revision up to which the index is pruned. It is below `compacted` while work remains.
     pub(super) pruned: i64,
-    /// Of values that nobody can read, and that go with the next compaction.
+    /// The bytes of values that can no longer be read, but that only the next compaction frees.
     pub(super) spared_bytes: u64,
     /// The memory of the keys that were deleted at the revision up to which the index is pruned.
     pub(super) spared_memory_bytes: u64,
@@ -55,7 +55,7 @@ pub(super) struct State {
 
 pub(super) struct Shared {
     pub(super) state: RwLock<State>,
-    /// The writer holds it during each command, so that an export sees all or none of that.
+    /// The writer holds this lock during each command, so that an export never sees part of one.
     pub(super) applying: Mutex<()>,
     pub(super) log: LogReader,
     pub(super) members: ArcSwap<Members>,
@@ -64,7 +64,7 @@ pub(super) struct Shared {
     pub(super) sessions: Mutex<Sessions>,
     pub(super) authors: RwLock<Authors>,
     pub(super) counts: Counts,
-    /// How many long reads run at a revision: pruning must leave them what they see.
+    /// The number of long reads at each revision. Pruning must keep the versions that they see.
     pins: Pins,
     response_pins: Pins,
 }
@@ -78,18 +78,18 @@ pub(super) struct Tables {
 }
 
 impl State {
-    /// Whether the tree's own newest state is the state at `revision`.
+    /// Returns whether the tree's latest state is the state at `revision`.
     pub(super) fn is_exactly(&self, revision: i64) -> bool {
         !self.writing && self.revision == revision
     }
 
-    /// Returns the number of keys in an interval at `revision`, if the tree's counts tell it.
+    /// Returns the number of keys in a range at `revision`, if the tree's counts are valid for it.
     pub(super) fn count_at(&self, revision: i64, interval: &Interval) -> Option<u64> {
         self.is_exactly(revision)
             .then(|| self.index.count(interval))
     }
 
-    /// The same, but for all that is known of keys and revisions.
+    /// Returns a copy of this state with an empty index, journal, lease table and timeline.
     pub(super) fn without_keys(&self) -> Self {
         Self {
             index: Index::default(),
@@ -124,8 +124,8 @@ impl Shared {
         }
     }
 
-    /// Keeps what is visible at `revision` from being pruned until the pin is dropped. To be
-    /// called under the lock, after comparing with `compacted`: pruning needs the lock as well.
+    /// Protects the versions visible at `revision` from pruning until the pin is dropped. Call it
+    /// under the lock, which pruning also needs, after checking `revision` against `compacted`.
     pub(super) fn pin(&self, _state: &State, revision: i64) -> RevisionPin<'_> {
         self.add_pin(revision);
         RevisionPin {
@@ -134,7 +134,7 @@ impl Shared {
         }
     }
 
-    /// As [`Shared::pin`]; whoever holds an older pin needs no lock.
+    /// Like [`Shared::pin`], but without a guard. A caller that holds an older pin needs no lock.
     pub(super) fn add_pin(&self, revision: i64) {
         self.pins.add(revision);
     }

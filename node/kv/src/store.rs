@@ -45,7 +45,7 @@ pub struct Store {
     digest: Digest,
     applied: EntryId,
     membership_index: LogIndex,
-    /// Whose requests are answered in full; none: everybody's.
+    /// The member whose requests get complete responses. If `None`, all requests do.
     origin: Option<u64>,
     lease_changes: Vec<(LeaseId, Option<Lease>)>,
     /// How the command that is being applied records the deletion of a range.
@@ -80,8 +80,8 @@ impl Store {
         Ok((store, opened))
     }
 
-    /// The members that a revision log on disk tells, and the index of the entry that made them so,
-    /// without opening or changing it; `None` when it tells none.
+    /// Reads the members from a revision log on disk without opening or changing the log. Also
+    /// returns the index of the last membership entry. Returns `None` if the log has no members.
     pub fn peek_members(disk: &dyn Disk, dir: &str) -> Result<Option<(LogIndex, Members)>, Fatal> {
         let row = revision_log::peek_row(disk, dir, MetaKind::Membership, MEMBERS_ROW)?;
         let members = |(mark, bytes): (AppliedMark, Vec<u8>)| {
@@ -91,8 +91,8 @@ impl Store {
         row.map(members).transpose()
     }
 
-    /// Names whose requests need their answer here. Commands of others are executed just the
-    /// same, but keys and values are not collected for an answer that nobody waits for.
+    /// Builds complete responses only for requests from `member`. Other commands are still
+    /// executed, but no keys or values are collected for them, because no client waits here.
     pub fn answer_only(&mut self, member: u64) {
         self.origin = Some(member);
     }
@@ -126,8 +126,8 @@ impl Store {
         Ok(())
     }
 
-    /// Ends this state, whose place another one takes: nothing is written any more, and what it is
-    /// asked for from now on are members and positions. Returns its keys, which take long to drop.
+    /// Stops this store, because another one replaces it. Afterward it writes nothing, and is only
+    /// queried for members and log positions. Returns its old state, which is slow to drop.
     pub fn retire(&mut self) -> impl Send + use<> {
         let state = self.shared.state.read().without_keys();
         let tables = Tables {
@@ -146,7 +146,7 @@ impl Store {
         self.applied
     }
 
-    /// Index of the entry that brought the membership in force at [`Store::applied`].
+    /// Returns the index of the entry that set the membership in effect at [`Store::applied`].
     pub fn membership_index(&self) -> LogIndex {
         self.membership_index
     }
@@ -171,12 +171,12 @@ impl Store {
         &self.log
     }
 
-    /// Passes an entry without a command.
+    /// Advances the applied position past an entry that has no command.
     pub fn apply_empty(&mut self, entry: EntryId) {
         self.advance(entry);
     }
 
-    /// Applies an entry for which nobody waits.
+    /// Applies an entry and discards its response.
     pub fn replay(&mut self, entry: &Entry) -> Result<(), Fatal> {
         match &entry.payload {
             Payload::Empty => self.apply_empty(entry.id),
@@ -247,8 +247,8 @@ impl Store {
         Ok((request, applied))
     }
 
-    /// Executes the context of a Raft membership entry (may be empty) and mirrors the membership
-    /// that it brings. Never refuses: see [`Members::apply_raft`].
+    /// Executes the context of a Raft membership entry, which may be empty, and mirrors the entry's
+    /// membership. It never rejects the change: see [`Members::apply_raft`].
     pub fn apply_membership(
         &mut self,
         entry: EntryId,
@@ -285,8 +285,9 @@ impl Store {
         self.awaits_leap
     }
 
-    /// Decides whether the first command raises the revision to [`crate::revision_by`] its time.
-    /// Members are restored at different times, so only a command can give them the same one.
+    /// Sets whether the first command raises the revision to [`crate::revision_by`] of its
+    /// timestamp. Members are restored at different times, so only a command can give all of them
+    /// the same revision.
     pub fn await_leap(&mut self, is_wanted: bool) {
         let is_wanted = is_wanted && self.feature_level() >= FeatureLevel::LINEAGES;
         if is_wanted != self.awaits_leap {
@@ -300,9 +301,11 @@ impl Store {
         }
     }
 
-    /// Makes this the state of a new cluster, which begins with the membership entry `first`: the
-    /// old members and their alarms go. With a `bump` the revision leaps by so much, all before it
-    /// counts as compacted, and tokens of the old cluster are void. Durable on return.
+    /// Turns this store into the state of a new cluster that starts with the membership entry
+    /// `first`. The old members and their alarms are removed. The result is durable on return.
+    ///
+    /// A nonzero `bump` raises the revision by that amount, marks all earlier revisions as
+    /// compacted, and invalidates the old cluster's tokens.
     pub fn hand_to_new_cluster(
         mut self,
         first: &SnapshotMeta,
@@ -320,7 +323,8 @@ impl Store {
             self.set_alarm(alarm, false);
         }
         if bump > 0 {
-            // The margin could put the revision ahead of the clock, so the leap decides about it.
+            // The margin could put the revision ahead of the clock, so `leap_after_restore` adds it
+            // only if it is needed.
             let margin = u64::from(self.awaits_leap) * RESTORE_MARGIN;
             let revision = self.revision().cast_unsigned() + bump.saturating_sub(margin).max(1);
             // The compaction may remove the last change, and its time must not be lost with it.
@@ -347,7 +351,7 @@ impl Store {
         });
     }
 
-    /// Whether somebody here waits for the answer.
+    /// Returns whether a request on this member waits for the command's response.
     fn answers(&self, command: &Command) -> bool {
         self.origin
             .is_none_or(|origin| origin == command.request.member)
@@ -381,7 +385,7 @@ impl Store {
         self.log.append(record);
     }
 
-    /// Writes a row of one of the tables; `None` says that it is gone.
+    /// Writes a row of one of the tables. `None` deletes the row.
     fn save_row(&mut self, kind: MetaKind, name: &impl Codec, row: Option<&impl Codec>) {
         let (key, bytes) = (encoded(name), row.map(encoded).unwrap_or_default());
         self.record(&Record::Meta {
@@ -485,7 +489,7 @@ impl Store {
         )
     }
 
-    /// Returns whether it was raised before.
+    /// Raises or clears an alarm. Returns whether it was raised before the call.
     fn set_alarm(&mut self, alarm: Alarm, raised: bool) -> bool {
         let was_raised = alarms::set(&mut self.shared.state.write().alarms, alarm, raised);
         if raised != was_raised {
@@ -538,7 +542,7 @@ fn unreadable(entry: EntryId, reason: DecodeError) -> Fatal {
 }
 
 enum Stop {
-    /// Refused, on every member alike.
+    /// The command was rejected, identically on every member.
     Refused(Error),
     Fatal(Fatal),
 }

@@ -45,7 +45,7 @@ proptest! {
     ) {
         let interval = Interval::prefix(Bytes::from(prefix.clone()));
         let begins = key.starts_with(&prefix);
-        // After a prefix of nothing but 0xff comes nothing: all keys from it on are meant.
+        // A prefix of only 0xff bytes has no successor, so its range has no end.
         prop_assert_eq!(interval.contains(&key), begins);
     }
 
@@ -146,7 +146,7 @@ fn a_txn_nested_too_deeply_is_refused_before_it_becomes_a_command() {
 
 #[test]
 fn a_small_command_cannot_expand_without_bound() {
-    // A txn that claims very many empty operations: one byte each, hundreds in memory.
+    // Each empty operation in this transaction takes one encoded byte, but hundreds in memory.
     let mut bytes = [&[3; 1][..], &[0; 10], &[3, 0]].concat();
     let count = super::command::TXN_ITEMS_MAX + 1;
     let mut length = count;

@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
-/// Which branches run: of a transaction, and in order of those nested in that branch.
+/// The branch that a transaction takes, and the paths of the transactions nested in it, in order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Path {
     pub(super) succeeded: bool,
@@ -44,7 +44,7 @@ impl Path {
     }
 }
 
-/// Evaluates all compares that matter, in `view`.
+/// Chooses the branches by evaluating the compares in `view`, including nested ones on that path.
 pub(super) fn choose(
     shared: &Shared,
     txn: &Txn,
@@ -109,11 +109,11 @@ fn holds(
     if exists {
         return Ok(true);
     }
-    // A missing key has 0 everywhere; there is no way to name a missing value.
+    // All numeric fields of a missing key are 0. A compare of its value is always false.
     Ok(!matches!(compare.target, CompareTarget::Value(_)) && is_true(compare, &Facts::default()))
 }
 
-/// Value and lease stand in the record only.
+/// Returns whether a compare must read records, because the index has no values or leases.
 pub(super) fn needs_record(compare: &Compare) -> bool {
     matches!(
         compare.target,
@@ -186,8 +186,8 @@ pub(super) struct Check<'a> {
     keyspace: Option<&'a Keyspace>,
     current: i64,
     compacted: i64,
-    /// Keys that will exist because of a put before, and keys deleted before. A key in both was
-    /// put after it was deleted.
+    /// The keys that earlier operations have put, and the ranges that they have deleted. A key in
+    /// both was put after it was deleted.
     put: BTreeSet<&'a [u8]>,
     deleted: IntervalSet,
 }
@@ -240,7 +240,8 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Here a negative revision is not "the newest": etcd compares it as it is.
+    /// Checks the revision of a range. As in etcd, a negative revision does not mean the latest one
+    /// inside a transaction, and is compared unchanged.
     fn range(&self, request: &RangeRequest) -> Result<(), Error> {
         let wanted = request.revision.0;
         if wanted > self.current {
@@ -304,12 +305,12 @@ pub(super) struct Run<'a> {
     pub(super) change: Change<'a>,
     /// The reads that the response needs, or `None` if no client of this member waits for it.
     pub(super) reads: Option<Vec<Read>>,
-    /// What the ranges of a transaction filter and sort by.
+    /// The mod revisions by which the ranges of a transaction filter and sort.
     pub(super) origins: Origins,
 }
 
 impl Run<'_> {
-    /// Runs the operations on a path, in order; each sees what those before it wrote.
+    /// Runs the operations on a path in order. Each one sees the writes of the earlier ones.
     pub(super) fn txn(&mut self, txn: &Txn, path: &Path) -> Result<TxnResult, Fatal> {
         let mut nested = path.nested.iter();
         let mut responses = Vec::with_capacity(path.branch(txn).len());
@@ -378,8 +379,8 @@ impl Run<'_> {
     }
 }
 
-/// Returns the outline and the read of a range. Unless it names a revision, its view is `now`, and
-/// `count` may know the number of its keys.
+/// Returns a range's response without its pairs, and the read that completes it. The view is `now`
+/// unless the request specifies a revision. `count` returns the number of keys, if known.
 pub(super) fn outline_range(
     request: &RangeRequest,
     now: View,

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use std::fmt;
 
-/// etcd's counter: one per changing transaction. A new store stands at 1.
+/// etcd's revision, which increases with each transaction that changes keys. It starts at 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision(pub i64);
 
@@ -30,14 +30,14 @@ pub fn revision_by(unix_ms: u64) -> Revision {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub i64);
 
-/// Which keys a request is about; compared bytewise.
+/// A key range. Keys are compared bytewise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Interval {
-    /// One key. An empty one is refused by [`crate::validate`].
+    /// One key. [`crate::validate`] rejects an empty one.
     Key(Bytes),
     /// All keys at or after this one.
     From(Bytes),
-    /// `start <= key < end`; empty, and no error, when `end <= start`.
+    /// The keys with `start <= key < end`. If `end <= start`, the range is valid but empty.
     Between {
         /// First key contained.
         start: Bytes,
@@ -47,7 +47,8 @@ pub enum Interval {
 }
 
 impl Interval {
-    /// Reads etcd's pair: no end is one key, an end of one zero byte is "all from here".
+    /// Converts etcd's `key` and `range_end`. An empty end selects one key, and an end of one zero
+    /// byte selects all keys from `key` on.
     pub fn from_wire(key: Bytes, range_end: Bytes) -> Self {
         match range_end.as_ref() {
             [] => Self::Key(key),
@@ -59,7 +60,7 @@ impl Interval {
         }
     }
 
-    /// As the revision log has it: an empty end is none.
+    /// Converts the bounds that the revision log stores, where an empty end means unbounded.
     pub(super) fn of_record(start: &[u8], end: &[u8]) -> Self {
         let [start, end] = [start, end].map(Bytes::copy_from_slice);
         if end.is_empty() {
@@ -94,7 +95,7 @@ impl Interval {
         }
     }
 
-    /// The first key behind all that may be contained; `None` when there is none.
+    /// Returns the exclusive end of the range, or `None` if it is unbounded.
     pub fn end(&self) -> Option<Bytes> {
         match self {
             Self::Key(key) => Some([key.as_ref(), &[0]].concat().into()),
@@ -119,34 +120,35 @@ impl Interval {
     }
 }
 
-/// One key as it stood at a revision.
+/// The state of one key at a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue {
-    /// Any bytes, but never none.
+    /// The key, which can be any bytes but is never empty.
     pub key: Bytes,
     /// Revision of the put that (re-)created it.
     pub create_revision: Revision,
     /// Revision of the last put.
     pub mod_revision: Revision,
-    /// Puts since the creation, counting that one.
+    /// The number of puts since the key was created, including the first one.
     pub version: i64,
-    /// The value; empty when only keys were asked for.
+    /// The value, which is empty if only keys were requested.
     pub value: Bytes,
-    /// The lease with which it ends.
+    /// The lease that the key is attached to, or 0 if there is none.
     pub lease: LeaseId,
 }
 
 /// The sort direction of a range result, as in etcd's `RangeRequest.SortOrder`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
-    /// Key order, unless another target is named: then ascending by it.
+    /// Returns keys in key order, or ascending by the sort target if that is not the key.
     #[default]
     None,
     /// Returns keys with the smallest sort target first.
     Ascend,
     /// Returns keys with the largest sort target first.
     Descend,
-    /// A number outside etcd's enumeration; refused by [`crate::validate`], in etcd's order.
+    /// A number outside etcd's enumeration. [`crate::validate`] rejects it, at the same point in
+    /// the checks as etcd.
     Unknown,
 }
 
@@ -164,7 +166,7 @@ pub enum SortTarget {
     Mod,
     /// Sorts by value, compared bytewise.
     Value,
-    /// A number outside etcd's enumeration; refused by [`crate::validate`].
+    /// A number outside etcd's enumeration. [`crate::validate`] rejects it.
     Unknown,
 }
 
@@ -197,23 +199,23 @@ impl SortTarget {
 /// Reads the keys of an interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeRequest {
-    /// Which keys.
+    /// The key range to read.
     pub interval: Interval,
-    /// At most so many keys; 0 or less: all.
+    /// The maximum number of keys to return. 0 or less means no limit.
     pub limit: i64,
-    /// At which revision; 0 or less: the newest (inside a txn only 0 is).
+    /// The revision to read at. 0 or less means the latest, but inside a transaction only 0 does.
     pub revision: Revision,
-    /// Order of the answer.
+    /// The sort direction of the response.
     pub sort_order: SortOrder,
-    /// What `sort_order` is about.
+    /// The field to sort by.
     pub sort_target: SortTarget,
-    /// Answered from local state, without asking a quorum. Ignored by the store itself.
+    /// Whether to serve the read from local state, without a quorum. The store itself ignores this.
     pub serializable: bool,
     /// Leave values out.
     pub keys_only: bool,
-    /// Only count.
+    /// Whether to return only the number of keys.
     pub count_only: bool,
-    /// Smallest modification revision to return; 0: no bound. The next three likewise.
+    /// The smallest mod revision to return. For this and the next three fields, 0 means no bound.
     pub min_mod_revision: Revision,
     /// Largest modification revision to return.
     pub max_mod_revision: Revision,
@@ -242,7 +244,8 @@ impl RangeRequest {
         }
     }
 
-    /// Least and greatest modification and creation that are asked for; 0 for no bound.
+    /// Returns the minimum and maximum mod revision, and then the same for the create revision. 0
+    /// means no bound.
     pub fn revision_bounds(&self) -> [Revision; 4] {
         [
             self.min_mod_revision,
@@ -252,7 +255,7 @@ impl RangeRequest {
         ]
     }
 
-    /// Whether keys are left out by their revisions.
+    /// Returns whether the request filters keys by their revisions.
     pub fn has_revision_bounds(&self) -> bool {
         self.revision_bounds().iter().any(|bound| bound.0 != 0)
     }
@@ -261,13 +264,13 @@ impl RangeRequest {
 /// The result of a [`RangeRequest`], as in etcd's `RangeResponse`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeResult {
-    /// The store's revision when it was read, also when an older one was asked for.
+    /// The store's revision at the time of the read, even if an older one was requested.
     pub revision: Revision,
     /// The matching key-value pairs in the requested order. Empty with `count_only`.
     pub kvs: Vec<KeyValue>,
-    /// Whether the limit cut something off.
+    /// Whether more keys matched than the limit allowed.
     pub more: bool,
-    /// Keys alive in the interval, independent of limit and filters.
+    /// The number of live keys in the range, regardless of the limit and filters.
     pub count: i64,
 }
 
@@ -278,7 +281,7 @@ pub struct Put {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// The lease to attach to; none detaches.
+    /// The lease to attach the key to. 0 detaches the key from its current lease.
     pub lease: LeaseId,
     /// Return the previous pair.
     pub prev_kv: bool,
@@ -289,7 +292,7 @@ pub struct Put {
 }
 
 impl Put {
-    /// Without a lease or any option.
+    /// Creates a put without a lease or any options.
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         Self {
             key: key.into(),
@@ -309,9 +312,9 @@ pub struct PutResult {
 /// Deletes the keys of an interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteRange {
-    /// Which keys are to go.
+    /// The key range to delete.
     pub interval: Interval,
-    /// Return what they held.
+    /// Whether to return the deleted key-value pairs.
     pub prev_kv: bool,
 }
 
@@ -320,34 +323,35 @@ pub struct DeleteRange {
 pub struct DeleteRangeResult {
     /// The number of keys that were deleted.
     pub deleted: i64,
-    /// What they held, in key order, if asked for.
+    /// The deleted key-value pairs in key order, if they were requested.
     pub prev_kvs: Vec<KeyValue>,
 }
 
-/// Compares, then one of two lists of operations.
+/// A transaction, whose compares select one of two lists of operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
     /// All must hold for `success` to run.
     pub compare: Vec<Compare>,
     /// Run in order if all compares hold.
     pub success: Vec<TxnOp>,
-    /// Run in order if one does not.
+    /// The operations that run, in order, if any compare fails.
     pub failure: Vec<TxnOp>,
 }
 
 /// A condition on every key of an interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compare {
-    /// Which keys; an empty interval behaves like one missing key.
+    /// The keys to compare. A range without keys behaves like one missing key.
     pub interval: Interval,
-    /// What of the key, and the operand. An operand of another kind than the target is read as 0
-    /// or empty: whoever decodes the wire puts that in.
+    /// The field to compare, and the operand. If a request's operand has another type than its
+    /// target, the wire decoder substitutes 0 or an empty value.
     pub target: CompareTarget,
-    /// How the key must stand to the operand.
+    /// The required relation between the key's field and the operand.
     pub result: CompareResult,
 }
 
-/// What a [`Compare`] looks at, with its operand. A missing key has 0 everywhere and no value.
+/// The field that a [`Compare`] tests, with its operand. A missing key has no value, and all of its
+/// numeric fields are 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// Compares the number of puts since the key was created, including the first one.
@@ -380,7 +384,7 @@ pub enum CompareResult {
 }
 
 impl CompareResult {
-    /// By its number in etcd's messages.
+    /// Converts etcd's protobuf enum number. An undefined number becomes `Unknown`.
     pub fn from_wire(number: i32) -> Self {
         match number {
             0 => Self::Equal,
@@ -401,13 +405,13 @@ pub enum TxnOp {
     Put(Put),
     /// Deletes all keys in a key range.
     DeleteRange(DeleteRange),
-    /// A transaction within: its compares see the state before the outermost one.
+    /// A nested transaction. Its compares see the state before the outermost transaction.
     Txn(Txn),
-    /// A request without content, which is refused.
+    /// An operation without a request, which is rejected.
     Empty,
 }
 
-/// What a [`Txn`] has done.
+/// The result of a [`Txn`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnResult {
     /// Whether all compares held.
@@ -416,11 +420,11 @@ pub struct TxnResult {
     pub responses: Vec<TxnOpResult>,
 }
 
-/// Answer to one [`TxnOp`]. `revision` is that of its header: the revision before the txn, one
-/// more as soon as the txn has changed something.
+/// The response to one [`TxnOp`]. Its header `revision` is the revision before the transaction,
+/// plus one once the transaction has changed something.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnOpResult {
-    /// Of a range; the header's revision is in it.
+    /// The response to a [`TxnOp::Range`], which includes its header revision.
     Range(RangeResult),
     /// The response to a [`TxnOp::Put`].
     Put {
@@ -436,13 +440,13 @@ pub enum TxnOpResult {
         /// The number of deleted keys and, if requested, their previous key-value pairs.
         result: DeleteRangeResult,
     },
-    /// Of a txn within; its header carries revision 0.
+    /// The response to a nested transaction. Its header has revision 0.
     Txn(TxnResult),
 }
 
 impl Txn {
-    /// Whether it may be answered without a log entry: every operation of both branches is a
-    /// plain range. A txn within makes it a write even if that only reads.
+    /// Returns whether the transaction can be served without a log entry, because both branches
+    /// have only ranges. A nested transaction counts as a write, even if it only reads.
     pub fn is_read_only(&self) -> bool {
         self.ops().all(|op| matches!(op, TxnOp::Range(_)))
     }

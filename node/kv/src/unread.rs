@@ -17,7 +17,8 @@ use bytes::Bytes;
 use quorate_storage::revision_log::Pin;
 use std::sync::Arc;
 
-/// Stands for a whole list of pairs in an outline. No stored pair has this version.
+/// Replaces a list of pairs in a response that has not been read yet. No stored pair has this
+/// version.
 pub const PLACEHOLDER: KeyValue = KeyValue {
     key: Bytes::new(),
     create_revision: Revision(0),
@@ -41,7 +42,7 @@ pub(super) struct Read {
 /// A response, and the reads that complete it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unread {
-    /// Every range in it takes the next read, and so does every [`PLACEHOLDER`].
+    /// The response without its pairs. Each range and each [`PLACEHOLDER`] consumes the next read.
     outline: TxnOpResult,
     reads: Vec<Read>,
     pin: Arc<ResponsePin>,

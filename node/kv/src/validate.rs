@@ -42,7 +42,7 @@ pub fn delete_range(request: &DeleteRange) -> Result<(), Error> {
 /// Checks a transaction against `ops_max` (`--max-txn-ops`).
 pub fn txn(request: &Txn, ops_max: usize) -> Result<(), Error> {
     txn_shape(request, ops_max, TXN_DEPTH_MAX)?;
-    // The two branches exclude each other, so each is looked at alone.
+    // Only one of the two branches runs, so each is checked separately.
     written(&request.success)?;
     written(&request.failure)?;
     Ok(())
@@ -56,8 +56,8 @@ fn interval(interval: &Interval) -> Result<(), Error> {
     }
 }
 
-/// Counts and fields. A nested txn has the budget that the widest list of its parent leaves;
-/// siblings do not share it.
+/// Checks the operation counts and the fields. A nested transaction gets `ops_max` minus the length
+/// of its parent's longest list. Siblings each get that full budget.
 fn txn_shape(request: &Txn, ops_max: usize, depth_left: usize) -> Result<(), Error> {
     let widest = request
         .compare
@@ -82,17 +82,17 @@ fn txn_shape(request: &Txn, ops_max: usize, depth_left: usize) -> Result<(), Err
     Ok(())
 }
 
-/// What a branch may change, for its parent to compare with the rest.
+/// The keys that a branch may change, which its parent checks against its other operations.
 struct Written<'a> {
     puts: BTreeSet<&'a [u8]>,
     deletes: IntervalSet,
 }
 
-/// Refuses two puts of one key and a put inside a deleted interval, within one branch.
+/// Rejects two puts of one key, or a put inside a deleted range, within one branch.
 ///
-/// The scope is etcd's: all deletes of this level come first, then nested transactions in order,
-/// then the puts of this level. So a nested put before a sibling's nested delete goes unnoticed,
-/// and then simply runs in order.
+/// The order is etcd's: the deletes of this level, then the nested transactions in order, and then
+/// the puts of this level. A nested put that precedes a sibling's nested delete is therefore not
+/// detected, and both run in order.
 fn written(branch: &[TxnOp]) -> Result<Written<'_>, Error> {
     let mut all = Written {
         puts: BTreeSet::new(),
@@ -100,7 +100,7 @@ fn written(branch: &[TxnOp]) -> Result<Written<'_>, Error> {
     };
     for op in branch {
         match op {
-            // etcd reads the end of one zero byte as a bound here and finds the interval empty.
+            // Here etcd treats an end of one zero byte as a literal bound, so the range is empty.
             TxnOp::DeleteRange(DeleteRange {
                 interval: Interval::From(_),
                 ..

@@ -10,7 +10,7 @@ pub(super) enum View {
     At(i64),
     /// The state inside a revision, before its write with this sub-revision.
     Before(i64, u32),
-    /// What the writer itself sees: everything in the index, also of its unfinished command.
+    /// The writer's view, which has everything in the index, including its unfinished command.
     Own,
 }
 
@@ -61,7 +61,8 @@ pub(super) struct Walk<'a> {
     interval: &'a Interval,
     view: View,
     direction: Direction,
-    /// Forward: the next key is at or after it. Backward: before it; none is the very end.
+    /// The position at which to continue. Going forward, it is an inclusive lower bound. Going
+    /// backward, it is an exclusive upper bound, and `None` means the end of the index.
     next: Option<Vec<u8>>,
     done: bool,
 }
@@ -86,7 +87,7 @@ impl<'a> Walk<'a> {
         self.done
     }
 
-    /// Hands the keys of one chunk to `found`, which ends the whole walk by breaking.
+    /// Passes the keys of one chunk to `found`. If `found` breaks, the whole walk ends.
     pub(super) fn step(
         &mut self,
         state: &State,
@@ -102,7 +103,7 @@ impl<'a> Walk<'a> {
         let want = Want::LiveSince(self.view.oldest_revision());
         let from = self.next.take();
         let mut left = CHUNK_ENTRIES;
-        // Without a break from within, the visit came to the end.
+        // The walk is done, unless the visitor below stops at the end of the chunk.
         self.done = true;
         let mut visit = |entry: Entry<'_>| {
             if !self.interval.contains(entry.key()) {
@@ -132,7 +133,7 @@ impl<'a> Walk<'a> {
         if self.direction == Direction::Backward
             && let Some(next) = &mut self.next
         {
-            // `next` itself has not been looked at; the next chunk begins before its successor.
+            // `next` has not been visited and the bound is exclusive, so use its successor.
             next.push(0);
         }
     }

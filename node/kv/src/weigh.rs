@@ -13,7 +13,7 @@ use super::types::{DeleteRange, Interval, Put, RangeRequest, SortTarget, Txn, Tx
 use super::walk::{View, Walk};
 use std::ops::ControlFlow;
 
-/// Memory that a key takes in an answer besides its record.
+/// The memory that a key takes in a response in addition to its record, in bytes.
 const KEY_BYTES: u64 = 128;
 
 /// The estimated cost of building the response to a request.
@@ -42,14 +42,14 @@ impl Weight {
     }
 }
 
-/// A request whose answer has keys in it.
+/// A request whose response can contain keys.
 pub trait Reads: Clone + Send + 'static {
-    /// Adds what this request takes to `weight`, until that is beyond `enough`.
+    /// Adds the cost of this request to `weight`. Counting stops once `weight` exceeds `enough`.
     fn weigh(&self, reader: &Reader, weight: &mut Weight, enough: Weight);
 }
 
 impl Reader {
-    /// What answering `request` takes; counting ends soon after it is beyond `enough`.
+    /// Estimates the cost of serving `request`. Counting stops soon after it exceeds `enough`.
     pub fn weigh(&self, request: &impl Reads, enough: Weight) -> Weight {
         let mut weight = Weight::default();
         request.weigh(self, &mut weight, enough);
@@ -59,7 +59,7 @@ impl Reader {
 
 impl Reads for RangeRequest {
     fn weigh(&self, reader: &Reader, weight: &mut Weight, enough: Weight) {
-        // A revision that cannot be read is refused when it is read.
+        // An unreadable revision costs nothing here. The read itself rejects it.
         let revision = reader.shared.state.read().resolve(self.revision.0);
         if let Ok(revision) = revision {
             weigh_range(
@@ -99,7 +99,7 @@ pub(super) fn weigh_range(
         return;
     }
     let (plan, by_key) = (Plan::of(request), request.sort_target == SortTarget::Key);
-    // Of a sorted response, no more is held than its selection.
+    // A sorted response holds at most its selection: twice the limit plus some slack.
     let selection = plan
         .limit
         .map(|limit| limit.saturating_mul(2).saturating_add(SELECTION_SLACK));

@@ -64,7 +64,7 @@ fn permit(key: impl Into<Bytes>, writes: bool) -> Op {
     Op::Auth(AuthOp::Permit { role, permission })
 }
 
-/// Sizes, not operations, because proptest prints the input of a failure.
+/// Describes an operation by its size, because proptest prints the input of a failed case.
 #[derive(Clone, Copy, Debug)]
 enum Shape {
     Value(usize),

@@ -26,7 +26,7 @@ pub fn open(directory: &Path) -> Store {
     store
 }
 
-/// Applies a command as the next entry, and returns what it answers.
+/// Applies a command as the next entry, and returns its response.
 fn apply(store: &mut Store, op: Op) -> Response {
     let counter = store.applied().index.0 + 1;
     let entry = EntryId {
@@ -59,7 +59,7 @@ fn count(store: &Store, revision: i64) -> i64 {
     found.expect("no trouble in a test").count
 }
 
-/// Makes all of it durable, and opens it again as after a crash.
+/// Makes the store durable, and reopens it as after a crash.
 fn restart(store: Store, directory: &Path) -> Store {
     store.log().allow_durable(store.applied().index);
     while store.log().flush_step().expect("a good disk") == Flushed::Worked {}

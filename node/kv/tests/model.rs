@@ -10,16 +10,16 @@ use quorate_kv::{
 };
 use std::collections::BTreeMap;
 
-/// A version: the pair, or none for a deletion.
+/// The versions of a key: each revision with its pair, or `None` for a deletion.
 type Versions = Vec<(i64, Option<KeyValue>)>;
 
 /// The whole state.
 #[derive(Clone, Debug)]
 pub struct Model {
     keys: BTreeMap<Vec<u8>, Versions>,
-    /// As the store's.
+    /// The current revision.
     pub revision: i64,
-    /// As the store's; -1 before the first compaction.
+    /// The compacted revision, or -1 before the first compaction.
     pub compacted: i64,
     /// The revision that writes go to while a command runs.
     writing: Option<i64>,
@@ -59,7 +59,7 @@ impl Model {
         keys.filter_map(|key| self.get(key, revision)).collect()
     }
 
-    /// The newest state, unfinished writes included.
+    /// Returns the latest revision, including the writes of the running command.
     fn now(&self) -> i64 {
         self.writing.unwrap_or(self.revision)
     }
@@ -163,10 +163,10 @@ impl Model {
         }
     }
 
-    /// A range as a request of its own.
+    /// Executes a range request outside a transaction.
     ///
     /// # Errors
-    /// Revisions compacted or not reached.
+    /// If the revision is compacted or in the future.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         let wanted = request.revision.0;
         if wanted > self.revision {
@@ -316,7 +316,7 @@ impl Model {
     }
 
     fn holds_for(&self, compare: &Compare, kv: &KeyValue) -> bool {
-        // How far left is from right.
+        // The sign of `order` tells how the key's field compares with the operand.
         let order = match &compare.target {
             CompareTarget::Version(version) => kv.version - version,
             CompareTarget::Create(revision) => kv.create_revision.0 - revision.0,

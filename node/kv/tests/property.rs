@@ -15,15 +15,15 @@ use quorate_storage::revision_log::{Flushed, Options, Record};
 use std::sync::Arc;
 use tempfile::TempDir;
 
-/// One step of a history.
+/// One step of a test run.
 #[derive(Clone, Debug)]
 enum Step {
     Apply(Op),
     Range(RangeRequest),
     Read(Txn),
-    /// Compact so far behind the newest revision.
+    /// Compacts at this many revisions before the latest one.
     Compact(i64),
-    /// One step of the background half.
+    /// Runs the background phase of compaction.
     Prune,
     Restart,
     /// Export, change the old store, and continue with a new store from that export.
@@ -36,7 +36,7 @@ fn keys() -> impl Strategy<Value = Bytes> {
             .prop_map(Bytes::from),
         1 => prop::sample::select(vec![vec![0u8], vec![0xff], vec![b'a', 0xff], vec![b'a', 0]])
             .prop_map(Bytes::from),
-        // Enough of them that walks take several chunks.
+        // These keys are numerous enough that a scan takes several chunks.
         3 => (0..400u32).prop_map(|n| Bytes::from(format!("many/{n:03}"))),
     ]
 }
@@ -80,7 +80,7 @@ fn deletes() -> impl Strategy<Value = DeleteRange> {
     (intervals(), any::<bool>()).prop_map(|(interval, prev_kv)| DeleteRange { interval, prev_kv })
 }
 
-/// Mostly off, else a revision that may exist.
+/// Generates a revision bound, which is usually 0 (no bound).
 fn bounds() -> impl Strategy<Value = Revision> {
     prop_oneof![4 => Just(0), 1 => 0..60i64].prop_map(Revision)
 }
@@ -129,8 +129,8 @@ fn txns() -> impl Strategy<Value = Txn> {
         4 => puts().prop_map(TxnOp::Put),
         2 => deletes().prop_map(TxnOp::DeleteRange),
     ];
-    // Unlike a server we also apply what static validation refuses: put and delete of one key in
-    // any order must simply run in order.
+    // Unlike the server, this test also applies transactions that validation rejects. A put and a
+    // delete of the same key must then run in order.
     let op = leaf.prop_recursive(2, 8, 3, |inner| {
         let branch = || prop::collection::vec(inner.clone(), 0..3);
         (prop::collection::vec(compares(), 0..2), branch(), branch()).prop_map(
@@ -302,7 +302,7 @@ impl Subject {
     }
 }
 
-/// Reads a response at once and in small pieces, which must give the same.
+/// Reads a response both whole and in small pieces, and checks that the results match.
 fn read_both_ways(unread: Unread) -> TxnOpResult {
     fn fill(result: &mut TxnOpResult, next: &mut dyn FnMut() -> Vec<KeyValue>) {
         match result {
@@ -338,7 +338,7 @@ fn read_both_ways(unread: Unread) -> TxnOpResult {
     outline
 }
 
-/// Reads the events of a revision at once and in small pieces, which must give the same.
+/// Reads a revision's events both whole and in small pieces, and checks that the results match.
 fn compare_events(reader: &Reader, revision: i64) {
     let (mut cursor, all) = (
         reader
@@ -407,7 +407,7 @@ fn compare_pages(subject: &mut Subject, model: &Model, revision: i64, limit: i64
 
 fn run(steps: &[Step]) {
     let (mut subject, mut model) = (Subject::new(), Model::default());
-    // Something to walk through from the beginning.
+    // Start with many keys, so that even the first scans have work to do.
     let put = |n| {
         let key = Bytes::from(format!("many/{n:03}"));
         TxnOp::Put(Put {
@@ -424,7 +424,7 @@ fn run(steps: &[Step]) {
         match step {
             Step::Apply(op) => assert_eq!(subject.apply(op), model.apply(op), "{op:?}"),
             Step::Range(request) => {
-                // Revisions are drawn small; the interesting ones are the newest.
+                // The generated revisions are small. Shift them toward the latest ones.
                 let mut request = request.clone();
                 if request.revision.0 > 0 {
                     request.revision.0 += model.revision - 35;
@@ -505,7 +505,7 @@ proptest! {
         let mut bad = whole.clone();
         let at = flip.0.index(bad.len());
         bad[at] ^= flip.1;
-        // Whatever it says, it must say the same again.
+        // If the damaged bytes decode, the command must survive a round trip.
         if let Ok(command) = Command::decode(&Bytes::from(bad)) {
             let again = command.encode();
             prop_assert_eq!(Command::decode(&Bytes::from_owner(again)), Ok(command));

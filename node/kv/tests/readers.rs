@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tempfile::TempDir;
 
-/// More than a reader looks at in one hold of the lock, several times over.
+/// Several times the number of keys that a reader scans before it releases the lock.
 const KEYS: usize = 1_500;
 const ROUNDS: u64 = 60;
 
@@ -65,8 +65,7 @@ impl Writer {
         )
     }
 
-    /// Gives all keys one new value, in one transaction. The range in its middle makes the writer
-    /// give the lock back while half of it is written.
+    /// Gives all keys a new value in one transaction, which has a range request in its middle.
     fn write_all(&mut self, value: u64) -> Revision {
         let mut success: Vec<TxnOp> = (0..KEYS).map(|n| put(n, value)).collect();
         let mut middle = RangeRequest::new(Interval::prefix(Bytes::from("k")));
@@ -93,7 +92,7 @@ fn everything() -> RangeRequest {
     RangeRequest::new(Interval::prefix(Bytes::from("k")))
 }
 
-/// Lists in several ways; every list must be one state.
+/// Lists the keys in one of several ways, and checks that the result shows a single revision.
 fn check_lists(reader: &Reader, turn: usize) {
     let mut request = everything();
     match turn % 4 {
@@ -146,7 +145,7 @@ fn a_long_list_is_one_state_while_the_writer_and_compaction_go_on() {
             }
         });
         let mut round = 0;
-        // Until there was enough of both sides.
+        // Continue until both the writer and the readers have completed enough rounds.
         while round < ROUNDS || lists.load(Ordering::Relaxed) < ROUNDS {
             round += 1;
             let revision = writer.write_all(round);
@@ -155,7 +154,7 @@ fn a_long_list_is_one_state_while_the_writer_and_compaction_go_on() {
                 physical: false,
             }));
             if round % 8 == 0 {
-                // Many chunks too: readers see all of it or nothing.
+                // The deletion covers many chunks too. Readers must see all of it or none.
                 let interval = Interval::prefix(Bytes::from("k"));
                 let delete = DeleteRange {
                     interval,
@@ -232,7 +231,7 @@ fn a_txn_may_look_at_every_key_but_not_over_and_over() {
         change(&mut request);
         TxnOp::Range(request)
     };
-    // Compares and ranges, the newest revision and an earlier one, also where all are gone since.
+    // Test compares and ranges at the latest and an earlier revision, also after deleting the keys.
     let compares = |count| Txn {
         compare: (0..count).map(|_| compare()).collect(),
         ..Txn::default()
@@ -313,7 +312,7 @@ fn a_response_delays_pruning_until_it_expires() {
 #[test]
 fn equal_commands_give_equal_digests_and_other_commands_others() {
     let (mut one, mut two) = (Writer::new(), Writer::new());
-    // Who asked is no part of the state, and whether answers are wanted neither.
+    // The state must not depend on which member builds the responses.
     two.store.answer_only(99);
     for round in 0..3 {
         one.write_all(round);

@@ -40,7 +40,7 @@ type Outcome<T> = Result<T, Box<dyn StdError>>;
 /// A store in a directory of its own.
 struct Runner {
     directory: TempDir,
-    /// None only while it restarts.
+    /// It is `None` only during a restart.
     store: Option<Store>,
     index: u64,
     ops_max: usize,
@@ -218,7 +218,7 @@ impl Runner {
         })
     }
 
-    /// `clock`, `at` and `history`.
+    /// Runs the script commands `clock`, `at` and `history`.
     fn provenance(&mut self, name: &str, rest: &[String]) -> Outcome<String> {
         Ok(match name {
             "clock" => {
@@ -258,7 +258,7 @@ impl Runner {
         })
     }
 
-    /// As the server does: what only reads takes no log entry.
+    /// Runs a transaction. As in the server, a read-only one needs no log entry.
     fn txn(&mut self, txn: &Txn) -> String {
         if let Err(error) = validate::txn(txn, self.ops_max) {
             return format!("refused: {error}\n");
@@ -488,7 +488,7 @@ fn parse_compare(words: &[String]) -> Outcome<Compare> {
     })
 }
 
-/// The interval at the front, and the words that say something else.
+/// Parses the key range at the start of `words`, and returns it with the remaining words.
 fn parse_interval(words: &[String]) -> Outcome<(Interval, Vec<&str>)> {
     let key = bytes(words.first().ok_or("a key is missing")?);
     let mut interval = Interval::Key(key.clone());
@@ -691,7 +691,7 @@ fn show_applied(applied: &Applied) -> String {
     }
 }
 
-/// The name of every refusal is printed, so each can stand in a script.
+/// Scripts print error messages, so each must fit into a line of script output.
 #[test]
 fn every_refusal_reads_as_a_sentence_without_a_full_stop() {
     for error in [Error::KeyNotProvided, Error::NoSpace, Error::TooManyOps] {

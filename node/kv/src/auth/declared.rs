@@ -9,7 +9,7 @@ use crate::types::Interval;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// What is `None` is left to clients.
+/// The desired auth state. A field that is `None` is not enforced, so clients may change it.
 #[derive(Clone, Default)]
 #[cfg_attr(test, derive(Debug))]
 pub struct Declared {
@@ -34,7 +34,8 @@ pub struct DeclaredUser {
 }
 
 impl Declared {
-    /// Every password with its user: they are hashed before [`Auth::changes_to`] compares them.
+    /// Returns each password with its user name, so that the caller can hash it before
+    /// [`Auth::changes_to`] compares it.
     pub fn passwords(&mut self) -> impl Iterator<Item = (&str, &mut String)> {
         let users = self.users.iter_mut().flatten();
         let users = users.filter_map(|(name, user)| Some((name.as_str(), user.password.as_mut()?)));
@@ -43,13 +44,13 @@ impl Declared {
 }
 
 impl Auth {
-    /// The commands that make this what is declared, whose passwords are hashes.
+    /// Returns the commands that turn this state into `declared`, whose passwords must be hashed.
     pub fn changes_to(&self, declared: &Declared) -> Vec<AuthOp> {
         let (mut takes, mut gives) = (Vec::new(), Vec::new());
         if self.status.enabled && !declared.enabled {
             takes.push(AuthOp::Disable);
         }
-        // Roles come before the users who get them, and go after those who have them.
+        // Roles are added before they are granted, and deleted after they are revoked.
         let mut ends = Vec::new();
         if let Some(roles) = &declared.roles {
             for (role, permissions) in roles {
@@ -117,7 +118,8 @@ impl Auth {
                 takes.extend(changed.map(|hash| AuthOp::SetPassword { user: user(), hash }));
                 &is.roles
             }
-            // Whether a user has a password is settled when it is added.
+            // Whether a user has a password is fixed at creation, so changing that recreates the
+            // user.
             is => {
                 takes.extend(is.ok().map(|_| AuthOp::DeleteUser { user: user() }));
                 gives.push(AuthOp::AddUser { user: user(), hash });
@@ -152,7 +154,7 @@ pub fn merged(permissions: &[Permission]) -> Vec<Permission> {
     merged
 }
 
-/// For people, and without hashes.
+/// Describes the change in readable form, without password hashes.
 impl fmt::Display for AuthOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -300,7 +302,7 @@ mod tests {
             let auth = after(auth, &changes);
             assert_is(&auth, &last);
             prop_assert_eq!(auth.changes_to(&last), []);
-            // What is not declared stays.
+            // Users and roles stay unchanged if the declaration omits them.
             let enabled = last.enabled;
             prop_assert_eq!(auth.changes_to(&Declared { enabled, ..Declared::default() }), []);
         }

@@ -27,7 +27,7 @@ pub struct Auth {
     /// Whether auth is enabled, and the current auth revision.
     pub status: AuthStatus,
     users: BTreeMap<String, Account>,
-    /// Permissions in the order of their first keys.
+    /// The permissions of each role, sorted by start key.
     pub roles: BTreeMap<String, Arc<Vec<Permission>>>,
 }
 
@@ -130,7 +130,7 @@ impl Auth {
         Row::Role(name.to_owned())
     }
 
-    /// What a command makes of this, and the rows that differ beside the status.
+    /// Returns the state after a command, and the changed rows other than the status row.
     pub(super) fn changed(
         &self,
         op: &AuthOp,
@@ -145,7 +145,7 @@ impl Auth {
             !(locks_root_out && self.status.enabled),
             AuthError::InvalidChange,
         )?;
-        // Without the merged rights.
+        // Copy the state without the cached permissions, which the command may invalidate.
         let mut next = Self {
             status: self.status,
             users: BTreeMap::new(),

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub struct SessionTime {
     /// The monotonic clock, by which tokens expire.
     pub monotonic_ms: u64,
-    /// The cluster's time, which tells the age of a login that is applied late.
+    /// The cluster's time, which gives the age of a login that is applied late.
     pub unix_ms: u64,
 }
 
@@ -20,7 +20,7 @@ pub struct SessionTime {
 pub struct Sessions {
     /// Each login with the monotonic time at which it expires.
     logins: BTreeMap<TokenDigest, (Login, u64)>,
-    /// How many were left when the expired ones were last removed.
+    /// The number of logins that remained after expired ones were last removed.
     kept: usize,
 }
 

@@ -8,10 +8,10 @@ use std::sync::Arc;
 /// The user that must exist while auth is on, and the role that may do everything.
 pub const ROOT: &str = "root";
 
-/// SHA-256 of a token. The token itself reaches no log.
+/// The SHA-256 digest of a token. The token itself is never written to a log.
 pub type TokenDigest = [u8; 32];
 
-/// Who a caller has proved to be.
+/// The authenticated identity of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
     /// The name of the authenticated user.
@@ -23,9 +23,9 @@ pub struct Credentials {
 /// A user's stored password hash and roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// By bcrypt; `None` for a user who has only a certificate.
+    /// The bcrypt hash of the password, or `None` for a user that has only a certificate.
     pub hash: Option<String>,
-    /// The auth revision that set the password. Older tokens are void.
+    /// The auth revision that set the password. Older tokens are invalid.
     pub since: u64,
     /// The names of the roles granted to the user.
     pub roles: BTreeSet<String>,
@@ -47,9 +47,9 @@ pub struct Permission {
 pub struct AuthStatus {
     /// Whether requests are checked against users and roles.
     pub enabled: bool,
-    /// Counts the changes, as etcd does.
+    /// The auth revision, which counts changes to the auth state as in etcd.
     pub revision: u64,
-    /// The revision that last switched auth off. Older tokens are void.
+    /// The auth revision that last disabled auth. Older tokens are invalid.
     pub since: u64,
 }
 
@@ -136,7 +136,7 @@ pub struct Login {
     pub token: TokenDigest,
     /// The user that the token authenticates, and the auth revision of the login.
     pub credentials: Credentials,
-    /// How long it lasts without being used.
+    /// The time after which an unused token expires, in milliseconds.
     pub ttl_ms: u64,
 }
 
@@ -163,7 +163,7 @@ pub enum AuthError {
     RootUserMissing,
     /// Auth cannot be enabled because the `root` user lacks the `root` role.
     RootRoleMissing,
-    /// It would lock root out, or its interval is empty.
+    /// The change would lock root out, or the permission's key range is empty.
     InvalidChange,
     /// The user or role would exceed its size limit.
     TooLarge,

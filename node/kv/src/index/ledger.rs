@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// No sum is zero.
+    /// The totals for each keyspace name. An entry is removed when its totals reach zero.
     sums: BTreeMap<Box<[u8]>, Footprint>,
-    /// The prefix that each range deletion was charged to, and its bytes, by its revision.
+    /// For the revision of each range deletion, the prefix that was charged and the record's size.
     deletions: BTreeMap<(i64, u32), (Vec<u8>, u32)>,
 }
 

@@ -36,20 +36,20 @@ use std::ops::ControlFlow;
 use tree::Tree;
 pub use tree::{Piece, Survey, Want};
 
-/// One version of a key. 40 bytes: there may be very many.
+/// One version of a key. It is kept to 40 bytes, because there can be very many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
     pub main: i64,
     /// Revision of the put that (re-)created the key; 0 for a deletion.
     pub create: i64,
-    /// Puts since the creation; 0 marks a deletion.
+    /// The number of puts since the key was created, or 0 for a deletion.
     pub version: i64,
     pub sub: u32,
     pub location: Location,
 }
 
 impl Version {
-    /// The end of a key.
+    /// Creates a tombstone.
     pub fn deletion(main: i64, sub: u32, location: Location) -> Self {
         Self {
             main,
@@ -70,8 +70,8 @@ impl Version {
 struct Versions {
     key: Box<[u8]>,
     latest: Version,
-    /// Versions before `latest`, oldest first. Boxed: most keys have none, and 8 bytes are less
-    /// than 24.
+    /// The versions before `latest`, oldest first. Most keys have none, so the list is boxed to
+    /// take 8 bytes instead of 24.
     #[expect(
         clippy::box_collection,
         reason = "8 bytes in a million keys instead of 24"
@@ -83,7 +83,7 @@ struct Versions {
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     versions: &'a Versions,
-    /// Ended the key after its latest version, and is not written there yet.
+    /// A range deletion that follows the key's latest version and has not been pushed down to it.
     deletion: Option<&'a Version>,
 }
 
@@ -93,13 +93,13 @@ impl<'a> Entry<'a> {
         Self { versions, deletion }
     }
 
-    /// The key.
+    /// Returns the key.
     #[must_use]
     pub fn key(self) -> &'a [u8] {
         &self.versions.key
     }
 
-    /// The newest version, be it a deletion.
+    /// Returns the latest version, which may be a tombstone.
     #[must_use]
     pub fn latest(self) -> &'a Version {
         self.deletion.unwrap_or(&self.versions.latest)
@@ -111,7 +111,7 @@ impl<'a> Entry<'a> {
         !self.latest().is_deletion()
     }
 
-    /// The version in force at main revision `revision`, unless the key did not exist then.
+    /// Returns the version that is visible at main revision `revision`, if the key existed then.
     #[must_use]
     pub fn at(self, revision: i64) -> Option<&'a Version> {
         let found = if self.latest().main <= revision {
@@ -148,7 +148,8 @@ impl<'a> Entry<'a> {
         is_needed(last, self.since(compacted).next(), compacted).then_some(last)
     }
 
-    /// Bytes that a compaction at `revision` keeps only to name the keys of a deleted interval.
+    /// Returns the bytes that a compaction at `revision` keeps only to identify the keys of a range
+    /// deletion.
     pub fn spared_bytes(self, revision: i64) -> u64 {
         let next = self.since(revision).next();
         let is_spared =
@@ -160,7 +161,8 @@ impl<'a> Entry<'a> {
     /// Whether a compaction at `revision` removes something.
     #[must_use]
     pub fn is_prunable(self, revision: i64) -> bool {
-        // What comes first decides: if it stays, it is in force at `revision` or later than it.
+        // If the oldest version stays, it is visible at `revision` or newer, so all others stay
+        // too.
         let mut versions = self.versions();
         let first = versions.next();
         first.is_some_and(|first| !is_needed(first, versions.next(), revision))
@@ -199,14 +201,14 @@ impl Versions {
             last.0,
             last.1
         );
-        // Many keys are changed once and deleted, or deleted at once: no room beyond that yet.
+        // Many keys only ever get one or two more versions, so start with the smallest capacity.
         self.older
             .get_or_insert_with(|| Box::new(Vec::with_capacity(1)))
             .push(self.latest);
         self.latest = version;
     }
 
-    /// Ends the key, if it lives.
+    /// Appends the tombstone, unless the key is already deleted.
     fn delete(&mut self, deletion: &Version) {
         if self.is_alive() {
             self.push(*deletion);
@@ -224,11 +226,11 @@ impl Versions {
         older.get_mut(at)
     }
 
-    /// Removes what a compaction at `revision` does not keep; true if nothing is left.
+    /// Removes the versions that a compaction at `revision` discards. Returns true if none remain.
     fn prune(&mut self, revision: i64, removed: &mut impl FnMut(&Version)) -> bool {
         let latest = self.latest;
         if let Some(older) = self.older.as_deref_mut() {
-            // `retain` hands the versions over in order; the one behind each decides.
+            // `retain` visits the versions in order. Whether one is kept depends on its successor.
             let next: Vec<Version> = older.iter().skip(1).copied().chain([latest]).collect();
             let mut next = next.iter();
             older.retain(|version| {
@@ -244,7 +246,7 @@ impl Versions {
                 older.shrink_to_fit();
             }
         }
-        // A deletion below the compaction is the newest of its key only if nothing follows it.
+        // If only a tombstone below the compacted revision remains, the whole key is removed.
         let empty = self.older.is_none() && !is_needed(&latest, None, revision);
         if empty {
             removed(&latest);
@@ -255,15 +257,16 @@ impl Versions {
 
 /// Whether a compaction at `compacted` keeps a version that is followed by one at `next`.
 ///
-/// Everything at `compacted` or later stays, so that reads and watches from there see all of it,
-/// a deletion at exactly that revision included. Of what is older, only a version that is still
-/// in force at `compacted` stays.
+/// Every version at or after `compacted` stays, including a tombstone at exactly that revision, so
+/// that reads and watches from there are complete. An older version stays only if it is still
+/// visible at `compacted`.
 pub fn kept(version: &Version, next: Option<i64>, compacted: i64) -> bool {
     version.main >= compacted || !version.is_deletion() && next.is_none_or(|next| next > compacted)
 }
 
-/// Whether a compaction leaves a version in the index: one that is [`kept`], and what a deletion of
-/// its whole interval has ended at just that revision. The record of that does not name its keys.
+/// Returns whether a compaction leaves a version in the index. That is true if it is [`kept`], or
+/// if a range deletion removed its key at exactly `compacted`. The record of a range deletion does
+/// not list its keys, so they must stay in the index.
 fn is_needed(version: &Version, next: Option<&Version>, compacted: i64) -> bool {
     kept(version, next.map(|next| next.main), compacted)
         || next.is_some_and(|next| next.main == compacted && next.location == Location::SHARED)
@@ -272,8 +275,7 @@ fn is_needed(version: &Version, next: Option<&Version>, compacted: i64) -> bool 
 #[derive(Debug, Default)]
 pub struct Index {
     tree: Tree,
-    /// Deletions of whole intervals that are not compacted away, by main revision and place in it:
-    /// where their records lie.
+    /// The record location of each uncompacted range deletion, by main revision and sub-revision.
     deletions: BTreeMap<(i64, u32), Location>,
     /// The estimated memory of the keys, and of the versions that have a record.
     stored_bytes: u64,
@@ -288,12 +290,12 @@ impl Index {
             + self.ledger.owners() * OWNER_BYTES
     }
 
-    /// Returns what the keys under `keyspaces/NAME/` and their history take.
+    /// Returns the space that the keys under `keyspaces/NAME/` use, including their history.
     pub fn footprint(&self, name: &[u8]) -> Footprint {
         self.ledger.get(name)
     }
 
-    /// Keys that exist now.
+    /// Returns the number of keys that currently exist.
     pub fn live(&self) -> u64 {
         self.tree.live() as u64
     }
@@ -303,10 +305,10 @@ impl Index {
         self.tree.get(key)
     }
 
-    /// Adds a version of `key` that `make` makes from what there is; the version before.
+    /// Adds the version that `make` builds from the latest one of `key`. Returns that previous one.
     ///
     /// # Panics
-    /// If it is not newer than all others of the key: the writer has lost count of revisions.
+    /// If the new version is not newer than all others of the key, which is a bug in the writer.
     pub fn upsert(
         &mut self,
         key: &[u8],
@@ -325,8 +327,8 @@ impl Index {
         before
     }
 
-    /// Ends all keys that exist, from `start` on and before `end`. The record at `location` says so
-    /// for all of them.
+    /// Deletes all live keys from `start` up to but excluding `end`. The single record at
+    /// `location` covers all of them.
     pub fn delete(
         &mut self,
         start: &[u8],
@@ -341,13 +343,14 @@ impl Index {
             .add_deletion(start, (main, sub), location.disk_bytes());
     }
 
-    /// Where the record of a version lies.
+    /// Returns the location of a version's record.
     pub fn location(&self, version: &Version) -> Location {
         let deletion = self.deletions.get(&(version.main, version.sub));
         deletion.copied().unwrap_or(version.location)
     }
 
-    /// Removes what a compaction at `revision` does not keep of `key`, and tells where it lay.
+    /// Removes the versions of `key` that a compaction at `revision` discards, and appends their
+    /// locations to `removed`.
     pub fn prune(&mut self, key: &[u8], revision: i64, removed: &mut Vec<Location>) {
         let (mut disk_bytes, mut memory_bytes) = (0, 0);
         self.tree.edit(key, |versions| {
@@ -366,16 +369,16 @@ impl Index {
             .change(key, -disk_bytes, -memory_bytes.cast_signed());
     }
 
-    /// Forgets deletions of intervals once [`Index::prune`] has seen to all keys, and tells where
-    /// their records lay.
+    /// Removes the range deletions before `revision`, and returns the locations of their records.
+    /// Call it after [`Index::prune`] has processed all keys.
     pub fn prune_deletions(&mut self, revision: i64) -> impl Iterator<Item = Location> + use<> {
         self.ledger.prune_deletions(revision);
         let kept = self.deletions.split_off(&(revision, 0));
         std::mem::replace(&mut self.deletions, kept).into_values()
     }
 
-    /// Whether this version of `key`, or the deletion of an interval that begins with it, is still
-    /// here.
+    /// Returns whether the index still has this version of `key`, or a range deletion at this
+    /// revision.
     pub fn holds(&self, key: &[u8], main: i64, sub: u32) -> bool {
         let is_it = |version: &Version| (version.main, version.sub) == (main, sub);
         self.deletions.contains_key(&(main, sub))
@@ -389,7 +392,7 @@ impl Index {
             })
     }
 
-    /// Notes that the record of a version has moved; false if that version is gone.
+    /// Updates the location of a version's record. Returns false if the version was pruned.
     pub fn relocate(&mut self, key: &[u8], main: i64, sub: u32, location: Location) -> bool {
         if let Some(deletion) = self.deletions.get_mut(&(main, sub)) {
             *deletion = location;
@@ -408,15 +411,16 @@ impl Index {
         found
     }
 
-    /// Hands the entries at or after `from` to `visit` in order, until it breaks. With a `want`,
-    /// subtrees without such entries are skipped; single others may still come.
+    /// Passes the entries at or after `from` to `visit` in order, until it breaks. Subtrees with no
+    /// entry that matches `want` are skipped, but `visit` may still receive entries that do not
+    /// match.
     pub fn visit(
         &self,
         from: &[u8],
         want: Want,
         mut visit: impl FnMut(Entry<'_>) -> ControlFlow<()>,
     ) {
-        // Whether it ended early, the visitor knows.
+        // The result is not needed, because the visitor knows whether it stopped early.
         let _ = self.tree.visit(from, want, &mut visit);
     }
 
@@ -430,7 +434,7 @@ impl Index {
         let _ = self.tree.visit_back(before, want, &mut visit);
     }
 
-    /// Hands over the keys of an interval in order, until `take` breaks.
+    /// Passes the keys of a range to `take` in order, until it breaks.
     pub fn survey(
         &self,
         survey: Survey<'_>,

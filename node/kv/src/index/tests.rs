@@ -19,15 +19,15 @@ fn location(main: i64) -> Location {
 enum Change {
     Put,
     Delete,
-    /// All living keys from this one on: of those that begin with it, or before the one that comes
-    /// so many places later.
+    /// Deletes the live keys from this one on. `None` deletes those that have it as a prefix, and
+    /// `Some(n)` stops before the key that is `n` positions later.
     DeleteFrom(Option<usize>),
     Prune(i64),
     Move,
 }
 
 fn keys() -> impl Strategy<Value = Vec<u8>> {
-    // Few enough to meet often, many enough to split and merge inner nodes.
+    // There are few enough keys to repeat often, and enough to split and merge inner nodes.
     prop_oneof![
         (0..12_000u32).prop_map(|n| format!("k{n:05}").into_bytes()),
         (0..40u32).prop_map(|n| format!("k{n:05}").into_bytes()),
@@ -70,7 +70,7 @@ fn change(index: &mut Index, model: &mut Model, key: &[u8], main: i64, change: C
                 return;
             };
             let before: Vec<Version> = versions.clone();
-            // The newest at or before `at` stays unless it is a deletion before it.
+            // The latest version at or before `at` stays, unless it is a tombstone before `at`.
             let newest = before.iter().rposition(|v| v.main <= at);
             let ended_now = newest.filter(|newest| {
                 before[*newest].main == at && before[*newest].location == Location::SHARED
@@ -135,7 +135,7 @@ fn all(index: &Index, from: &[u8], want: Want) -> Vec<(Vec<u8>, Vec<Version>)> {
     found
 }
 
-/// Keys and their bytes at a revision, and how many keys were looked at for that.
+/// Returns the key count and bytes at a revision, and the number of keys that the survey visited.
 fn surveyed(index: &Index, from: &[u8], end: Option<&[u8]>, revision: i64) -> ([u64; 2], usize) {
     let survey = Survey {
         from,
@@ -304,7 +304,7 @@ proptest! {
     }
 }
 
-/// Ascending, descending and shuffled arrival, large enough for three levels.
+/// Inserts keys in ascending, descending and shuffled order, enough for three tree levels.
 #[test]
 fn many_keys_in_any_order_are_all_found_and_counted() {
     const KEYS: u64 = 20_000;
@@ -326,8 +326,8 @@ fn many_keys_in_any_order_are_all_found_and_counted() {
     }
 }
 
-/// Keys come and go at the left edge of inner nodes, where a bound that was ignored while its
-/// child was the first becomes one that counts when two inner nodes merge.
+/// Adds and removes keys at the left edge of inner nodes. The lower bound of a first child is
+/// ignored, but it starts to matter when two inner nodes merge.
 #[test]
 fn keys_below_an_old_bound_are_found_after_inner_nodes_merge() {
     const KEYS: u64 = 40_000;

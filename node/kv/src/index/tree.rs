@@ -19,10 +19,10 @@ use super::{Entry, Version, Versions};
 use heads::{Heads, KEYS_MAX};
 use std::ops::{AddAssign, ControlFlow, Sub};
 
-/// Keys of a leaf, at most.
+/// The maximum number of keys in a leaf.
 const LEAF_MAX: usize = KEYS_MAX;
 const INNER_MAX: usize = KEYS_MAX;
-/// Leaves grow by so many keys: little memory lies idle, and few growths are needed.
+/// A leaf's capacity grows by this many keys, which balances unused memory against reallocations.
 const LEAF_GROWTH: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,13 +41,13 @@ enum Node {
     Inner(Vec<Subtree>),
 }
 
-/// Keys, or how their numbers have changed.
+/// The key counts of a subtree, or a change to those counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Counts {
     all: isize,
     live: isize,
     stale: isize,
-    /// Of the records of the living ones.
+    /// The size of the live keys' records on disk.
     bytes: i64,
 }
 
@@ -86,15 +86,16 @@ impl Sub for Counts {
 
 #[derive(Debug)]
 struct Subtree {
-    /// At or below every key in it and above every key before it. Ignored for the first child.
+    /// The lower bound: at most every key in this subtree, and above every key in earlier ones. It
+    /// is ignored for the first child.
     low: Box<[u8]>,
     counts: Counts,
-    /// No version in it is of a later revision: from this one on, `counts` are what they are now.
+    /// No version in this subtree is newer than this revision, so `counts` is valid from it on.
     newest: i64,
-    /// Ended whatever lived in it; the node does not know yet. Nothing in it lives.
+    /// A deletion of all keys in this subtree that has not been pushed down to `node` yet.
     deletion: Option<Box<Version>>,
     node: Node,
-    /// Of the keys of a leaf, or of the lower bounds of all children but the first.
+    /// The heads of a leaf's keys, or of the lower bounds of all children but the first.
     heads: Heads,
 }
 
@@ -132,7 +133,7 @@ impl Tree {
         }
     }
 
-    /// Adds the version that `make` makes to `key`, which may be new; the version before.
+    /// Adds the version that `make` builds to `key`, which may be new. Returns the previous one.
     pub(super) fn upsert(
         &mut self,
         key: &[u8],
@@ -151,7 +152,7 @@ impl Tree {
         before
     }
 
-    /// Ends every key that lives, from `from` on and before `end`.
+    /// Deletes every live key from `from` up to but excluding `end`.
     pub(super) fn delete(&mut self, from: &[u8], end: Option<&[u8]>, deletion: &Version) {
         self.root.delete(Some(from), end, deletion);
     }
@@ -159,7 +160,7 @@ impl Tree {
     /// Changes the versions of `key`, if there are any; `change` returns true to remove it.
     pub(super) fn edit(&mut self, key: &[u8], change: impl FnOnce(&mut Versions) -> bool) {
         self.root.edit(key, change);
-        // A root with one child is that child.
+        // Replace a root that has only one child with that child.
         loop {
             match &mut self.root.node {
                 Node::Inner(children) if children.len() == 1 => {
@@ -209,7 +210,7 @@ impl Tree {
     }
 }
 
-/// Where `key` is among `keys`, or where it would be.
+/// Returns the position of `key` in `keys`, or its insertion point as the error.
 fn find(keys: &[Versions], heads: &Heads, key: &[u8]) -> Result<usize, usize> {
     let range = heads.narrow(key, |at| &keys[at].key);
     let start = range.start;
@@ -265,8 +266,8 @@ impl Subtree {
         }
     }
 
-    /// Adds a version; a node that became too large hands back its right half. The difference
-    /// covers both halves.
+    /// Adds a version, and returns the change in the counts. A node that overflows also returns its
+    /// right half, and the change then covers both halves.
     fn upsert(
         &mut self,
         key: &[u8],
@@ -312,7 +313,7 @@ impl Subtree {
         (change, split)
     }
 
-    /// Ends what lives from `from` on and before `end`; none stands for an edge of this subtree.
+    /// Deletes the live keys from `from` up to `end`. `None` means the edge of this subtree.
     fn delete(&mut self, from: Option<&[u8]>, end: Option<&[u8]>, deletion: &Version) -> Counts {
         let before = self.counts;
         if before.live == 0 {
@@ -353,7 +354,7 @@ impl Subtree {
         self.counts - before
     }
 
-    /// Before anything in the node changes: tells it about a deletion that it does not know yet.
+    /// Pushes a pending deletion down into the node. Call it before changing the node.
     fn pass_deletion_down(&mut self) {
         let Some(deletion) = self.deletion.take() else {
             return;
@@ -397,8 +398,8 @@ impl Subtree {
         change
     }
 
-    /// Whether there is something in it that is wanted. `deletion` is that of a node above, which
-    /// the counts do not reflect yet.
+    /// Returns whether this subtree may have keys that match `want`. `deletion` is an ancestor's
+    /// pending deletion, which the counts do not reflect yet.
     fn has(&self, want: Want, deletion: Option<&Version>) -> bool {
         match want {
             Want::All => true,
@@ -410,7 +411,8 @@ impl Subtree {
         }
     }
 
-    /// In order; `from` is none once we are past it. `deletion`: of a node above.
+    /// Visits the keys in order. `from` is `None` once the visit has passed it. `deletion` is an
+    /// ancestor's pending deletion.
     fn visit(
         &self,
         deletion: Option<&Version>,
@@ -441,7 +443,7 @@ impl Subtree {
         }
     }
 
-    /// In reverse order; `before` is none once we are past it.
+    /// Visits the keys in reverse order. `before` is `None` once the visit has passed it.
     fn visit_back(
         &self,
         deletion: Option<&Version>,
@@ -475,7 +477,7 @@ impl Subtree {
     }
 }
 
-/// Inserts a key; a full leaf hands back its right part.
+/// Inserts a key. If the leaf is full, splits it and returns the right part.
 fn insert_key(keys: &mut Vec<Versions>, at: usize, key: Versions) -> Option<Subtree> {
     if keys.len() < LEAF_MAX {
         if keys.len() == keys.capacity() {
@@ -499,13 +501,13 @@ fn insert_key(keys: &mut Vec<Versions>, at: usize, key: Versions) -> Option<Subt
     Some(Subtree::new(right[0].key.clone(), Node::Leaf(right)))
 }
 
-/// Inserts a child; a full node hands back its right part.
+/// Inserts a child. If the node is full, splits it and returns the right part.
 fn insert_child(children: &mut Vec<Subtree>, at: usize, child: Subtree) -> Option<Subtree> {
     children.insert(at, child);
     if children.len() <= INNER_MAX {
         return None;
     }
-    // As with leaves: growth at the right end leaves full nodes behind.
+    // As with leaves, split so that appending in order leaves full nodes.
     let keep = if at == INNER_MAX {
         INNER_MAX
     } else {
@@ -515,7 +517,7 @@ fn insert_child(children: &mut Vec<Subtree>, at: usize, child: Subtree) -> Optio
     Some(Subtree::new(right[0].low.clone(), Node::Inner(right)))
 }
 
-/// Drops the child `at` if it is empty; if it is small, merges it with a neighbour that has room.
+/// Removes the child `at` if it is empty. If it is small, merges it with a neighbor if both fit.
 fn merge_small(children: &mut Vec<Subtree>, at: usize) {
     if children.len() == 1 {
         return;
@@ -549,7 +551,8 @@ fn merge_small(children: &mut Vec<Subtree>, at: usize) {
             left.extend(right);
         }
         (Node::Inner(left), Node::Inner(mut children)) => {
-            // The first child's own bound was ignored so far, and keys below it may have come.
+            // The first child's own bound was ignored until now, so it may hold keys below that
+            // bound.
             children[0].low = right.low;
             left.append(&mut children);
         }

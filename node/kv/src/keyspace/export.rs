@@ -166,7 +166,8 @@ impl Reader {
         (changed, next)
     }
 
-    /// A lease that has ended since the revision gets any TTL, because a later round removes it.
+    /// Returns the leases of `all` with their TTLs. A lease that has ended since the revision gets
+    /// an arbitrary TTL, because a later round removes it.
     fn leases_of(&self, keyspace: &Keyspace, all: &[Entry]) -> Result<Vec<(LeaseId, u64)>, Error> {
         let (state, mut leases) = (self.shared.state.read(), BTreeMap::new());
         for id in all.iter().map(|it| it.lease).filter(|id| id.0 != 0) {

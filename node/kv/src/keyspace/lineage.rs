@@ -1,4 +1,4 @@
-//! What outlives the place of a keyspace: its identity, its mod revisions and its tombstones.
+//! The state that survives a keyspace's move or removal: identity, mod revisions and tombstones.
 
 use super::{Keyspace, KeyspaceError};
 use crate::auth::AuthError;
@@ -8,16 +8,17 @@ use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a keyspace brings from the cluster that it has left.
+/// The state that a keyspace keeps when it moves to another cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
-    /// It is absent if the keyspace was created or moved below feature level 4.
+    /// The keyspace's identity, or `None` if it was created or moved below feature level 4.
     pub identity: Option<u64>,
     /// The mod revisions that its clients see.
     pub origins: Origins,
 }
 
-/// A lineage has rows of its own, so that the keyspace's row keeps its released encoding.
+/// Encodes nothing. A lineage is stored in separate rows, so that the keyspace's row keeps its
+/// released encoding.
 impl Codec for Lineage {
     fn write(&self, _: &mut Vec<u8>) {}
 
@@ -28,13 +29,13 @@ impl Codec for Lineage {
 
 /// The mod revisions of keys that were copied from another cluster.
 ///
-/// Each copied key is stored at a revision of its own. The keys of one page have consecutive ones,
-/// and the map has the first of them.
+/// Each copied key is stored at a separate revision. The keys of one page have consecutive
+/// revisions, and the map is keyed by the first of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origins(Option<Arc<BTreeMap<Revision, Arc<Vec<Revision>>>>>);
 
 impl Origins {
-    /// Returns those of a caller's keyspace. Other callers see the stored revisions.
+    /// Returns the origins of the caller's keyspace. Callers without one see the stored revisions.
     pub(crate) fn of(keyspace: Option<&Keyspace>) -> Self {
         keyspace.map_or_else(Self::default, |it| it.lineage.origins.clone())
     }
@@ -65,7 +66,7 @@ pub struct Tombstone {
     pub keyspace: Arc<str>,
     /// The last generation in which the name was a client of it.
     pub generation: u64,
-    /// The move that has taken the keyspace away, with the URLs that its clients are sent to.
+    /// The ID of the move that relocated the keyspace, and the URLs that its clients are sent to.
     pub moved: Option<(u64, Vec<String>)>,
 }
 

@@ -34,8 +34,8 @@ pub struct Keyspaces {
     by_client: Arc<BTreeMap<Arc<str>, Arc<str>>>,
     /// The keyspaces that are not [`Stage::Active`], by ID.
     moving: BTreeMap<u64, Arc<Keyspace>>,
-    /// The former clients, by name. Only the clients of a keyspace that is being filled can have
-    /// one.
+    /// The former clients, by name. A current client has a tombstone only while its keyspace is
+    /// being filled by a move.
     pub(crate) tombstones: Arc<BTreeMap<Arc<str>, Tombstone>>,
     /// Counts the changes to the settings of all keyspaces, so that no generation is used twice.
     pub(crate) generation: u64,
@@ -116,7 +116,7 @@ impl Keyspaces {
         self.tombstones.iter()
     }
 
-    /// Returns whether the roles of a user are void, because it has a keyspace or a tombstone.
+    /// Returns whether a user's roles are ignored, because it has a keyspace or a tombstone.
     pub fn confines(&self, client: &str) -> bool {
         self.by_client.contains_key(client) || self.tombstones.contains_key(client)
     }

@@ -43,7 +43,7 @@ impl Reader {
         usage(&self.shared.state.read(), keyspace)
     }
 
-    /// Returns what a keyspace takes from the cluster, in logarithmic time.
+    /// Returns the disk space and memory that a keyspace uses, in logarithmic time.
     pub fn footprint(&self, keyspace: &Keyspace) -> Footprint {
         let state = self.shared.state.read();
         let leases = state.leases.count_owned(keyspace.id);

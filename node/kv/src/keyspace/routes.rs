@@ -20,14 +20,14 @@ pub struct Partition {
     pub endpoints: Vec<String>,
     /// Its prefixes, as clients see them.
     pub prefixes: Vec<Bytes>,
-    /// The stored keys that the prefixes of all partitions give it, in order.
+    /// The stored key ranges that belong to it, given the prefixes of all partitions, in order.
     pub spans: Vec<Span>,
 }
 
-/// A routing table, as one of its partitions has it.
+/// One partition's copy of the routing table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// The name of that partition.
+    /// The name of the partition that holds this copy.
     pub own: String,
     /// All partitions. If none has a prefix, each one serves every key.
     pub partitions: Vec<Partition>,

@@ -72,7 +72,7 @@ pub struct Keyspace {
     pub routing: Arc<Routing>,
     /// Its part in a move.
     pub stage: Stage,
-    /// The move that created it, or 0.
+    /// The ID of the move that created it, or 0.
     pub arrived_by: u64,
     /// Its identity and the mod revisions of its copied keys.
     pub lineage: Lineage,
@@ -132,7 +132,7 @@ pub struct Usage {
     pub bytes: u64,
 }
 
-/// What a keyspace takes from its cluster, including the history that is not compacted yet.
+/// The disk space and memory that a keyspace uses, including its uncompacted history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
     /// The bytes of its records in the revision log.
@@ -198,7 +198,7 @@ pub enum KeyspaceError {
     Moving,
     #[error("the keyspace has moved to {0:?}")]
     Moved(Vec<String>),
-    /// Has the key ranges of the request.
+    /// Carries the keyspace and the key ranges of the request.
     #[error("the request has keys that this partition does not serve")]
     NotOwned(Arc<Keyspace>, Vec<Interval>),
     #[error(
@@ -295,8 +295,8 @@ impl KeyspaceOp {
 }
 
 impl Keyspace {
-    /// Returns the number that a move and a restore preserve. Another keyspace has another one.
-    /// That of a keyspace from below feature level 4 depends on the ID of its cluster.
+    /// Returns the number that identifies this keyspace across moves and restores. For a keyspace
+    /// from below feature level 4, the number is derived from the cluster ID.
     pub fn identity(&self, cluster_id: u64) -> u64 {
         let derived = || identity_of(&[cluster_id, self.id, self.created.0.cast_unsigned()]);
         self.lineage.identity.unwrap_or_else(derived)
@@ -349,7 +349,7 @@ impl Keyspace {
             .strip_prefix(self.name.as_bytes())
     }
 
-    /// Rejects a read before its clients' compaction or before its creation. 0 is the latest.
+    /// Rejects a read below the keyspace's compacted or creation revision. 0 means the latest.
     pub(crate) fn check_readable(&self, revision: i64) -> Result<(), Error> {
         let compacted = self.compacted.max(self.created);
         if (1..compacted.0).contains(&revision) {

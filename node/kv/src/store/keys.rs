@@ -15,7 +15,7 @@ use crate::walk::View;
 use bytes::Bytes;
 use quorate_storage::revision_log::Record;
 
-/// A leap of the whole store writes and deletes this key.
+/// The key that is written and deleted to raise the revision of the whole store.
 const LEAP_KEY: &[u8] = b"\0quorate/revision";
 /// A clock that is before the year 2001 has not been set.
 const PLAUSIBLE_MS_MIN: u64 = 1_000_000_000_000;
@@ -84,7 +84,8 @@ impl Store {
         Ok((revision, Response::Unread(Box::new(unread))))
     }
 
-    /// The logical half: from now on reads below are refused, on every member at this entry.
+    /// Performs the logical phase of a compaction. From this entry on, every member rejects reads
+    /// below its revision.
     pub(super) fn compact(
         &mut self,
         compact: Compact,
@@ -92,7 +93,7 @@ impl Store {
     ) -> Result<(i64, Response), Stop> {
         let wanted = compact.revision;
         let current = self.check_compaction(wanted, None)?;
-        // Above the compacted revision, which is -1 at least, nothing is negative.
+        // `wanted` is above the compacted revision, which is at least -1, so it is not negative.
         self.record(&Record::Compaction {
             revision: wanted.0.cast_unsigned(),
             made: made.to_bits(),
@@ -112,7 +113,8 @@ impl Store {
         }
     }
 
-    /// Passes every revision that the lost cluster can have reached, and makes watchers start over.
+    /// Raises the revision above any that the lost cluster can have reached, and compacts so that
+    /// watchers start over.
     pub(super) fn leap_after_restore(&mut self, command: &Command) {
         let (before, by_clock) = (self.revision(), revision_by(command.stamp_ms));
         let is_clock_wrong = by_clock.0 <= before || command.stamp_ms < PLAUSIBLE_MS_MIN;

@@ -122,7 +122,7 @@ impl Store {
         }
         let mut before = Routing::clone(&keyspace.routing);
         if keyspace.generation == keyspace.id && change.table.owned().is_some() {
-            // Another partition may still serve the keys of a new one.
+            // A new partition owns no keys yet, because another partition may still serve them.
             before.owned = Some(Vec::new());
         }
         let after = before.changed(change)?;

@@ -13,7 +13,7 @@ use quorate_storage::revision_log::MetaKind;
 pub(super) const PAUSED_MS: u64 = 1 << 40;
 
 impl Store {
-    /// What has become of leases since the last call, in order; `None` for one that has ended.
+    /// Returns the lease changes since the last call, in order. `None` marks a deleted lease.
     pub fn take_lease_changes(&mut self) -> Vec<(LeaseId, Option<Lease>)> {
         std::mem::take(&mut self.lease_changes)
     }
@@ -89,7 +89,7 @@ impl Store {
         lease.ok_or(Error::LeaseNotFound)
     }
 
-    /// Positive, and as unlikely to have been used before as the name of the request.
+    /// Derives a positive, unused lease ID. It is as unlikely to repeat as the request ID is.
     fn unused_id(&self, request: RequestId) -> LeaseId {
         let first = request.member.wrapping_add(request.counter) % (1 << 61) + (1 << 62);
         let mut id = LeaseId(first.cast_signed());

@@ -87,7 +87,7 @@ impl Store {
         }
     }
 
-    /// A new user is not the former client that had its name.
+    /// Removes the tombstone for a new user, which is unrelated to the former client of that name.
     pub(super) fn lift_tombstone(&mut self, user: &str) {
         let table = self.shared.keyspaces.load_full();
         if table.tombstone(user).is_some() {
@@ -97,7 +97,8 @@ impl Store {
         }
     }
 
-    /// A name that is not a user has no roles, so it stays rejected without its tombstone.
+    /// If the table is full, drops the oldest tombstone of a name that is not a user. Such a name
+    /// has no roles, so its requests are still rejected.
     fn drop_oldest_tombstone(&mut self, table: &mut Keyspaces) {
         if table.tombstones.len() < TOMBSTONES_MAX {
             return;

@@ -108,7 +108,7 @@ impl Store {
             let identity = keyspace.identity(self.shared.members.load().cluster.id);
             self.save_identity(keyspace, Some(identity));
         }
-        // A backup holds the activation once it holds this revision.
+        // The activation gets a new revision, so a backup that has this revision includes it.
         keyspace.created = self.leap(&keyspace.prefix(), above, command);
         keyspace.compacted = keyspace.created;
         self.resume(keyspace);

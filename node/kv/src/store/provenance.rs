@@ -30,7 +30,7 @@ impl Store {
         }
     }
 
-    /// Puts the timestamps that are ahead of `now_ms` in doubt, and returns the revision.
+    /// Marks the timestamps that are ahead of `now_ms` as uncertain, and returns the revision.
     pub(super) fn correct_time(&mut self, now_ms: u64) -> i64 {
         self.record(&Record::Meta {
             kind: MetaKind::Cluster,

@@ -1,10 +1,10 @@
-//! Tests what outlives the place of a keyspace, and what a keyspace is charged for.
+//! Tests the state that survives a keyspace's move or removal, and how its space is counted.
 
 use super::*;
 use quorate_kv::keyspace::{Changes, Footprint, MoveStep};
 use quorate_kv::{Compare, CompareResult, CompareTarget, SortOrder, SortTarget};
 
-/// Has the keyspaces `a` and `a0`, each with a client of its name.
+/// Creates a cluster with the keyspaces `a` and `a0`, each with a client of the same name.
 fn with_tenants() -> Cluster {
     let mut cluster = Cluster::at(FeatureLevel::LINEAGES);
     for name in ["a", "a0"] {

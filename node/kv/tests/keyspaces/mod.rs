@@ -24,7 +24,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Has the keyspaces `a` and `a0`, each with a client of its name.
+    /// Creates a cluster with the keyspaces `a` and `a0`, each with a client of the same name.
     fn new() -> Self {
         let mut cluster = Self::at(FeatureLevel::KEYSPACES);
         for name in ["a", "a0"] {

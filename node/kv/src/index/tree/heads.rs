@@ -34,7 +34,7 @@ impl Heads {
     /// Adds the key that was inserted at position `at`.
     pub fn insert<'a>(&mut self, at: usize, key_at: impl Fn(usize) -> &'a [u8]) {
         let key = key_at(at);
-        // A key between two others has their prefix.
+        // A key between two others has their shared prefix.
         let is_inside = 0 < at && at < self.len;
         let neighbor = || key_at(if at == 0 { 1 } else { at - 1 });
         if is_inside || (self.len > 0 && key.starts_with(&neighbor()[..self.shared])) {
@@ -58,7 +58,7 @@ impl Heads {
         };
         let (heads, wanted) = (&self.heads[..self.len], head(key, self.shared));
         let start = heads.partition_point(|it| *it < wanted);
-        // Any key shows the prefix. The caller is about to read this one anyway.
+        // Any key has the shared prefix. Use this one, which the caller is about to read anyway.
         let prefix = &key_at(start.min(last))[..self.shared];
         if key.starts_with(prefix) {
             let ties = heads[start..].iter().take_while(|it| **it == wanted);

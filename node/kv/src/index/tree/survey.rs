@@ -11,12 +11,13 @@ pub struct Survey<'a> {
     pub from: &'a [u8],
     pub end: Option<&'a [u8]>,
     pub revision: i64,
-    /// Whether [`Piece::Many`] will do. If not, only subtrees in which nothing lived are skipped.
+    /// Whether the caller accepts [`Piece::Many`]. If not, only subtrees without live keys are
+    /// skipped.
     pub takes_sums: bool,
 }
 
 pub enum Piece<'a> {
-    /// One key, which may or may not have lived.
+    /// One key, which may or may not exist at the survey's revision.
     One(Entry<'a>),
     Many {
         keys: u64,
@@ -47,8 +48,8 @@ impl Tree {
 }
 
 impl Subtree {
-    /// An empty `from` and no `end` stand for the edges of this subtree. `deletion`: of a node
-    /// above.
+    /// Surveys this subtree. An empty `from` and an `end` of `None` mean its edges. `deletion` is
+    /// an ancestor's pending deletion.
     fn survey(
         &self,
         survey: Survey<'_>,
@@ -56,7 +57,8 @@ impl Subtree {
         take: &mut impl FnMut(Piece<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let Survey { from, end, .. } = survey;
-        // A deletion above is later than the revision, or we would not have come down here.
+        // An ancestor's deletion is newer than the revision, or the survey would have stopped
+        // there.
         if self.newest <= survey.revision {
             let keys = self.live() as u64;
             if keys == 0 {
