@@ -111,7 +111,7 @@ impl AccessArgs {
     }
 }
 
-/// Returns an opener whose archive repeats a failed download for minutes.
+/// Returns an opener whose archive retries a failed download for five minutes.
 pub fn patient(location: Location) -> Opener {
     let opener = location.opener();
     Arc::new(move || {
@@ -248,7 +248,7 @@ pub async fn blocking<T: Send + 'static>(
     Ok(result.map_err(|error| Failure::refused(error.to_string()))??)
 }
 
-/// Like [`blocking`], with a bar of bytes.
+/// Like [`blocking`], with a progress bar that counts bytes.
 pub async fn work<T: Send + 'static>(
     action: &'static str,
     job: impl FnOnce(Observer<'_>) -> Result<T, Error> + Send + 'static,

@@ -217,7 +217,7 @@ pub fn tree() -> clap::Command {
 }
 
 impl Command {
-    /// Whether it talks to a cluster that a context may name.
+    /// Returns whether the command connects to a cluster, which a context can select.
     pub fn is_client(&self) -> bool {
         !matches!(
             self,

@@ -22,11 +22,11 @@ use crate::input::Interval;
 use crate::output::shown;
 
 const PAGE_KEYS: i64 = 1_000;
-/// Of one transaction: well within what members accept by default.
+/// The limits of one transaction. They are well below the members' default limits.
 pub const BATCH_KEYS: usize = 100;
 pub const BATCH_BYTES: usize = 512 << 10;
 
-/// Keys in their order.
+/// A stream of keys in ascending order.
 pub trait Source {
     async fn next(&mut self) -> Result<Option<KeyValue>, Failure>;
 }
@@ -38,11 +38,11 @@ enum Store {
     Archive(Scratch),
 }
 
-/// The keys of an interval, all at one revision, without all being held at once.
+/// Reads a key range page by page, all at one revision, so that it need not fit in memory.
 pub struct Scan {
     store: Store,
     what: String,
-    /// For the next page; `None` behind the last.
+    /// The request for the next page, or `None` after the last page.
     request: Option<RangeRequest>,
     first_request: RangeRequest,
     page: VecDeque<KeyValue>,
@@ -51,7 +51,7 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Revision 0 is the newest.
+    /// Starts a scan of the cluster at `revision`. Revision 0 means the latest one.
     pub async fn new(client: &Client, interval: &Interval, revision: i64) -> Result<Self, Failure> {
         Self::start(Store::Cluster(client.clone()), interval, revision).await
     }
@@ -104,7 +104,7 @@ impl Scan {
         }
     }
 
-    /// Returns how many keys there are from this page on.
+    /// Loads a page, and returns the number of keys from its start to the end of the range.
     async fn fetch(&mut self, request: RangeRequest) -> Result<i64, Failure> {
         let page = match &mut self.store {
             Store::Cluster(client) => client.again().range(&self.what, request.clone()).await?,
@@ -146,7 +146,7 @@ impl Source for Scan {
     }
 }
 
-/// One key at a revision; 0 is the newest.
+/// Reads one key at `revision`. Revision 0 means the latest one.
 pub async fn read(client: &Client, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Failure> {
     Scan::new(client, &Interval::one(key), revision)
         .await?
@@ -154,7 +154,7 @@ pub async fn read(client: &Client, key: &[u8], revision: i64) -> Result<Option<K
         .await
 }
 
-/// A key that is not the same on both sides.
+/// A key whose value differs between two sources, or that only one of them has.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub key: Bytes,
@@ -163,7 +163,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// To give a key a value.
+    /// Returns a change that sets `key` to `value`.
     pub fn put(key: Bytes, before: Option<KeyValue>, value: Bytes) -> Self {
         let after = Some(KeyValue {
             value,
@@ -172,7 +172,8 @@ impl Change {
         Self { key, before, after }
     }
 
-    /// Such a key is its owner's for as long as that lives, and a copy would stay for ever.
+    /// Returns whether the key has a lease on either side. Such a key should exist only while its
+    /// owner is alive, but a copy of it would never expire.
     pub fn has_lease(&self) -> bool {
         self.before
             .iter()
@@ -222,7 +223,7 @@ impl Change {
     }
 }
 
-/// Hands over each key that differs, in order.
+/// Calls `take` for each key that differs between the two sources, in key order.
 pub async fn compare(
     mut before: impl Source,
     mut after: impl Source,
@@ -253,7 +254,8 @@ pub async fn compare(
     }
 }
 
-/// Makes all of these changes at once; or none and says so, if a key is no longer as it was read.
+/// Applies the changes atomically. If any key was modified after it was read, applies none and
+/// returns `false`.
 pub async fn try_apply(client: &Client, changes: &[Change]) -> Result<bool, Failure> {
     let Some(first) = changes.first() else {
         return Ok(true);

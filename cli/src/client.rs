@@ -28,10 +28,10 @@ use crate::options::Common;
 /// A member that does not accept a connection within this time counts as down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pause after every endpoint has been asked once, before the next round of a read.
+/// The pause before a retry. A read pauses only after it has tried every endpoint.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
-/// The members a command may talk to and the time it has.
+/// The endpoints, credentials and deadline that a command's requests use.
 #[derive(Clone, Debug)]
 pub struct Client {
     endpoints: Endpoints,
@@ -44,8 +44,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client as the common options say, whose calls, all together, end within their time limit
-    /// from now.
+    /// Creates a client from the common options. All its calls share one timeout, which starts now.
     pub fn new(common: &Common) -> Result<Client, Failure> {
         let limit = common.client_timeout();
         Ok(Client {
@@ -58,7 +57,7 @@ impl Client {
         })
     }
 
-    /// The same caller at the endpoints of another cluster, which a member has named.
+    /// Returns a client with the same credentials for another cluster, whose `urls` a member sent.
     pub fn elsewhere(&self, urls: &str) -> Result<Client, Failure> {
         let endpoints = Endpoints::parse(urls).map_err(Failure::refused)?;
         let urls = |all: &Endpoints| Vec::from_iter(all.as_slice().iter().map(Endpoint::url));
@@ -89,7 +88,7 @@ impl Client {
         Ok(true)
     }
 
-    /// This client, or the one that it has followed a move to.
+    /// Returns the client that the last keyspace move led to, or this one if there was no move.
     pub fn current(&self) -> Client {
         let last = std::iter::successors(Some(self), |it| it.moved.get()).last();
         Client {
@@ -102,7 +101,7 @@ impl Client {
         Instant::now() + ROUND_PAUSE < self.deadline
     }
 
-    /// Other members, and the whole time limit again.
+    /// Returns a client for `endpoints` whose timeout starts over.
     pub fn renewed(&self, endpoints: Endpoints) -> Client {
         Client {
             endpoints,
@@ -111,12 +110,12 @@ impl Client {
         }
     }
 
-    /// The whole time limit again, for the next of many calls.
+    /// Returns a client whose timeout starts over, for the next call in a long series.
     pub fn again(&self) -> Client {
         self.renewed(self.endpoints.clone())
     }
 
-    /// A connection, and nothing asked on it yet.
+    /// Opens a connection without logging in or sending a request.
     pub async fn channel(&self) -> Result<tonic::transport::Channel, Failure> {
         let urls = self
             .endpoints
@@ -133,13 +132,13 @@ impl Client {
         channel.map_err(|why| Failure::refused(why.to_string()))
     }
 
-    /// For a command that runs long: the whole time limit again, and a new token.
+    /// Discards the auth token and restarts the timeout, for a long-running command.
     pub fn afresh(&self) -> Client {
         self.current().login.forget();
         self.again()
     }
 
-    /// A connection to a member that serves, for a call that waits without a limit.
+    /// Connects to a member that serves linearizable reads, for a call that has no timeout.
     pub async fn connect(&self, what: &str) -> Result<Channel, Failure> {
         let serving = async |channel: Channel| {
             let request = MemberListRequest { linearizable: true };
@@ -149,7 +148,7 @@ impl Client {
         self.afresh().read(what, serving).await
     }
 
-    /// Opens a stream. Its member is pinged only for as long as the channel is kept too.
+    /// Opens a stream. Keepalive pings are sent only while the caller keeps the returned channel.
     pub async fn open<T>(
         &self,
         what: &str,
@@ -182,7 +181,8 @@ impl Client {
         }
     }
 
-    /// Asks for something without effect, going through the endpoints until one answers.
+    /// Sends a read-only request to each endpoint in turn, until one responds or the timeout
+    /// expires.
     pub async fn read<T>(
         &self,
         what: &str,
@@ -196,7 +196,8 @@ impl Client {
                     Ok(answer) => return Ok(answer),
                     Err(status) if current.follow(&status)? => break,
                     Err(status) if may_ask_another(&status) => {
-                        // A try that the end of the time cuts off says less than those before it.
+                        // Keep the earlier error if the deadline cut this attempt short, because it
+                        // is more informative.
                         if last.is_empty() || Instant::now() < self.deadline {
                             last = format!("{endpoint}: {}", status.message());
                         }
@@ -215,14 +216,14 @@ impl Client {
         }
     }
 
-    /// Asks one member once for something without effect.
+    /// Sends a read-only request to one endpoint, without retrying.
     pub async fn ask<T>(
         &self,
         endpoint: &Endpoint,
         call: impl AsyncFn(Channel) -> Result<Response<T>, Status>,
     ) -> Result<T, Status> {
         let client = self.connector(vec![endpoint.url()])?;
-        // One member that hangs must leave time to ask the others.
+        // A member that hangs must not use up the time that the other endpoints need.
         let share = self.limit / u32::try_from(self.endpoints.as_slice().len()).unwrap_or(u32::MAX);
         let until = (Instant::now() + share).min(self.deadline);
         let call = async |channel| call(self.login.on(channel).await?).await;
@@ -245,9 +246,9 @@ impl Client {
         }
     }
 
-    /// Sends a change exactly once, to the first endpoint that accepts a connection.
-    /// [`Failure::OutcomeUnknown`] says that it was sent and nothing tells how it ended; after any
-    /// other failure it certainly did not happen.
+    /// Sends a write at most once, to the first endpoint that accepts a connection.
+    /// [`Failure::OutcomeUnknown`] means that the write was sent and may have been applied. After
+    /// any other failure, it was not applied.
     pub async fn write<T>(
         &self,
         what: &str,
@@ -285,7 +286,7 @@ impl Client {
             .map_err(|status| Failure::usage(format!("{what}: {}", status.message())))?;
         let sent = AtomicBool::new(false);
         let once = async |channel| {
-            // Whatever becomes of the login, the change has not been sent.
+            // Report every login failure as a rejection, because the write has not been sent yet.
             let channel = self
                 .login
                 .on(channel)
@@ -324,7 +325,8 @@ impl Client {
             endpoints,
             tls: self.tls.clone(),
             connect_timeout: left.min(CONNECT_TIMEOUT),
-            // The deadline of the whole command is kept here, and a lock is awaited for ever.
+            // This type enforces the command's deadline itself, and waiting for a lock has no time
+            // limit.
             request_timeout: Duration::from_secs(u32::MAX.into()),
         };
         api::Client::new(&options).map_err(|error| Status::invalid_argument(error.to_string()))
@@ -348,13 +350,13 @@ impl Client {
     }
 }
 
-/// The last part of a chain of causes: the outer ones say only that the transport failed.
+/// Returns the innermost cause in an error chain. The outer ones report only a transport error.
 fn innermost(chain: &str) -> &str {
     chain.rsplit(": ").next().unwrap_or(chain)
 }
 
-/// What a member says, or what its silence most likely means: a port that speaks TLS ends a
-/// connection that begins without.
+/// Replaces an HTTP/2 error with its likely cause: a TLS port closes a plaintext connection. Other
+/// messages are returned unchanged.
 fn understood(message: &str) -> &str {
     if message.ends_with("http2 error") {
         "the endpoint did not respond with gRPC; if it serves TLS, use https:// and --cacert"
@@ -363,7 +365,7 @@ fn understood(message: &str) -> &str {
     }
 }
 
-/// Whether a read may be asked of another member: the error speaks of this one, or of the moment.
+/// Returns whether a read can be retried elsewhere: the error is transient or specific to a member.
 fn may_ask_another(status: &Status) -> bool {
     let learner = status.message().contains("rpc not supported for learner");
     learner
@@ -507,7 +509,7 @@ const REMEDIES: &[(&str, &str)] = &[
     ),
 ];
 
-/// What to do about a refusal, by the part of its text that never changes.
+/// Returns the remedy for an error message, or an empty string if there is none.
 fn remedy(text: &str) -> &'static str {
     REMEDIES
         .iter()

@@ -2,14 +2,14 @@
 
 use std::io::IsTerminal as _;
 
-/// Colours, when a person looks and has not declined them (`NO_COLOR`).
+/// Colors text if standard output is a terminal and `NO_COLOR` is unset or empty.
 #[derive(Clone, Copy, Debug)]
 pub struct Colours {
     on: bool,
 }
 
 impl Colours {
-    /// For standard output.
+    /// Detects whether standard output should be colored.
     pub fn of_stdout() -> Colours {
         let declined = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         Colours {
@@ -17,22 +17,22 @@ impl Colours {
         }
     }
 
-    /// Something good.
+    /// Marks a healthy state or an added line.
     pub fn green(self, text: &str) -> String {
         self.paint("32", text)
     }
 
-    /// Something that may pass by itself.
+    /// Marks a state that may be temporary.
     pub fn yellow(self, text: &str) -> String {
         self.paint("33", text)
     }
 
-    /// Something wrong.
+    /// Marks an error or a removed line.
     pub fn red(self, text: &str) -> String {
         self.paint("31", text)
     }
 
-    /// Something to find first.
+    /// Highlights a heading or a name.
     pub fn bold(self, text: &str) -> String {
         self.paint("1", text)
     }

@@ -70,7 +70,7 @@ impl Contexts {
         }
     }
 
-    /// All or nothing, and readable by its owner only.
+    /// Writes the contexts file atomically. Only its owner can read it.
     pub fn write(&self) -> Result<(), Failure> {
         let path = path().ok_or_else(|| {
             Failure::usage(
@@ -98,7 +98,7 @@ impl Contexts {
 }
 
 impl Context {
-    /// These options, but for where to connect and as whom.
+    /// Returns `common` with the endpoints, the user and the TLS options of this context.
     pub fn over(&self, common: &Common) -> Result<Common, Failure> {
         let mut common = common.clone();
         common.endpoints = Endpoints::parse(&self.endpoints).map_err(Failure::usage)?;
@@ -107,8 +107,8 @@ impl Context {
     }
 }
 
-/// The options in force. A context that is named wins over variables; the current one stands in
-/// only when no endpoints are given at all. What is typed wins over both.
+/// Returns the effective options. An explicitly selected context overrides environment variables.
+/// The current context applies only if no endpoints are given. Command-line flags override both.
 pub fn resolve(common: Common, matches: &ArgMatches) -> Result<Common, Failure> {
     let least = match common.context {
         Some(_) => ValueSource::CommandLine,

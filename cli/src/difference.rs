@@ -16,12 +16,12 @@ use crate::options::Format;
 use crate::output::{Printer, counted, escaped, key_value, put_bytes};
 use crate::text::printable;
 
-/// After this the difference is still right, but may not be the shortest.
+/// The time limit of the diff algorithm. After it, the diff is correct but may not be minimal.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 const CONTEXT_LINES: usize = 3;
 
-/// An object of Kubernetes as YAML, JSON on one line laid out, other text as it is, and anything
-/// else in hexadecimal.
+/// Renders a value for a diff. A Kubernetes object becomes YAML, and single-line JSON is
+/// pretty-printed. Other text is unchanged, and binary data becomes hexadecimal.
 pub fn readable(kv: &KeyValue) -> String {
     let text = std::str::from_utf8(&kv.value).ok();
     let mut lines = match (Document::read(&kv.value, kv.mod_revision), text) {
@@ -48,13 +48,13 @@ pub fn of_lines<'a>(before: &'a str, after: &'a str) -> TextDiff<'a, 'a, str> {
         .diff_lines(before, after)
 }
 
-/// One line of a value, in which nothing steers a terminal.
+/// Returns one line of a value without its newline, and escapes control characters other than tabs.
 pub fn line(text: &str) -> String {
     let parts = text.trim_end_matches('\n').split('\t').map(printable);
     Vec::from_iter(parts).join("\t")
 }
 
-/// As a unified diff, or as one line of JSON.
+/// Prints a change as a unified diff, or as one line of JSON.
 pub fn print(printer: &Printer, change: &Change) -> Result<(), Failure> {
     let sides = [&change.before, &change.after];
     if printer.format() == Format::Json {
@@ -105,7 +105,8 @@ pub struct Preview {
 }
 
 impl Preview {
-    /// Lists the changes, and returns whether to make them. Keys with a lease are taken out.
+    /// Removes the keys with a lease from `changes`, prints the rest, and returns whether to apply
+    /// them.
     pub fn approves(
         &self,
         printer: &Printer,
@@ -145,7 +146,7 @@ impl Preview {
     }
 }
 
-/// Has a person type a word.
+/// Prompts the user to type `word` to confirm `act`. Fails if standard input is not a terminal.
 pub fn confirm(act: &str, word: &str) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage(format!(

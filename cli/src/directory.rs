@@ -18,12 +18,13 @@ use crate::changes::Change;
 use crate::failure::Failure;
 use crate::output::shown;
 
-/// Without `NONBLOCK`, a pipe in the place of a file would be waited for.
+/// The flags for reading. Without `NONBLOCK`, opening a FIFO that has replaced a file would block.
 const READ: OFlags = OFlags::RDONLY
     .union(OFlags::NOFOLLOW)
     .union(OFlags::NONBLOCK);
 
-/// Where a path leads now. If a link takes that place later, it is not followed.
+/// Resolves the symlinks in a path once. A symlink that later replaces the directory is not
+/// followed.
 pub fn resolved(folder: &Path) -> PathBuf {
     let absent = |_| folder.components().collect();
     folder.canonicalize().unwrap_or_else(absent)
@@ -34,7 +35,8 @@ pub fn is_file_name(name: &[u8]) -> bool {
     name.len() <= 2048 && !name.contains(&0) && name.split(|byte| *byte == b'/').all(is_part)
 }
 
-/// `a` and `a/b` can both be keys, but not both be files. The changes are in the order of names.
+/// Fails if a name would be both a file and a directory, as with the keys `a` and `a/b`. `changes`
+/// must be sorted by key.
 pub fn has_room(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
     let path = |name: &[u8]| folder.join(OsStr::from_bytes(name));
     let will_be_file = |name: &[u8]| match changes.binary_search_by(|it| it.key[..].cmp(name)) {
@@ -57,7 +59,8 @@ pub fn has_room(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Changes nothing unless every file is still as it was compared. `applied` gets 1 for each file.
+/// Writes the changes, unless a file was modified after the comparison. Calls `applied(1)` per
+/// file.
 pub fn apply(folder: &Path, changes: &[Change], applied: impl Fn(u64)) -> Result<(), Failure> {
     let failed = |change: &Change, why: io::Error, then: &str| {
         let name = shown(&change.key);
@@ -72,7 +75,7 @@ pub fn apply(folder: &Path, changes: &[Change], applied: impl Fn(u64)) -> Result
     })
 }
 
-/// The directory that holds a name, and the name's last part.
+/// Opens the parent directory of `name`, and returns it with the last component of `name`.
 fn parent<'a>(folder: &Path, name: &'a [u8], creates: bool) -> io::Result<(OwnedFd, &'a [u8])> {
     if creates {
         fs::create_dir_all(folder)?;
@@ -109,7 +112,7 @@ fn check(folder: &Path, change: &Change) -> io::Result<()> {
     }
 }
 
-/// With the directories that become empty by it: a key may have their name next.
+/// Removes a file and any parent directories that become empty, because a key may need their names.
 fn remove(folder: &Path, name: &[u8], kind: AtFlags) -> io::Result<()> {
     let (parent, last) = parent(folder, name, false)?;
     unlinkat(parent, last, kind)?;
@@ -119,7 +122,7 @@ fn remove(folder: &Path, name: &[u8], kind: AtFlags) -> io::Result<()> {
     Ok(())
 }
 
-/// All of a file or nothing. A new one is readable by its owner only.
+/// Atomically writes or removes one file. A new file is readable only by its owner.
 fn write(folder: &Path, change: &Change) -> io::Result<()> {
     let Some(after) = &change.after else {
         return remove(folder, &change.key, AtFlags::empty());
@@ -131,7 +134,7 @@ fn write(folder: &Path, change: &Change) -> io::Result<()> {
     let written = file.write_all(&after.value).and_then(|()| {
         if let Ok(old) = openat(&parent, name, READ, Mode::empty()) {
             let old = File::from(old).metadata()?;
-            // Only root may give a file away.
+            // Ignore an error, because only root can change the owner of a file.
             let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
             file.set_permissions(old.permissions())?;
         }

@@ -3,18 +3,19 @@
 use quorate_api::host::is_host;
 use std::fmt;
 
-/// More endpoints than any cluster has members are a mistake, most often a pasted file.
+/// No cluster has this many members. A longer list is a mistake, most often a pasted file.
 const ENDPOINTS_MAX: usize = 64;
 
-/// A list of members to talk to, never empty, in the order given.
+/// A non-empty list of member endpoints, in the order given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoints(Vec<Endpoint>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
-    /// `host:port`; IPv6 hosts stand in brackets. Or `unix://PATH`.
+    /// `host:port`, with an IPv6 host in brackets, or `unix://PATH`.
     authority: String,
-    /// Whether TLS is spoken; `None`: as the other options say.
+    /// Whether the scheme is `https`. It is `None` without a scheme, and the TLS options then
+    /// decide.
     secure: Option<bool>,
 }
 
@@ -39,12 +40,12 @@ impl Endpoints {
         &self.0
     }
 
-    /// As `--endpoints` takes it.
+    /// Returns the list in the format of `--endpoints`.
     pub fn urls(&self) -> String {
         Vec::from_iter(self.0.iter().map(Endpoint::url)).join(",")
     }
 
-    /// The same list without repetitions, sorted; empty input gives `None`.
+    /// Returns the endpoints sorted and deduplicated, or `None` if there are none.
     pub fn from_endpoints(mut endpoints: Vec<Endpoint>) -> Option<Endpoints> {
         endpoints.sort();
         endpoints.dedup();
@@ -64,7 +65,7 @@ impl fmt::Display for Endpoints {
 }
 
 impl Endpoint {
-    /// As a client library takes it, with the scheme if there was one.
+    /// Returns the address for the client library, with the scheme if one was given.
     pub fn url(&self) -> String {
         match self.secure {
             None => self.authority.clone(),

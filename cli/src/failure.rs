@@ -6,34 +6,33 @@
 use crate::text::printable;
 use std::fmt;
 
-/// Why a command did not do what it was asked; `main` maps each variant to its exit code.
+/// The reason that a command failed. `main` maps each variant to its exit code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Refused or failed, and nothing about the outcome is in doubt. Exit code 1.
+    /// The request was rejected or failed, and its outcome is known. Exit code 1.
     Refused(String),
-    /// The command line, a file named on it, or standard input cannot be used as given. Exit code
-    /// 2.
+    /// An argument, a file that it names, or standard input is invalid. Exit code 2.
     Usage(String),
-    /// A change was sent and no answer says whether it happened. Exit code 3.
+    /// A write was sent, and it is unknown whether it was applied. Exit code 3.
     OutcomeUnknown(String),
-    /// A data directory is damaged, in use, or of another cluster or member. Exit code 4.
+    /// A data directory is damaged, in use, or belongs to another cluster or member. Exit code 4.
     DataDirectory(String),
-    /// A program that we ran for the user has failed, with this exit code.
+    /// A child process failed with this exit code.
     Child(u8, String),
 }
 
 impl Failure {
-    /// A failure of the ordinary kind (exit code 1).
+    /// Returns a general failure (exit code 1).
     pub fn refused(message: impl Into<String>) -> Failure {
         Failure::Refused(message.into())
     }
 
-    /// A mistake in what the user gave (exit code 2).
+    /// Returns a failure for invalid arguments or input (exit code 2).
     pub fn usage(message: impl Into<String>) -> Failure {
         Failure::Usage(message.into())
     }
 
-    /// The same, with one more sentence.
+    /// Appends a sentence to the message, on a new line and with a final period.
     pub fn and(mut self, sentence: &str) -> Failure {
         let (Failure::Refused(text)
         | Failure::Usage(text)

@@ -34,7 +34,7 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
-    /// The interval as the wire has it, after checking it.
+    /// Validates the arguments, and returns the key range as the etcd API represents it.
     pub fn interval(&self) -> Result<Interval, Failure> {
         let key = self.key.as_bytes();
         if self.prefix {
@@ -64,11 +64,12 @@ impl KeyRange {
     }
 }
 
-/// An interval of keys in the wire's notation (`etcd-v3.md`, 2.3.1).
+/// A key range as the etcd API represents it (`etcd-v3.md`, 2.3.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interval {
     pub key: Vec<u8>,
-    /// Empty: only `key`. One zero byte: all from `key` on. Otherwise exclusive.
+    /// The exclusive end. If empty, the range is only `key`. A single zero byte means no upper
+    /// bound.
     pub range_end: Vec<u8>,
 }
 
@@ -80,7 +81,7 @@ impl Interval {
         }
     }
 
-    /// All keys that begin with `prefix`.
+    /// Returns the range of all keys that start with `prefix`.
     pub fn prefix(prefix: &[u8]) -> Interval {
         if prefix.is_empty() {
             return Interval::from_key(prefix);
@@ -92,7 +93,7 @@ impl Interval {
         let mut range_end = prefix[..kept].to_vec();
         match range_end.last_mut() {
             Some(last) => *last += 1,
-            // Nothing but 0xff: no key lies behind the prefix, so the interval is open.
+            // The prefix has only 0xff bytes, so the range has no upper bound.
             None => range_end.push(0),
         }
         Interval {
@@ -101,7 +102,7 @@ impl Interval {
         }
     }
 
-    /// All keys from `key` on; an empty key means all.
+    /// Returns the range of all keys from `key` on. An empty key selects all keys.
     pub fn from_key(key: &[u8]) -> Interval {
         let key = if key.is_empty() {
             vec![0]
@@ -114,7 +115,7 @@ impl Interval {
         }
     }
 
-    /// Whether it can hold more than one key.
+    /// Returns whether the range can contain more than one key.
     pub fn is_range(&self) -> bool {
         !self.range_end.is_empty()
     }
@@ -141,7 +142,7 @@ impl Interval {
     }
 }
 
-/// A key that must be given and must not be empty.
+/// Returns the bytes of a key argument, or a usage error if it is empty.
 pub fn key_bytes(key: &OsStr) -> Result<Vec<u8>, Failure> {
     if key.is_empty() {
         return Err(Failure::usage(
@@ -164,7 +165,7 @@ pub struct ValueSource {
 }
 
 impl ValueSource {
-    /// The value's bytes, or `None` when no source was named.
+    /// Reads the value, or returns `None` if no source was given.
     pub fn read(&self) -> Result<Option<Vec<u8>>, Failure> {
         match (&self.value, &self.value_file) {
             (_, Some(path)) => read_file(path).map(Some),

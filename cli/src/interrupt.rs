@@ -20,7 +20,7 @@ static LISTENING: OnceLock<std::io::Result<()>> = OnceLock::new();
 static CAN_STOP: AtomicBool = AtomicBool::new(false);
 static MUST_STOP: AtomicBool = AtomicBool::new(false);
 
-/// Marks work that calls [`is_requested`] regularly.
+/// A guard that is held during work that calls [`is_requested`] regularly.
 pub struct Stoppable(());
 
 impl Stoppable {

@@ -18,11 +18,11 @@ use crate::options::{Common, Format};
 use crate::output::Printer;
 use crate::text::printable;
 
-/// Where the log is within a data directory.
+/// The subdirectory of a data directory that holds the write-ahead log.
 const WAL_DIR: &str = "wal";
 
-/// Runs a member with the flags as they were typed, until it is told to stop. A mistake in them has
-/// the exit code that etcd uses for it.
+/// Runs a member with the given flags until it is stopped. Invalid flags result in the same exit
+/// code as in etcd.
 pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure> {
     let args = args
         .iter()
@@ -34,7 +34,7 @@ pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure>
             })
         })
         .collect::<Result<Vec<_>, _>>()?;
-    // A variable that is not text cannot be one of ours.
+    // Skip variables that are not UTF-8, because they cannot be valid settings.
     let env: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
@@ -58,7 +58,7 @@ fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     logging::init(log)
         .map_err(|error| Failure::refused(format!("cannot open the log: {error}")))?;
-    // The member has threads of its own for everything that costs time; this one waits for signals.
+    // The member runs its heavy work on dedicated threads. This thread only waits for signals.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -73,7 +73,7 @@ fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Prints what is in the log of a stopped member.
+/// Prints a summary of the write-ahead log of a stopped member.
 pub fn wal(args: &WalArgs, common: &Common) -> Result<(), Failure> {
     let WalCommand::Inspect { dir } = &args.command;
     let shown = dir.display();

@@ -69,7 +69,8 @@ impl Login {
         })
     }
 
-    /// Logs in, unless that was done or nobody is named.
+    /// Returns a channel that sends the auth token. Logs in first if there is a user and no token
+    /// yet.
     pub async fn on(&self, channel: transport::Channel) -> Result<Channel, Status> {
         let mut token = self
             .token
@@ -95,7 +96,7 @@ impl Login {
             match answer {
                 Ok(answer) => token.0 = answer.get_ref().token.parse().ok(),
                 Err(status) if status.message().ends_with("authentication is not enabled") => {}
-                // etcd gives it the code of an outage.
+                // etcd returns this error with the status code of an outage, but it is a rejection.
                 Err(status) if status.message().ends_with("for no password user") => {
                     return Err(Status::invalid_argument(status.message()));
                 }
@@ -114,7 +115,7 @@ impl Login {
         }
     }
 
-    /// Has the next call log in again.
+    /// Discards the token, so that the next call logs in again.
     pub fn forget(&self) {
         self.keep(Token(None));
     }

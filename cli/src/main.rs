@@ -76,7 +76,7 @@ use crate::commands::{
 use crate::failure::Failure;
 use crate::options::Common;
 
-/// After a million keys are deleted and compacted, a member must not go on holding their memory.
+/// mimalloc lets a member release the memory of a million deleted and compacted keys.
 #[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -99,7 +99,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs the command line; the verb is for the head of an error message.
+/// Runs the command line. Returns the command's name, to prefix an error message, and its result.
 fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
     let called = argv.first().map(Path::new).and_then(Path::file_name);
     if called.is_some_and(|name| name == "etcd") {
@@ -120,13 +120,14 @@ fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
         found.iter().flatten().for_each(|word| println!("{word}"));
         return ("quorate".into(), found.map(|_| ExitCode::SUCCESS));
     }
-    // `help VERB` is `VERB --help`, also for the verbs that answer it themselves.
+    // Rewrite `help COMMAND` as `COMMAND --help`, which also works for commands with their own
+    // parser.
     if argv.get(1).is_some_and(|verb| verb == "help") {
         let help = [OsString::from("--help")];
         let asked: Vec<OsString> = [&argv[..1], &argv[2..], &help].concat();
         return run(&asked);
     }
-    // The flags of a member are etcd's and are read by the member itself, `--help` included.
+    // A member parses its etcd-style flags itself, including `--help`.
     if argv.get(1).is_some_and(|verb| verb == "node") {
         return (
             "quorate node".into(),
@@ -206,7 +207,7 @@ fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
     .map(|()| ExitCode::SUCCESS)
 }
 
-/// Runs a client verb: one thread is enough for one request at a time.
+/// Runs a command on a single-threaded runtime, which is enough for one request at a time.
 fn block_on<T>(verb: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     // Boxed, so that the runtime is not compiled again for each command.
     let verb: Pin<Box<dyn Future<Output = _>>> = Box::pin(verb);

@@ -9,7 +9,7 @@ use crate::endpoints::Endpoints;
 use crate::login::LoginArgs;
 use crate::security::TlsArgs;
 
-/// Time a client command may take when `--timeout` is not given.
+/// The default `--timeout` of a client command.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// Options shared by all verbs that talk to a cluster or print a result.
@@ -81,7 +81,7 @@ pub enum Format {
     Simple,
 }
 
-/// Reads a time limit. A number without a unit counts seconds.
+/// Parses a duration above zero and up to 24 hours. A number without a unit means seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let ms = units::duration_or_seconds_ms(text)
         .ok_or_else(|| format!("use a duration such as {DURATION_EXAMPLES}"))?;

@@ -16,14 +16,14 @@ pub use crate::table::Table;
 pub use crate::text::{escaped, shown};
 use crate::text::{is_hidden, printable};
 
-/// Where a command prints its result, and how.
+/// Prints a command's result to standard output in the selected format.
 pub struct Printer {
     format: Format,
     terminal: bool,
 }
 
 impl Printer {
-    /// The format asked for, or the one that fits the command.
+    /// Creates a printer for the format in `--output`, or for `default` if none was given.
     pub fn new(common: &Common, default: Format) -> Printer {
         Printer {
             format: common.output.unwrap_or(default),
@@ -35,13 +35,13 @@ impl Printer {
         self.format
     }
 
-    /// Whether a person looks at the output: then bytes that are no text are escaped.
+    /// Returns whether standard output is a terminal, on which binary data is escaped.
     pub fn terminal(&self) -> bool {
         self.terminal
     }
 
-    /// Writes bytes as they are. When its reader has gone away (`| head`), the process ends
-    /// quietly, as other tools do.
+    /// Writes bytes unchanged. If the pipe is closed, as by `| head`, the process exits silently
+    /// like other tools.
     pub fn raw(&self, bytes: &[u8]) -> Result<(), Failure> {
         let mut out = std::io::stdout().lock();
         match out.write_all(bytes).and_then(|()| out.flush()) {
@@ -55,17 +55,18 @@ impl Printer {
         }
     }
 
-    /// Writes one line, in which nothing steers a terminal.
+    /// Writes one line, with control characters escaped.
     pub fn line(&self, line: impl AsRef<str>) -> Result<(), Failure> {
         self.painted_line(&printable(line.as_ref()))
     }
 
-    /// Writes one line with colours; what others have said in it is [`printable`] already.
+    /// Writes one line that may have color codes. Untrusted text in it must already be
+    /// [`printable`].
     pub fn painted_line(&self, line: &str) -> Result<(), Failure> {
         self.raw(format!("{line}\n").as_bytes())
     }
 
-    /// Writes bytes and an end of line; for a person, what is no text is escaped.
+    /// Writes bytes and a newline. On a terminal, control characters and invalid UTF-8 are escaped.
     pub fn bytes_line(&self, bytes: &[u8]) -> Result<(), Failure> {
         let mut line = if self.terminal {
             escaped(bytes).into_bytes()
@@ -80,7 +81,7 @@ impl Printer {
         self.painted_line(&json_text(value))
     }
 
-    /// Prints records in the format that was asked for; the simple one is their cells, by tabs.
+    /// Prints records in the selected format. The simple format separates the cells with tabs.
     pub fn records(
         &self,
         heading: &[&str],
@@ -107,7 +108,7 @@ impl Printer {
         self.records(&[&field.to_uppercase()], rows, &json!({ field: names }))
     }
 
-    /// Says that a change was made.
+    /// Prints `OK` to confirm a change.
     pub fn done(&self) -> Result<(), Failure> {
         self.records(
             &["RESULT"],
@@ -116,7 +117,7 @@ impl Printer {
         )
     }
 
-    /// For a command that prints as things happen.
+    /// Creates a printer for a command that streams its output. Rejects the table format.
     pub fn endless(common: &Common) -> Result<Printer, Failure> {
         if common.output == Some(Format::Table) {
             return Err(Failure::usage(
@@ -155,8 +156,8 @@ pub fn hint(text: &str) {
     }
 }
 
-/// A JSON document on one line, in which nothing steers a terminal: JSON itself escapes only the
-/// first 32 control characters.
+/// Serializes JSON on one line that is safe to print to a terminal. JSON itself escapes only the
+/// first 32 control characters, so this escapes the others.
 pub fn json_text(value: &Value) -> String {
     let text = value.to_string();
     if !text.contains(is_hidden) {
@@ -165,7 +166,7 @@ pub fn json_text(value: &Value) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         if is_hidden(c) {
-            // All of them have four digits.
+            // Every hidden character is below U+10000, so four hexadecimal digits are enough.
             shown.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {
             shown.push(c);
@@ -182,7 +183,7 @@ pub fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     };
 }
 
-/// A key with its value and history as a JSON object.
+/// Converts a key with its value, revisions, version and lease to a JSON object.
 pub fn key_value(kv: &KeyValue, keys_only: bool) -> Value {
     let mut object = Map::new();
     put_bytes(&mut object, "key", &kv.key);
@@ -198,13 +199,13 @@ pub fn key_value(kv: &KeyValue, keys_only: bool) -> Value {
     Value::Object(object)
 }
 
-/// A 64-bit ID as etcd's tools print it: lower-case hexadecimal without padding. IDs are text in
-/// JSON because numbers there lose their low bits.
+/// Formats a 64-bit ID like etcd's tools, in lowercase hexadecimal without padding. IDs are strings
+/// in JSON, because JSON numbers can lose their low bits.
 pub fn hex(id: u64) -> String {
     format!("{id:x}")
 }
 
-/// The standard header of an answer as JSON.
+/// Converts a response header to JSON.
 pub fn header(header: Option<&quorate_api::etcdserverpb::ResponseHeader>) -> Value {
     header.map_or(Value::Null, |header| {
         json!({
@@ -216,12 +217,12 @@ pub fn header(header: Option<&quorate_api::etcdserverpb::ResponseHeader>) -> Val
     })
 }
 
-/// `1 key`, `2 keys`.
+/// Formats a count with its noun, such as `1 key` or `2 keys`.
 pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// A size for a person, in binary units.
+/// Formats a number of bytes in binary units, such as `1.5 KiB`.
 pub fn size(bytes: i64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let (mut whole, mut rest, mut unit) = (bytes.max(0), 0, 0);
@@ -237,14 +238,14 @@ pub fn size(bytes: i64) -> String {
     }
 }
 
-/// Of the narrowest terminal that we write for.
+/// The width of the narrowest terminal that the output is designed for.
 pub const COLUMNS: usize = 80;
 
-/// Broken between words. A line with a command stays whole from there on, so that it can be copied.
+/// Wraps text between words at [`COLUMNS`]. A kubectl command is never split, so it can be copied.
 pub fn wrapped(text: &str) -> String {
     let mut lines = Vec::new();
     for paragraph in text.lines() {
-        // In backticks it is part of a sentence.
+        // A command in backticks is part of a sentence, and is wrapped with it.
         let command = paragraph
             .find("kubectl ")
             .filter(|at| !paragraph[..*at].ends_with('`'));
@@ -281,7 +282,8 @@ mod tests {
         assert_eq!(escaped(b"a\xff\x00\\"), "a\\xff\\u{0}\\\\");
     }
 
-    /// A title for the window, a sequence that begins with one character, and reversed letters.
+    /// Has a sequence that sets the window title, a one-character CSI, and a right-to-left
+    /// override.
     const HOSTILE: &str = "http://\u{1b}]0;owned\u{7}\u{9b}31m\u{202e}:1";
 
     #[test]

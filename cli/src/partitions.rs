@@ -1,6 +1,7 @@
 //! Sends a command to the partitions of a keyspace that store its keys.
 //!
-//! Only a client with a name can have a keyspace, so other clients read no routing table.
+//! Only a client with a user name or a certificate can have a keyspace. Others read no routing
+//! table.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::input::Interval;
 use crate::options::Common;
 use crate::past::When;
 
-/// With the value `off`, every request goes to the given endpoints.
+/// If this environment variable is `off`, every request goes to the given endpoints.
 pub const ROUTING_VARIABLE: &str = "QUORATE_ROUTING";
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -62,12 +63,13 @@ impl Partitions {
         self.table.as_ref().map_or(0, |table| table.owner(key))
     }
 
-    /// Returns the client of a partition, with the whole time limit.
+    /// Returns the client of a partition, with its timeout restarted.
     pub fn client(&self, partition: usize) -> Client {
         self.clients[partition].again()
     }
 
-    /// Returns the name and the client of each partition. Without prefixes, there is one unnamed.
+    /// Returns the name and the client of each partition. Without routes, there is one with no
+    /// name.
     pub fn all(&self) -> impl Iterator<Item = (Option<&str>, Client)> {
         (0..self.clients.len()).map(|index| {
             let name = self.table.as_ref().map(|it| &*it.partitions()[index].name);
@@ -109,7 +111,8 @@ impl Partitions {
     }
 }
 
-/// Waits for a move to end. Any other failure is left to the command's own request.
+/// Reads the routing table, and retries while the keyspace is moving. After any other error it
+/// returns `None`, and the command's own request reports the problem.
 async fn read_routes(client: &Client) -> Result<Option<Routes>, Failure> {
     let call = async |channel| api::keyspaces(channel).routes(RoutesRequest {}).await;
     'rounds: while client.has_time() {

@@ -51,12 +51,12 @@ impl When {
         }
     }
 
-    /// The revision that was the newest then.
+    /// Returns the revision that was current at this point in the history.
     pub async fn revision(self, client: &Client) -> Result<i64, Failure> {
         let (unix_ms, ago_ms) = match self {
             Self::Revision(revision) => return Ok(revision),
             Self::Moment(Moment::At(unix_ms)) => (unix_ms, 0),
-            // 0 would be a time.
+            // An `ago_ms` of 0 would make the member use `unix_ms` instead.
             Self::Moment(Moment::Ago(ago_ms)) => (0, ago_ms.max(1)),
         };
         let request = RevisionAtRequest { unix_ms, ago_ms };
@@ -87,7 +87,7 @@ pub struct At {
 }
 
 impl At {
-    /// Revision 0 stands for now.
+    /// Returns the value of `--at`. The default is revision 0, which means the latest one.
     pub fn when(&self) -> When {
         self.at.unwrap_or(When::Revision(0))
     }

@@ -79,7 +79,7 @@ impl TlsArgs {
         }
     }
 
-    /// The same, from whichever directory they are used.
+    /// Makes the file paths absolute, so that they work from any directory.
     pub fn absolute(mut self) -> Self {
         for path in [&mut self.cacert, &mut self.cert, &mut self.key]
             .into_iter()
@@ -94,7 +94,7 @@ impl TlsArgs {
         self.cert.is_some()
     }
 
-    /// As they would be typed.
+    /// Returns these options as command-line flags.
     pub fn flags(&self) -> Vec<OsString> {
         let path = |path: &Option<PathBuf>| path.clone().map(OsString::from);
         let options = [
@@ -115,7 +115,7 @@ impl TlsArgs {
         given.flatten().chain(skips).collect()
     }
 
-    /// What the options say; `None` when there are none of them.
+    /// Loads the TLS configuration, or returns `None` if no TLS option is set.
     pub fn client(&self) -> Result<Option<ClientTls>, Failure> {
         let usage = |error: FileError| Failure::usage(error.to_string());
         let read = |path: &Path| Pem::read(path).map_err(usage);

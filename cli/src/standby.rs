@@ -96,7 +96,7 @@ fn wait(requests: &Receiver<()>) -> Result<bool, Error> {
     Ok(false)
 }
 
-/// Returns the user's requests to promote, and the words that say how to make one.
+/// Returns a channel of promotion requests, and the text that tells the user how to send one.
 fn promotion_requests() -> Result<(Receiver<()>, String), Failure> {
     let (sender, requests) = mpsc::sync_channel(1);
     let mut how = format!("run `kill -USR1 {}`", std::process::id());

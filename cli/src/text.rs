@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-/// Text that others may have written, such as names of members and errors of a server, for a
-/// terminal: only lines and letters reach it.
+/// Escapes control characters other than newlines in untrusted text, such as member names and
+/// server errors.
 pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(|c| is_hidden(c) && c != '\n') {
         return Cow::Borrowed(text);
@@ -19,7 +19,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// Bytes for a person: text as it is, control characters and invalid UTF-8 as `\xNN`.
+/// Renders bytes for display. Control characters are escaped, and invalid UTF-8 becomes `\xNN`.
 pub fn escaped(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -40,7 +40,7 @@ pub fn escaped(bytes: &[u8]) -> String {
     text
 }
 
-/// A key as it appears in messages: escaped, in quotes, cut when it is long.
+/// Formats a key for a message: escaped, quoted, and truncated if it is long.
 pub fn shown(key: &[u8]) -> String {
     const SHOWN_MAX: usize = 60;
     let text = escaped(key);
@@ -50,7 +50,7 @@ pub fn shown(key: &[u8]) -> String {
     }
 }
 
-/// Whether a terminal takes a character for a command, or shows what follows in another order.
+/// Returns whether `c` is a control character or changes the direction of the text that follows.
 pub fn is_hidden(c: char) -> bool {
     let reorders = matches!(c,
         '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');

@@ -171,7 +171,7 @@ fn condition(words: Vec<Word>) -> Result<Compare, String> {
     })
 }
 
-/// The flags an operation may carry, collected before the operation is known to want them.
+/// The flags of an operation. They are collected first, and checked against the operation later.
 #[derive(Default)]
 struct Flags {
     seen: Vec<&'static str>,
@@ -185,7 +185,7 @@ impl Flags {
         self.seen.contains(&flag)
     }
 
-    /// Refuses what was given and does not belong to the operation.
+    /// Rejects any flag that is not in `allowed`.
     fn only(&self, operation: &str, allowed: &[&str]) -> Result<(), String> {
         match self.seen.iter().find(|flag| !allowed.contains(flag)) {
             None => Ok(()),
@@ -201,7 +201,7 @@ fn is_flag(word: &Word, flag: &[u8]) -> bool {
     !word.quoted && word.bytes == flag
 }
 
-/// Takes the flags out of the words of an operation.
+/// Separates the flags of an operation from its other words.
 fn split_flags(words: Vec<Word>) -> Result<(Vec<Word>, Flags), String> {
     const BARE: [&str; 5] = [
         "--prefix",

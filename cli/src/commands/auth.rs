@@ -12,7 +12,7 @@ use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
 use crate::password;
 
-/// Makes one call of the Auth service, as a `read` or as a `write`.
+/// Calls one method of the Auth service, through `Client::read` or `Client::write`.
 macro_rules! call {
     ($client:ident.$how:ident($what:expr), $method:ident, $request:expr) => {{
         let (what, request) = ($what.to_owned(), $request);

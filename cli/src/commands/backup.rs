@@ -22,7 +22,8 @@ use crate::text::printable;
 /// The default timeout of `wait`, which may have to wait for the first base.
 const WAIT_DEFAULT: Duration = Duration::from_mins(10);
 const POLL: Duration = Duration::from_millis(100);
-/// How often `status` asks while the health is unknown. A member waits two seconds each time.
+/// The most times that `status` polls while the health is unknown. A member waits two seconds each
+/// time.
 const STATUS_POLLS_MAX: usize = 3;
 
 /// Options of `backup`.

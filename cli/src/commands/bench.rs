@@ -25,9 +25,9 @@ const MIB: usize = 1 << 20;
 const FILE_BYTES: usize = 64 * MIB;
 const SYNC_BYTES: usize = 4096;
 const CLIENTS: usize = 64;
-/// Of one measurement of a cluster, so that its history grows by some megabytes at most.
+/// The most requests in one cluster measurement, so that the history grows by only a few megabytes.
 const REQUESTS_MAX: usize = 32_000;
-/// What Linux calls tmpfs and ramfs.
+/// The file system magic numbers of tmpfs and ramfs on Linux.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Options of `bench`.
@@ -81,9 +81,9 @@ struct Figure {
     what: &'static str,
     value: f64,
     unit: &'static str,
-    /// For a time the most that will do, for a rate the least.
+    /// The threshold in `unit`: a maximum for a latency, and a minimum for a rate.
     bound: f64,
-    /// If it falls short.
+    /// The advice to print if the value misses the threshold.
     remedy: &'static str,
 }
 
@@ -188,7 +188,7 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
     }
 }
 
-/// Does something again and again, at least once, and returns how long it took each time.
+/// Repeats `work` for `duration`, between 1 and `times_max` times, and returns each run's duration.
 async fn timed<E>(
     duration: Duration,
     times_max: usize,
@@ -211,7 +211,7 @@ async fn disk(directory: &Path, duration: Duration) -> io::Result<Vec<Figure>> {
              a disk",
         ));
     }
-    // Not zeros, which some disks only count.
+    // Use random data, because some disks do not physically write zeros.
     let block = Vec::from_iter((0..MIB / 16).flat_map(|_| uuid::Uuid::new_v4().into_bytes()));
     let remedy = "Every write waits for this disk. Use a dedicated SSD.";
     let began = Instant::now();
@@ -229,7 +229,7 @@ async fn disk(directory: &Path, duration: Duration) -> io::Result<Vec<Figure>> {
     Ok(syncs.into_iter().chain([filling]).collect())
 }
 
-/// The first byte of a connection says what it is for.
+/// The first byte of a connection selects whether the listener echoes or discards the rest.
 const ECHO: u8 = b'e';
 const SINK: u8 = b's';
 
@@ -291,7 +291,7 @@ async fn network(address: &str, duration: Duration) -> io::Result<Vec<Figure>> {
 
 async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Failure> {
     let channel = client.connect("benchmark").await?;
-    // Should we be killed, the keys go by themselves.
+    // The lease deletes the keys even if this process is killed.
     let ttl = 3 * duration.as_secs().cast_signed() + 60;
     let grant = async |channel| {
         api::lease(channel)

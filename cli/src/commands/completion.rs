@@ -17,7 +17,7 @@ use crate::options::{Common, Format};
 use crate::output::Printer;
 
 const KEYS_MAX: u32 = 200;
-/// Somebody waits at a prompt.
+/// The default timeout for completing a key. It is short because the user is waiting at a prompt.
 const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Options of `completion`.
@@ -86,7 +86,7 @@ pub fn run(args: &CompletionArgs, common: &Common) -> Result<(), Failure> {
     Printer::new(common, Format::Simple).raw(script.as_bytes())
 }
 
-/// What the last word of a line may become; its first word is the program.
+/// Returns the completions of the last word of `line`, whose first word is the program name.
 pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
     let (before, word) = line.rsplit_once(' ').unwrap_or((line, ""));
     let words = shlex::split(before).unwrap_or_default();
@@ -123,7 +123,8 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
             .map(|it| it.get_name().to_owned())
             .collect(),
     };
-    // Anybody may have named a key, and what is offered lands on a command line.
+    // Key names are untrusted and end up on a command line, so offer none with shell
+    // metacharacters.
     let is_plain = |c: char| c.is_alphanumeric() || "/._-:@+,=".contains(c);
     found.retain(|it| it.starts_with(word) && it.chars().all(is_plain));
     found
@@ -145,7 +146,7 @@ fn node_flags() -> Vec<String> {
     rows.map(|name| format!("--{name}")).collect()
 }
 
-/// The command that these words have reached, and what the next word is a value of.
+/// Returns the subcommand that `words` select, and the argument that the next word would fill.
 fn place<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option<&'a Arg>) {
     let (mut option, mut positionals) = (None, 0);
     for word in words {
@@ -196,7 +197,8 @@ async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String
         .map(|child| String::from_utf8(child.key.into()));
     let mut names = Vec::from_iter(names.flatten());
     if !page.next.is_empty() {
-        // Or the shell would fill in what only the first of them have in common.
+        // The list is truncated. Add the typed word, so that the shell does not insert a prefix
+        // that only the listed keys share.
         names.push(word.to_owned());
     }
     Some(names)

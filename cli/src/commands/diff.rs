@@ -80,7 +80,8 @@ fn interval(key: &OsString, is_prefix: bool) -> Result<Interval, Failure> {
     })
 }
 
-/// The keys as they were at two revisions. Without `then`: around the last change of the one key.
+/// Returns scans of the keys at `then` and at `now`. Without `then`, the scans are from just before
+/// and just after the key's last change.
 async fn states(
     client: &Client,
     interval: &Interval,
@@ -172,7 +173,7 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A tenant's keys have no prefix in the cluster's responses, but they have one in the archive.
+/// Rejects a keyspace's client. It sees its keys without the prefix that they have in the archive.
 async fn reject_tenant(client: &Client) -> Result<(), Failure> {
     // Only the client of a keyspace is denied this call.
     let call = async |channel| match api::inspect(channel).rights(RightsRequest {}).await {

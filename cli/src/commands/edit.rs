@@ -47,7 +47,7 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
             shown(&key)
         )));
     }
-    // Editors choose their colours by it.
+    // End the file name like the key, because editors choose syntax highlighting by the extension.
     let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
     let name = name
         .iter()
@@ -67,7 +67,7 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
     let kept = format!("Your text is in {}", path.display());
 
     let mut new = edited(&path).map_err(|it| it.and(&kept))?;
-    // Most editors end the last line, whether or not it was.
+    // Most editors append a final newline. Remove it unless the original value had one.
     new.pop_if(|last| *last == b'\n' && !old.ends_with(b"\n"));
     if new == old {
         eprintln!("No changes were made.");

@@ -48,7 +48,7 @@ pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failu
     }
     let mut results = Vec::new();
     for endpoint in client.endpoints().as_slice() {
-        // Each on its own: a member that hangs costs its own time limit and nobody else's.
+        // Each endpoint gets a separate timeout, so a member that hangs does not fail the others.
         let own = Endpoints::from_endpoints(vec![endpoint.clone()]).expect("one endpoint is given");
         results.push(probe(&client.renewed(own), endpoint).await);
     }
@@ -82,7 +82,7 @@ async fn probe(client: &Client, endpoint: &Endpoint) -> Health {
         .await;
     let error = match answer {
         Ok(_) => None,
-        // The read was carried out up to the question who asks: the quorum is there.
+        // The read got as far as the permission check, so the cluster has a quorum.
         Err(status) if status.code() == tonic::Code::PermissionDenied => None,
         Err(status) => Some(status.message().to_owned()),
     };

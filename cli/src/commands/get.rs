@@ -179,7 +179,7 @@ pub async fn suggest_prefix(client: &Client, key: &[u8], command: &str) {
     }
 }
 
-/// The answer to a range read as one JSON document.
+/// Converts a range response to one JSON document.
 pub fn document(answer: &RangeResponse, keys_only: bool) -> Value {
     let kvs: Vec<Value> = answer
         .kvs
@@ -194,7 +194,7 @@ pub fn document(answer: &RangeResponse, keys_only: bool) -> Value {
     })
 }
 
-/// Adds the columns of one key to a table made with [`heading`].
+/// Returns the cells of one key, for a table with the columns of [`heading`].
 pub fn row(kv: &KeyValue, keys_only: bool) -> Vec<String> {
     let mut cells = vec![
         escaped(&kv.key),
@@ -216,7 +216,7 @@ pub fn heading(keys_only: bool) -> &'static [&'static str] {
     }
 }
 
-/// Key and value on a line each.
+/// Prints each key and each value on a separate line.
 pub fn print_lines(printer: &Printer, kvs: &[KeyValue], keys_only: bool) -> Result<(), Failure> {
     for kv in kvs {
         printer.bytes_line(&kv.key)?;
@@ -229,8 +229,7 @@ pub fn print_lines(printer: &Printer, kvs: &[KeyValue], keys_only: bool) -> Resu
 
 fn print_values(printer: &Printer, kvs: &[KeyValue], range: bool) -> Result<(), Failure> {
     for kv in kvs {
-        // Into a file or pipe, the value of the one key asked for must arrive unchanged: an end of
-        // line that nobody stored would make another value of it.
+        // A single value must reach a file or a pipe unchanged, so it gets no trailing newline.
         if range || printer.terminal() {
             printer.bytes_line(&kv.value)?;
         } else {

@@ -34,7 +34,7 @@ pub struct HistoryArgs {
     limit: u64,
 }
 
-/// The last changes of a key, the newest first.
+/// Returns up to `limit` changes of a key, latest first.
 pub async fn of_key(client: &Client, key: &[u8], limit: u64) -> Result<ChangesResponse, Failure> {
     let request = &ChangesRequest {
         key: key.to_vec().into(),

@@ -63,7 +63,7 @@ struct Named {
     id: i64,
 }
 
-/// A lease, and what this program has been promised about it.
+/// A lease that was granted or renewed. It is valid for at least `ttl` after `asked`.
 #[derive(Clone, Copy)]
 pub struct Held {
     pub id: i64,
@@ -84,7 +84,7 @@ impl Held {
         Self { id, ttl, asked }
     }
 
-    /// `None`: it has ended.
+    /// Renews a lease once. Returns `None` if it has expired or was revoked.
     async fn renew(client: &Client, id: i64) -> Result<Option<Self>, Failure> {
         let call = async |channel| {
             let (asked, once) = (
@@ -106,7 +106,7 @@ impl Held {
             .await
     }
 
-    /// Returns as soon as the lease may have ended.
+    /// Renews the lease repeatedly, and returns as soon as it may have expired or was revoked.
     pub async fn keep_alive(mut self, client: &Client) -> Failure {
         loop {
             sleep_until(self.asked + self.ttl / 3).await;

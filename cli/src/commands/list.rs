@@ -18,7 +18,7 @@ use crate::past::When;
 
 use super::get;
 
-/// Keys asked for at once: enough to keep the round trips few, little enough to answer quickly.
+/// The number of keys per request. It balances the number of round trips against response time.
 const PAGE_KEYS: i64 = 1_000;
 
 /// Options of `list`.
@@ -91,7 +91,8 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
     printer.table(&table)
 }
 
-/// Only the first page of each partition's range has a count, so the counts add up to the total.
+/// Passes each page to `take`. Only the first page of each partition's range has a count, so the
+/// counts add up to the total.
 async fn read_pages(
     args: &ListArgs,
     interval: &Interval,

@@ -22,7 +22,7 @@ use crate::options::{Common, Format};
 use crate::output::{Printer, escaped, key_value, put_bytes};
 use crate::partitions::client_for;
 
-/// How often a holder looks whether its key is still there.
+/// How often the holder checks that its key still exists.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Options of `lock`.
@@ -73,7 +73,8 @@ struct Queue {
 }
 
 impl Queue {
-    /// The lease and the keys of a lock must be in one partition.
+    /// Returns a client of the lock's partition, because its lease and its keys must be in the same
+    /// one.
     async fn client(&self, common: &Common) -> Result<Client, Failure> {
         client_for(common, format!("{}/", self.name).as_bytes()).await
     }
@@ -165,12 +166,12 @@ async fn hold(
         _ = interrupt.recv() => stopped(),
         _ = terminate.recv() => stopped(),
     };
-    // Should this fail, the lease expires.
+    // If the revocation fails, the lease expires anyway.
     let _ = revoke(&client, lease.id).await;
     result
 }
 
-/// Without a command it never ends.
+/// Runs the command. Without a command, prints the holder's key and never returns.
 async fn run(command: &[OsString], claim: &LeaderKey, printer: &Printer) -> Result<(), Failure> {
     let Some((program, args)) = command.split_first() else {
         let mut json = Map::from_iter([("revision".to_owned(), claim.rev.into())]);
@@ -198,7 +199,8 @@ async fn run(command: &[OsString], claim: &LeaderKey, printer: &Printer) -> Resu
     }
 }
 
-/// Ends when somebody has broken the lock. A cluster that does not answer is the lease's concern.
+/// Returns when the holder's key is deleted. Read errors are ignored, because the lease renewal
+/// detects an unreachable cluster.
 async fn deleted(client: &Client, claim: &LeaderKey) -> Failure {
     let (what, request) = (
         escaped(&claim.key),
@@ -224,7 +226,7 @@ async fn deleted(client: &Client, claim: &LeaderKey) -> Failure {
     }
 }
 
-/// With the same lease it may be repeated.
+/// Waits until the election is won. Retrying after a transient error is safe with the same lease.
 async fn campaign(
     client: &Client,
     what: &str,
@@ -242,7 +244,8 @@ async fn campaign(
     }
 }
 
-/// These services give all errors one code, so the text must tell.
+/// Returns whether an error is transient. This checks the message, because the Election service
+/// uses one status code for all errors.
 fn is_passing(status: &tonic::Status) -> bool {
     let passing = [
         "leader",

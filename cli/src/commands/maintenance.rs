@@ -162,7 +162,7 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A client for each member that is meant.
+/// Returns one client for each endpoint, or for each member if `whole_cluster` is set.
 async fn members(common: &Common, whole_cluster: bool) -> Result<Vec<Client>, Failure> {
     let client = Client::new(common)?;
     let all = if whole_cluster {

@@ -103,7 +103,7 @@ Example:
     },
 }
 
-/// Checks a peer URL before any member sees it.
+/// Validates a peer URL before it is sent to the cluster.
 fn parse_peer_url(url: &str) -> Result<String, String> {
     if !url.starts_with("http://") && !url.starts_with("https://") {
         return Err(
@@ -207,9 +207,9 @@ pub async fn list(client: &Client, linearizable: bool) -> Result<MemberListRespo
     client.read("listing the members", call).await
 }
 
-/// Where clients reach the members, from the membership as one of the endpoints has it.
+/// Returns the client URLs of all members, from the member list of any endpoint.
 pub async fn client_endpoints(client: &Client) -> Result<Endpoints, Failure> {
-    // A cluster without quorum is when this is needed most, so any member's view must do.
+    // Try a serializable read first, because this is needed most when the cluster has no quorum.
     let answer = match list(client, false).await {
         Ok(answer) => answer,
         Err(_) => list(client, true).await?,
@@ -226,7 +226,7 @@ pub async fn client_endpoints(client: &Client) -> Result<Endpoints, Failure> {
     })
 }
 
-/// The ID of the member that is meant by an ID or a name.
+/// Returns the ID of the member whose ID or name is `wanted`.
 pub async fn resolve(client: &Client, wanted: &str) -> Result<u64, Failure> {
     let members = list(client, true).await?.members;
     choose(&members, wanted).map_err(Failure::refused)
@@ -265,7 +265,7 @@ fn choose(members: &[Member], wanted: &str) -> Result<u64, String> {
     }
 }
 
-/// Prints a change: the sentence, or the members after it.
+/// Prints the result of a change: `said` in the simple format, and the member list otherwise.
 fn finish(
     common: &Common,
     head: Option<&ResponseHeader>,
@@ -311,7 +311,7 @@ fn print(
     }
 }
 
-/// A member's name; it has one from its first start on.
+/// Returns a member's name, or a placeholder because a member has no name before its first start.
 fn name(member: &Member) -> &str {
     if member.name.is_empty() {
         "not started"

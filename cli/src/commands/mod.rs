@@ -44,7 +44,7 @@ pub mod version;
 pub mod wal;
 pub mod watch;
 
-/// What the members that this program runs think of settings, for the operator to check a spec.
+/// Validates member settings with this binary's flag parser, so that the operator can check a spec.
 pub fn member_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
     quorate_node::flags::check_settings(settings).map_err(|error| error.message)
 }

@@ -57,7 +57,7 @@ pub async fn run(args: &MoveLeaderArgs, common: &Common) -> Result<(), Failure> 
     }
 }
 
-/// The member that leads and where it is reached.
+/// Returns the leader's member ID and its client endpoints.
 async fn leader(client: &Client) -> Result<(u64, Endpoints), Failure> {
     let mut leader = 0;
     for endpoint in client.endpoints().as_slice() {

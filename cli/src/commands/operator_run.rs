@@ -84,7 +84,7 @@ enum LogFormat {
     Text,
 }
 
-/// Runs the operator until it is told to stop.
+/// Runs the operator until it receives a stop signal.
 pub async fn run(args: RunArgs) -> Result<(), Failure> {
     let log = LogConfig {
         level: match args.log_level {
@@ -109,7 +109,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
         selector: args.watch_selector,
         listen: args.listen,
         lease,
-        // Two processes of one name must not take each other's Lease for their own.
+        // The PID keeps two processes with the same name from both acting as the Lease holder.
         identity: format!("{}_{}", args.identity, std::process::id()),
         concurrency: usize::from(args.max_concurrent_reconciles),
         cluster_domain: args.cluster_domain,

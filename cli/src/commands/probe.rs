@@ -12,9 +12,10 @@ use tokio::net::TcpStream;
 use crate::failure::Failure;
 use crate::options::Common;
 
-/// How long a refusal is left alone before the page is asked again.
+/// The pause between a failed attempt and the next one.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The most that is read of an answer: its first line decides, the rest is for people.
+/// The most bytes of a response to read. Only the status line is checked. The body goes into
+/// errors.
 const ANSWER_BYTES_MAX: u64 = 4096;
 
 /// Options of `probe`.
@@ -32,7 +33,7 @@ pub struct ProbeArgs {
     page: Page,
 }
 
-/// Where to ask.
+/// The address and the path of a health endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Page {
     address: String,
@@ -60,7 +61,7 @@ impl Page {
         })
     }
 
-    /// Asks once; an answer other than 200 is an error in words.
+    /// Sends one request. Any result other than status 200 is returned as an error message.
     async fn ask(&self) -> Result<(), String> {
         let address = &self.address;
         let mut stream = TcpStream::connect(address)

@@ -34,7 +34,7 @@ pub struct ReportArgs {
 
 pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
     let client = Client::new(common)?;
-    // Without a quorum there may be no list, and that is when a report is needed.
+    // Listing the members can fail without a quorum, which is when a report is needed most.
     let listed = member::client_endpoints(&client).await;
     let mut members = Map::new();
     let known = [listed.as_ref().ok(), Some(client.endpoints())];
@@ -66,7 +66,7 @@ pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
     )
 }
 
-/// What one member says, or why it says nothing.
+/// Returns one member's part of the report, or an object with `error` if the request fails.
 pub async fn of_member(client: &Client) -> Value {
     let request = OverviewRequest { with_metrics: true };
     let call = async |channel| api::inspect(channel).overview(request).await;
@@ -114,7 +114,7 @@ pub fn write(path: &Path, mut report: Value) -> Result<(), Failure> {
     })
 }
 
-/// As in RFC 3339.
+/// Returns the current time in RFC 3339 format.
 pub fn now() -> String {
     let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     moment::shown(u64::try_from(since.as_millis()).unwrap_or_default())

@@ -35,18 +35,18 @@ commands, and Ctrl-D exits. The command history is not saved to disk.
 {}", words::SUMMARY))]
 pub struct ShellArgs {}
 
-/// This program, for the same cluster and the same user.
+/// Returns a command that runs this binary as the same user. [`flags`] selects the same cluster.
 pub fn again(common: &Common) -> Result<Command, Failure> {
     let program = std::env::current_exe()
         .map_err(|why| Failure::refused(format!("cannot find the quorate binary: {why}")))?;
     let mut command = Command::new(program);
     command.arg0("quorate").env_remove("QUORATE_CONTEXT");
-    // Not on the command line, where others could read a password.
+    // Pass the login in the environment, because other users can read a command line.
     command.envs(common.login.login.iter().map(|user| ("QUORATE_USER", user)));
     Ok(command)
 }
 
-/// The options that a verb inherits.
+/// Returns the global options to pass to a child command.
 pub fn flags(common: &Common) -> Vec<OsString> {
     let output = common.output.and_then(|it| it.to_possible_value());
     let own = [
@@ -88,7 +88,7 @@ pub async fn run(common: &Common) -> Result<(), Failure> {
         match execute(common, &line, true) {
             Ok(true) => {}
             Ok(false) => return Ok(()),
-            // The verb has said what is wrong.
+            // The child command has already printed its error.
             Err(Failure::Child(..)) => {}
             Err(why) => eprintln!("{why}"),
         }
@@ -122,7 +122,7 @@ fn run_script(common: &Common) -> Result<(), Failure> {
     }
 }
 
-/// Returns whether to go on.
+/// Runs one line, and returns `false` if the shell should exit.
 fn execute(common: &Common, line: &str, is_interactive: bool) -> Result<bool, Failure> {
     let words = words::split(line).map_err(|why| Failure::usage(format!("{why}.")))?;
     let words = Vec::from_iter(words.into_iter().map(|word| OsString::from_vec(word.bytes)));

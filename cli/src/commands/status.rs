@@ -126,7 +126,7 @@ fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> R
             printer.json(&Value::Array(list.collect()))
         }
         Format::Table => {
-            // Scripts know the column by its first name.
+            // A pipe keeps the heading `VERSION`, because scripts depend on it.
             let version = if printer.terminal() {
                 "ETCD API"
             } else {

@@ -52,7 +52,7 @@ enum Place {
     Directory(PathBuf),
 }
 
-/// What is in a place, by names within it.
+/// The keys or files of a [`Place`], named relative to its prefix or directory.
 enum Entries {
     Keys(Box<Scan>, usize),
     Files(BTreeMap<Vec<u8>, PathBuf>),
@@ -109,7 +109,8 @@ impl Place {
     }
 }
 
-/// A link is followed only to a file below `links_within`, as in the volume of a ConfigMap.
+/// Adds the files below `folder` to `files`. A symlink is followed only to a file below
+/// `links_within`, as in a ConfigMap volume.
 fn list(
     folder: &Path,
     prefix: &[u8],

@@ -19,7 +19,7 @@ use crate::input::Interval;
 use crate::options::{Common, Format, parse_duration};
 use crate::output::{Printer, escaped, put_bytes, size};
 
-/// Names that are told apart in one interval; the rest count as the prefix itself.
+/// The most distinct names per interval. After that, writes are counted under the watched prefix.
 const NAMES_MAX: usize = 100_000;
 const ROWS: usize = 20;
 const NAME_WIDTH: usize = 44;
@@ -85,7 +85,7 @@ pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
         }
         Ok(())
     };
-    // No picture of a quiet store for one that cannot be reached.
+    // Connect first, so that an unreachable cluster is not displayed as an idle one.
     client.connect("starting the watch").await?;
     tokio::select! {
         ended = counting => ended,
@@ -93,7 +93,7 @@ pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
     }
 }
 
-/// The key up to the end of so many folders behind the prefix. A slash at its beginning is none.
+/// Returns the key cut off `depth` levels below the prefix. A leading slash does not end a level.
 fn folder(key: &[u8], prefix_len: usize, depth: usize) -> &[u8] {
     let slashes = (prefix_len.max(1)..key.len()).filter(|at| key[*at] == b'/');
     let mut ends = std::iter::once(prefix_len).chain(slashes.map(|at| at + 1));
@@ -125,7 +125,7 @@ fn draw(printer: &Printer, counts: Counts, took: Duration) -> Result<(), Failure
         let fields = ["puts_per_s", "deletions_per_s", "bytes_per_s"].map(str::to_owned);
         object.extend(fields.into_iter().zip(rates(counts).map(Value::from)));
         objects.push(object);
-        // The end of a name says more than its beginning.
+        // Truncate a long name at the start, because its end is more specific.
         let name = Vec::from_iter(escaped(&name).chars());
         let cut = name.len().saturating_sub(NAME_WIDTH);
         rows.push(row(

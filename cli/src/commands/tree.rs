@@ -75,7 +75,8 @@ pub struct DuArgs {
 
 const LOOKED_AT_MAX: u32 = 10_000;
 
-/// One level, from the request's revision on at the same one; `next` says whether there is more.
+/// Lists one level in pages that are all read at one revision. In the result, `next` is not empty
+/// if the limit cut the list short.
 pub async fn children(client: &Client, mut request: ChildrenRequest) -> Result<Page, Failure> {
     let (what, mut all) = (
         format!("prefix {}", shown(&request.prefix)),
@@ -198,7 +199,8 @@ async fn largest(
             below.extend(page.children.into_iter().filter(|child| child.is_folder));
         }
         found.children.extend(below.iter().cloned());
-        // A folder is no larger than the one that it is in: what is not shown need not be opened.
+        // A prefix is never larger than its parent, so only the prefixes that are shown are
+        // expanded.
         found
             .children
             .sort_by_key(|child| std::cmp::Reverse(child.bytes));
@@ -209,14 +211,14 @@ async fn largest(
     Ok(found)
 }
 
-/// A page with the prefix itself as its only child.
+/// Returns a page whose only child has the total key count and size of the prefix.
 async fn total(client: &Client, request: &ChildrenRequest) -> Result<Page, Failure> {
     let mut sum = Child {
         key: request.prefix.clone(),
         is_folder: true,
         ..Child::default()
     };
-    // With its last byte as the delimiter, a prefix is one folder of what comes before that byte.
+    // To get the total, list the prefix without its last byte, and use that byte as the delimiter.
     let last_bytes = request
         .prefix
         .last()

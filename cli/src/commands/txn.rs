@@ -48,7 +48,8 @@ pub struct TxnArgs {
     file: Option<PathBuf>,
 }
 
-/// The server rejects the transaction if its other keys are in another partition.
+/// Returns the key that selects the partition. The server rejects the transaction if its other keys
+/// are in another one.
 fn first_key(txn: &pb::TxnRequest) -> Option<&[u8]> {
     let of_ops = || {
         let mut ops = txn.success.iter().chain(&txn.failure);

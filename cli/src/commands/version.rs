@@ -9,7 +9,7 @@ use crate::output::Printer;
 /// Quorate's own version.
 pub const QUORATE: &str = env!("CARGO_PKG_VERSION");
 
-/// The version of etcd whose client API is spoken.
+/// The etcd version whose client API Quorate implements.
 const ETCD_API: &str = "3.7";
 
 /// What `--version` prints after the name.

@@ -19,7 +19,7 @@ use crate::options::{Common, Format};
 use crate::output::{Printer, key_value};
 use crate::partitions::client_for;
 
-/// Before a stream that has broken is opened again.
+/// The pause before a broken stream is reopened.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Options of `watch`.
@@ -56,7 +56,7 @@ pub struct WatchArgs {
     count: Option<u64>,
 }
 
-/// A stream that ends when its member is cut off, instead of falling silent.
+/// Returns a streaming request that fails if its member loses the leader, instead of stalling.
 pub fn needing_leader<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request
@@ -100,7 +100,7 @@ pub async fn run(args: WatchArgs, common: &Common) -> Result<(), Failure> {
     .await
 }
 
-/// Hands over every change from a revision on (0: from now on), until `take` breaks.
+/// Calls `take` for each event from `start_revision` on, until it breaks. 0 means from now on.
 pub async fn follow(
     client: &Client,
     interval: Interval,

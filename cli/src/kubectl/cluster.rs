@@ -165,7 +165,7 @@ impl Cluster {
         }
     }
 
-    /// By its own name, or else by that of one of its pods.
+    /// Finds a cluster by its name, or else by the name of one of its pods.
     pub async fn find_by_either(kubectl: Kubectl, name: Option<String>) -> Result<Self, Failure> {
         match (Self::find(kubectl.clone(), name.clone()).await, name) {
             (Err(why), Some(pod)) => Self::of_pod(kubectl, &pod).await.or(Err(why)),
@@ -202,7 +202,8 @@ impl Cluster {
             .is_some_and(|leader| leader.pod == member.pod)
     }
 
-    /// The leader's, or else that of a member that serves, or at least answers.
+    /// Returns the pod to connect to. It prefers a ready member, then the leader, then any member
+    /// that responds.
     pub fn best_pod(&self) -> Result<&str, Failure> {
         self.check_awake()?;
         if self.status.phase.as_deref() == Some("Standby") {
@@ -229,7 +230,7 @@ impl Cluster {
         )
     }
 
-    /// Becomes `kubectl logs`; returns only if that fails.
+    /// Replaces this process with `kubectl logs`. Returns only if that fails.
     pub fn logs(&self, pod: Option<&str>, flags: &str) -> Failure {
         let selector = self.selector();
         let mut command = self.kubectl.command(&["logs"]);

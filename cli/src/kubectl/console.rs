@@ -20,9 +20,10 @@ use crate::client::Client;
 use crate::failure::Failure;
 
 struct Gate {
-    /// Ours, and the member's behind the tunnel.
+    /// The origin of the local port, and the origin of the tunnel to the member.
     origins: [String; 2],
-    /// Cookies are not told apart by port.
+    /// The cookie's `name=value`. The name includes the port, because all ports of a host share
+    /// cookies.
     cookie: String,
     ticket: String,
     member: Channel,
@@ -118,7 +119,7 @@ impl Gate {
     }
 }
 
-/// Plain HTTP on a connection that was made for gRPC.
+/// Sends a plain HTTP request over a gRPC channel.
 pub async fn send(
     mut channel: Channel,
     request: Request<Body>,
@@ -127,7 +128,7 @@ pub async fn send(
     channel.call(request).await
 }
 
-/// In the form that the page reads.
+/// Returns an error response in the JSON format that the console expects.
 fn refusal(status: StatusCode, message: &str) -> Response<Body> {
     let mut response = Response::new(Body::new(
         serde_json::json!({"message": message}).to_string(),

@@ -17,7 +17,7 @@ pub struct Tenant {
     namespace: String,
     name: String,
     clusters: String,
-    /// Whether it is ready, or is out of service as its spec or its cluster's requests.
+    /// Whether the keyspace is ready, or is intentionally suspended, hibernated or a standby.
     pub healthy: bool,
     reason: String,
     message: String,

@@ -143,7 +143,8 @@ enum Verb {
     Client(Vec<OsString>),
 }
 
-/// Our options first, wherever they were typed: what follows a client's verb is not read here.
+/// Moves the plugin's options to the front, because clap parses nothing after a client command.
+/// Arguments after `--` stay in place.
 fn reordered(words: &[OsString]) -> Vec<OsString> {
     let (mut ours, mut rest) = (vec![OsString::from("kubectl quorate")], Vec::new());
     let mut words = words.iter().cloned();
@@ -217,7 +218,7 @@ pub async fn run(words: &[OsString]) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs a verb of `quorate` as a process of its own, while this one forwards its connections.
+/// Runs a `quorate` command in a child process, while this process forwards its connections.
 async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failure> {
     let program = [OsString::from("kubectl quorate")];
     let typed = match Cli::try_parse_from(program.iter().chain(words)) {
@@ -230,7 +231,8 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
         Err(error) => return Ok(args::explain(&error)),
     };
     let cluster = Cluster::find(kubectl, None).await?;
-    // Signals are awaited from here on, so that keys and forwarding never outlive this process.
+    // Handle signals from here on, so that the key files and the port forward are always cleaned
+    // up.
     let unheard = |why| Failure::refused(format!("cannot handle signals: {why}"));
     let [interrupt, terminate, hangup] = [
         SignalKind::interrupt(),
@@ -257,7 +259,8 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
             .await
             .map_err(|why| Failure::refused(why.to_string()))
     };
-    // These see to Ctrl-C themselves, and need the forwarding for it.
+    // These commands handle Ctrl-C themselves, and need the port forward to stay open while they
+    // do.
     let is_patient = matches!(
         typed.command,
         Command::Shell(_) | Command::Lock(_) | Command::Elect(_)

@@ -103,7 +103,8 @@ pub struct Promotion {
     yes: bool,
 }
 
-/// This also applies to a promotion that is waiting for its bucket, to add or withdraw `--force`.
+/// Promotes a standby. It can also add or withdraw `--force` for a promotion that is waiting for
+/// its bucket.
 pub async fn promote(cluster: &Cluster, promotion: &Promotion) -> Result<(), Failure> {
     cluster.check_awake()?;
     let Some(data) = cluster.status.standby_summary() else {
@@ -156,7 +157,7 @@ pub struct Recovery {
     yes: bool,
 }
 
-/// What a member holds, as its `/status` says.
+/// A member's last log entry and revision, as reported by its `/status`.
 #[derive(Clone, Debug, Deserialize)]
 struct Held {
     member_id: String,
@@ -165,7 +166,8 @@ struct Held {
     revision: i64,
 }
 
-/// `None` when it does not answer, or not as the member that it should be.
+/// Reads a member's `/status`. Returns `None` if it does not respond or has an unexpected member
+/// ID.
 async fn held(cluster: &Cluster, member: &MemberStatus) -> Option<Held> {
     let ask = async {
         let tunnel = Tunnel::open(cluster, &member.pod).await.ok()?;

@@ -22,7 +22,7 @@ use crate::login::LoginArgs;
 use crate::options::Common;
 use crate::security::TlsArgs;
 
-/// Forwarding ends and the files go with the value.
+/// A port forward to one pod. Dropping it stops the forwarding and deletes the certificate files.
 pub struct Tunnel {
     pub common: Common,
     _files: tempfile::TempDir,
@@ -90,7 +90,7 @@ impl Forward {
     async fn start(kubectl: &Kubectl, pod: &str) -> Result<Self, Failure> {
         let pod = format!("pod/{pod}");
         let mut command = kubectl.command(&["port-forward", "--address=127.0.0.1", &pod, ":2379"]);
-        // In a group of its own, where Ctrl-C at a prompt does not reach it.
+        // Use a separate process group, so that Ctrl-C at a prompt does not stop kubectl.
         command
             .process_group(0)
             .stdin(Stdio::null())
@@ -98,7 +98,7 @@ impl Forward {
             .stderr(Stdio::piped());
         let mut child = command.spawn().map_err(not_run)?;
         let mut said = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-        // Forwarding from 127.0.0.1:40001 -> 2379
+        // The first line looks like `Forwarding from 127.0.0.1:40001 -> 2379`.
         let first = said.next_line().await.ok().flatten().unwrap_or_default();
         let port = first
             .split_once("127.0.0.1:")
@@ -111,7 +111,7 @@ impl Forward {
                 String::from_utf8_lossy(&why).trim()
             )));
         };
-        // It says something about every connection, and must not wait for a reader.
+        // kubectl logs every connection. Drain its output, so that it never blocks on a full pipe.
         let mut errors = child.stderr.take().expect("it is piped");
         tokio::spawn(async move { tokio::io::copy(&mut errors, &mut tokio::io::sink()).await });
         tokio::spawn(async move { while let Ok(Some(_)) = said.next_line().await {} });
@@ -129,8 +129,8 @@ impl Forward {
     }
 }
 
-/// The operator's certificate for applications. Where it issues none, only whom to trust is known:
-/// the Secret of the members is no client's.
+/// Writes the client certificate that the operator issues for applications to `folder`. If the
+/// operator issues none, only the CA is used, because the members' key is not meant for clients.
 async fn credentials(cluster: &Cluster, folder: &tempfile::TempDir) -> Result<TlsArgs, Failure> {
     let (spec, name) = (&cluster.object["spec"]["tls"]["client"], &cluster.name);
     let is_provided = spec["mode"] == "Secret" || spec["mode"] == "CertManager";

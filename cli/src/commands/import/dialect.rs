@@ -20,13 +20,13 @@ pub enum Dialect {
     Consul,
 }
 
-/// Counts of records without a mark.
+/// Counts of the records that have no field, heading or header that identifies their format.
 #[derive(Clone, Copy, Default)]
 pub struct Unmarked {
     all: u64,
-    /// The key and the value are both valid base64.
+    /// The records whose key and value are both valid base64.
     base64: u64,
-    /// Also, the key decodes to a plausible name.
+    /// The records in `base64` whose key also decodes to a plausible name.
     encoded_names: u64,
 }
 
@@ -52,7 +52,7 @@ pub struct Evidence {
     pub marks: Vec<Dialect>,
     /// Records with revision fields, which both `quorate export` and etcdctl write.
     pub stamped: Unmarked,
-    /// One of those starts with another field than `key`, unlike the records of etcdctl.
+    /// Whether a `stamped` record starts with a field other than `key`, which etcdctl never writes.
     pub is_reordered: bool,
     /// Records with only a key and a value.
     pub bare: Unmarked,
@@ -61,7 +61,7 @@ pub struct Evidence {
     pub records: u64,
     /// The number of values that are not empty.
     pub values: u64,
-    /// It comes from `GET /key`, which shows empty values when only keys are requested.
+    /// Whether the input is from `GET /key`, which shows empty values when only keys are requested.
     pub is_http_listing: bool,
     /// The number of keys that matched the query of a document.
     pub counted: u64,
@@ -78,7 +78,8 @@ impl Evidence {
         }
     }
 
-    /// `given` is the value of `--format`.
+    /// Returns the input's format, or why it cannot be imported. `given` is the value of
+    /// `--format`.
     pub fn dialect(&self, given: Option<Dialect>) -> Result<Dialect, String> {
         if self.records < self.announced {
             return Err(format!(

@@ -15,7 +15,7 @@ use serde_json::error::Category;
 use super::dialect::{Dialect, Evidence};
 use super::spool::{Field, Place, Spool};
 
-/// The largest value that a member can be configured to accept fits, in base64.
+/// The size limit of a record. It fits the largest value that a member can accept, in base64.
 const RECORD_BYTES_MAX: usize = 24 << 20;
 const RECORD: &str = r#"a record such as {"key": "a", "value": "1"}"#;
 
@@ -95,7 +95,7 @@ pub fn parse(source: impl Read, spool: &mut Spool) -> Result<Evidence, String> {
 enum Scalar {
     Null,
     Bool(bool),
-    /// Whether the number is zero is all that matters, except for the count in a heading.
+    /// A number's magnitude. Only the counts need the value. Other fields only check for zero.
     Number(u64),
     Text(String),
 }
@@ -165,7 +165,7 @@ fn not_a_string<E: de::Error>(name: &str, found: &str) -> E {
     E::custom(format!("`{name}` is {found}. Write it as a JSON string"))
 }
 
-/// The header of a response. The programs write its numbers differently.
+/// Detects the format from a response header, because each program writes its numbers differently.
 struct Header;
 
 impl<'de> Visitor<'de> for Header {

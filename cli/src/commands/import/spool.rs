@@ -12,7 +12,7 @@ use super::dialect::Dialect;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Place {
     pub line: u64,
-    /// Counted from 1.
+    /// The record number, starting at 1.
     pub record: u64,
 }
 
@@ -27,9 +27,9 @@ impl std::fmt::Display for Place {
 pub enum Field {
     #[default]
     Missing,
-    /// The dialect decides whether it is text or base64.
+    /// The text of `key` or `value`. The dialect decides whether it is base64.
     Plain(String),
-    /// It is in `key_base64` or `value_base64`.
+    /// The text of `key_base64` or `value_base64`.
     Base64(String),
 }
 

@@ -273,7 +273,7 @@ async fn find(client: &Client, name: &str) -> Result<pb::Keyspace, Failure> {
     })
 }
 
-/// Returns the keyspace as it was before.
+/// Suspends or resumes a keyspace, and returns its previous state.
 async fn set_suspended(
     client: &Client,
     name: &str,

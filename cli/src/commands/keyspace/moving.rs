@@ -132,7 +132,7 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
     Printer::new(&common, Format::Simple).done()
 }
 
-/// Makes a copy serve without asking the other cluster of its move.
+/// Activates a copy of a keyspace without contacting the other cluster of its move.
 pub async fn activate(client: &Client, name: &str) -> Result<(), Failure> {
     let (keyspace, cluster) = (find(client, name).await?, list(client, name).await?);
     let why = match keyspace.stage() {
@@ -172,7 +172,8 @@ pub(super) async fn step(
     client.again().write("copying the keyspace", call).await
 }
 
-/// A move copies no users, so a client that logs in with a password would be locked out.
+/// Fails if the target lacks the user of one of the keyspace's clients. A move copies no users, so
+/// a client that logs in with a password would be locked out.
 async fn check_users(
     keyspace: &pb::Keyspace,
     clusters: [&Client; 2],
@@ -191,7 +192,7 @@ async fn check_users(
     }
 }
 
-/// Returns when the move has ended or failed.
+/// Runs the move with a progress bar until it finishes or fails.
 async fn drive(
     order: &Order,
     source: &mut Client,

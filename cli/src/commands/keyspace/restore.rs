@@ -170,7 +170,7 @@ fn check_same_tenant(
             "had not arrived in this cluster then. Add --archive with the archive of the cluster \
              that it came from"
         }
-        // Its creation has no revision of its own, so this revision can be an earlier time.
+        // Creating a keyspace does not advance the revision, so an equal revision may predate it.
         None if !has_moved && revision <= keyspace.created_revision => {
             "had no keys yet then, and an earlier keyspace may have had its name. Choose a later \
              time, or restore that one with --archive and --force"

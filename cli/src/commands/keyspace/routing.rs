@@ -145,7 +145,7 @@ async fn previous_routes(
     }
 }
 
-/// `clients` has one entry for each of `wanted`.
+/// Updates each cluster until all have the `wanted` routes. `clients` has one entry per partition.
 async fn apply(name: &str, clients: &[&Client], wanted: &[pb::Partition]) -> Result<(), Failure> {
     loop {
         let mut stored = Vec::new();

@@ -24,14 +24,14 @@ use crate::options::Common;
 use crate::output::counted;
 use crate::{archive, progress};
 
-/// The move ID of every import, by which a repeated one recognizes its unfinished copy.
+/// The move ID that all imports use, so that a repeated import recognizes its unfinished copy.
 pub(super) const IMPORT_ID: u64 = u64::MAX;
 /// A page ends before it exceeds either limit, unless it has only one key.
 const PAGE_BYTES_MAX: usize = 512 << 10;
 const PAGE_ITEMS_MAX: usize = 2048;
 /// The bytes of an entry besides its key and its value.
 const ENTRY_BYTES: usize = 64;
-/// The keys that are read from the snapshot at once.
+/// The number of keys per read from the snapshot.
 const READ_KEYS: i64 = 64;
 
 #[derive(Args, Debug)]
@@ -160,7 +160,7 @@ fn exact() -> Option<pb::Progress> {
 struct Target<'a> {
     client: Client,
     name: &'a str,
-    /// Its generation after the last step. Another import that interferes makes the next one fail.
+    /// The keyspace's generation after the last step. A concurrent import makes the next step fail.
     generation: u64,
 }
 
@@ -206,7 +206,7 @@ impl Target<'_> {
         .await
     }
 
-    /// `leases` is ordered by ID.
+    /// Sends the leases and then the keys, in pages. `leases` must be sorted by ID.
     async fn copy(&mut self, scratch: &mut Scratch, leases: &[pb::Lease]) -> Result<(), Failure> {
         for some in leases.chunks(PAGE_ITEMS_MAX) {
             self.send(pb::Page {
@@ -252,7 +252,7 @@ impl Target<'_> {
 
 pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     let (name, file) = (args.keyspace.name, args.file);
-    // A mistake in the path must show before the long work.
+    // Report an invalid path before the slow export starts.
     drop(Part::new(&file).map_err(|error| failed(&file, &error))?);
     let mut client = Client::new(&patient(common))?;
     let keyspace = find(&client, &name).await?;

@@ -19,23 +19,24 @@ use super::store::{ALL, MARKER, Store};
 use crate::failure::Failure;
 use crate::output::{hex, shown};
 
-/// With the marker, these fit the default limits of a transaction.
+/// Together with the marker key, a batch stays within the default limits of a transaction.
 const BATCH_KEYS: usize = 127;
 const BATCH_BYTES: usize = 512 << 10;
 
 pub struct Replica {
     pub target: Store,
     source: String,
-    /// The newest that was seen there.
+    /// The latest revision that was seen on the source.
     pub source_revision: i64,
-    /// The revision of our last write, up to which the target holds nothing but ours.
+    /// The target's revision after our last write. Up to it, the target has only keys that we
+    /// wrote.
     written: i64,
     pending: BTreeMap<Bytes, Request>,
     pending_bytes: usize,
 }
 
 impl Replica {
-    /// Takes a target that is empty, or an untouched copy of this source.
+    /// Writes the marker to the target, which must be empty or an unmodified copy of this source.
     pub async fn claim(mut target: Store, source: &mut Store) -> Result<Self, Failure> {
         let not_a_source = Failure::refused(
             "--from points to an unfinished copy or to the target itself. Set it to the source \
@@ -59,7 +60,8 @@ impl Replica {
         }
         copy.check_alone_until(ours.revision).await?;
         copy.write(copy.marker()).await?;
-        // IDs cannot tell: they are equal for any two clusters with the same flags.
+        // If the marker appears in the source, both are the same cluster. Cluster IDs cannot show
+        // that, because any two clusters with the same flags have the same ID.
         if source.marker().await?.1.is_some() {
             return copy.release().await.and(Err(not_a_source));
         }
@@ -95,7 +97,7 @@ impl Replica {
         self.push(key, request, bytes).await
     }
 
-    /// Grants a lease its whole time, and makes the puts that tie keys to it.
+    /// Grants a lease with its full TTL, and applies `puts`, which attach keys to it.
     pub async fn attach(
         &mut self,
         id: i64,
@@ -104,7 +106,7 @@ impl Replica {
     ) -> Result<(), Failure> {
         let grant = async |channel| {
             let mut leases = api::lease(channel);
-            // Left by an earlier try, it has no keys any more, and little time.
+            // An earlier attempt may have left this lease, with no keys and little time remaining.
             match leases.lease_revoke(pb::LeaseRevokeRequest { id }).await {
                 Err(status) if status.code() != tonic::Code::NotFound => Err(status),
                 _ => leases.lease_grant(pb::LeaseGrantRequest { id, ttl }).await,
@@ -173,12 +175,13 @@ impl Replica {
         self.target.call(compact).await
     }
 
-    /// From now on no migration touches the target.
+    /// Deletes the marker, after which no migration writes to the target.
     pub async fn release(mut self) -> Result<(), Failure> {
         self.write(delete(MARKER)).await
     }
 
-    /// It also says how far the target was checked, for a run that ends before it checks further.
+    /// Returns the put of the marker key. It records up to which revision the target was checked,
+    /// so that the next run can continue the check if this one is interrupted.
     fn marker(&self) -> Request {
         let marker = json!({
             "source": self.source, "revision": self.source_revision, "checked": self.written,
@@ -207,7 +210,7 @@ impl Replica {
         let guarded = std::mem::take(&mut self.pending)
             .into_iter()
             .map(|(key, request)| {
-                // A marker that has gone says that another run has finished.
+                // The marker must be unchanged. If it was deleted, another run has finished.
                 let (result, revision) = if key == MARKER {
                     (CompareResult::Equal, self.written)
                 } else {
@@ -253,7 +256,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Refuses a key that was written after our last write and up to `revision`.
+    /// Fails if the target has a key that was written after our last write and up to `revision`.
     async fn check_alone_until(&mut self, revision: i64) -> Result<(), Failure> {
         if revision == self.written {
             return Ok(());

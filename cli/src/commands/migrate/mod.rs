@@ -115,7 +115,7 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
     }
 }
 
-/// The remedies of a client name the options of the target.
+/// Rewrites the remedy in a client error to name the source's options instead of the target's.
 fn about_source(failure: Failure) -> Failure {
     Failure::refused(
         failure
@@ -136,8 +136,8 @@ fn report(printer: &Printer, state: &str, revision: i64, remark: &str) -> Result
     }
 }
 
-/// Makes the copy what the source was when claimed. Returns how many keys that is, and the puts
-/// that would give them their leases.
+/// Makes the target equal to the source at `copy.source_revision`. Returns the number of keys, and
+/// the puts that would attach their leases.
 async fn mirror(
     source: &mut Store,
     copy: &mut Replica,
@@ -164,7 +164,7 @@ async fn mirror(
             ours = present.next(&mut copy.target).await?;
         }
         if theirs.lease != 0 {
-            // A slice would keep its whole page in memory.
+            // Copy the key, because a slice would keep its entire page in memory.
             let (key, lease) = (theirs.key.to_vec().into(), theirs.lease);
             leases.push(pb::PutRequest {
                 key,
@@ -173,7 +173,8 @@ async fn mirror(
                 ..Default::default()
             });
         }
-        // One with a lease is of a finish that was interrupted.
+        // A target key with a lease is left from an interrupted `--finish`, and is rewritten
+        // without it.
         if same.is_none_or(|ours| ours.value != theirs.value || ours.lease != 0) {
             copy.set(theirs.key, Some(theirs.value)).await?;
         }
@@ -184,7 +185,7 @@ async fn mirror(
     Ok((keys, leases))
 }
 
-/// Writes what happens at the source, until the watch ends.
+/// Watches the source and applies its changes to the target, until the watch closes.
 async fn follow(source: &mut Store, copy: &mut Replica, printer: &Printer) -> Result<(), Failure> {
     let create = pb::WatchCreateRequest {
         key: ALL,

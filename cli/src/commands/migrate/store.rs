@@ -10,9 +10,9 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::login::Channel;
 
-/// As first key and as end of a range: every key.
+/// Selects all keys when it is used as both the key and the range end.
 pub const ALL: Bytes = Bytes::from_static(&[0]);
-/// Stands in an unfinished copy, and names its source. It is never copied itself.
+/// The key that marks a target as an unfinished copy and names its source. It is never copied.
 pub const MARKER: Bytes = Bytes::from_static(b"\0quorate/migrate");
 /// Keys are listed in large pages, because etcd counts all remaining keys for each request.
 const LISTED_KEYS_MAX: i64 = 16_384;
@@ -36,7 +36,7 @@ impl Store {
         })
     }
 
-    /// Makes a call that does no harm when it is repeated.
+    /// Sends an idempotent request, and reconnects and retries after a transient error.
     pub async fn call<T>(
         &mut self,
         call: impl AsyncFn(Channel) -> Result<Response<T>, Status>,

@@ -139,7 +139,7 @@ async fn convert(
     file: &Path,
     format: Format,
 ) -> Result<Part, Failure> {
-    // A mistake in the path must show before the long work.
+    // Report an invalid path before the slow export starts.
     drop(Part::new(file).map_err(|error| failed(file, &error))?);
     let (found, scratch) = (source.find().await?, archive::scratch()?);
     let to = scratch.destination().clone();

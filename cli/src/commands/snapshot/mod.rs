@@ -182,7 +182,7 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
 impl RestoreArgs {
     async fn restore(self) -> Result<Summary, Failure> {
         let (member, source) = (self.member()?, &self.source);
-        // A standby resumes even if its archive is gone, so that is not looked for.
+        // Skip `find` for a standby, because it must resume even if its archive is missing.
         if self.follow && is_data_directory(&source.file) {
             return Err(source::needs_archive());
         }

@@ -6,10 +6,11 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-/// A sync of gigabytes would hold up that of a member on the same disk.
+/// The most bytes to write between syncs. Syncing gigabytes at once would delay the syncs of a
+/// member on the same disk.
 const UNSYNCED_BYTES_MAX: usize = 2 << 20;
 
-/// Dropping it deletes the file.
+/// A temporary file next to `target`. Dropping it before [`Part::finish`] deletes the file.
 pub struct Part {
     file: tempfile::NamedTempFile,
     target: PathBuf,
@@ -50,7 +51,7 @@ impl Part {
         Ok(Format::of_start(start))
     }
 
-    /// Returns the size of the file.
+    /// Syncs the file, renames it to its target, and returns its size in bytes.
     pub fn finish(self) -> io::Result<u64> {
         self.file.as_file().sync_all()?;
         let saved = self.file.persist(&self.target)?;

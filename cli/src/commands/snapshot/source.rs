@@ -74,7 +74,7 @@ pub fn needs_archive() -> Failure {
     )
 }
 
-/// What a source turns out to be.
+/// The detected type of a [`Source`].
 pub enum Found {
     /// A snapshot file, with the directory that it was downloaded to, if any.
     File(PathBuf, Option<Box<Scratch>>),
@@ -153,7 +153,8 @@ impl Source {
         work(snapshot.map_err(|error| failed(&self.file, &error))?)
     }
 
-    /// Copies the state of a stopped member, and reports how far it reaches.
+    /// Copies the state of a stopped member, and prints its last revision and any possible data
+    /// loss.
     pub async fn salvage(&self, to: Destination) -> Result<Store, Failure> {
         let (dir, wal_dir) = (self.file.clone(), self.source_wal_dir.clone());
         let job = move || {

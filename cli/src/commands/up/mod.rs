@@ -25,7 +25,7 @@ use crate::options::{Common, Format};
 use crate::output::{COLUMNS, Table, json_text, terminal_columns, wrapped};
 use crate::text::printable;
 
-/// Time `--once` may take when `--timeout` is not given.
+/// The default timeout of `--once`.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The data directory of the built-in manifest, whose cluster has the name `local`.
@@ -117,7 +117,7 @@ pub async fn run(args: &UpArgs, common: &Common) -> Result<(), Failure> {
     }
 }
 
-/// When to leave off: a cluster that is to run on has no time limit.
+/// Returns when `up` should stop. Only `--once` has a timeout.
 fn until(args: &UpArgs, common: &Common) -> Result<Until, Failure> {
     if !args.once && common.timeout.is_some() {
         return Err(Failure::usage(
@@ -131,7 +131,7 @@ fn until(args: &UpArgs, common: &Common) -> Result<Until, Failure> {
     })
 }
 
-/// Ends with the first of the signals that mean "stop".
+/// Returns a future that completes on SIGINT, SIGTERM or SIGHUP.
 pub fn stop_signals() -> Result<impl Future<Output = ()>, Failure> {
     let wrong = |error| Failure::refused(format!("cannot install signal handlers: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(wrong)?;
@@ -165,18 +165,18 @@ struct Screen {
     live: bool,
     once: bool,
     colours: Colours,
-    /// Lines of the picture on the terminal, which the next one replaces.
+    /// The number of terminal rows in the last frame, which the next frame overwrites.
     drawn: u16,
-    /// What was shown last: only changes are shown.
+    /// The last status as one line. An unchanged status is not printed again.
     shown: String,
     last: Option<Picture>,
-    /// The last trouble told.
+    /// The last warning that was printed.
     trouble: String,
     /// The user has been told that no CronJob verifies the archive.
     knows_unverified: bool,
 }
 
-/// What one pass left to be shown.
+/// The cluster's state after one reconcile pass, for display.
 #[derive(Clone)]
 struct Picture {
     name: String,
@@ -219,7 +219,7 @@ impl Screen {
         };
         match (self.format, self.once) {
             (Format::Json, _) => say(&json_text(&picture.json())),
-            // The live table stands on the screen already.
+            // A live display already shows the table.
             (_, true) if !self.live => say(picture.table(self.colours, None).trim_end()),
             _ => {}
         }
@@ -234,8 +234,7 @@ impl Screen {
         Ok(())
     }
 
-    /// Draws the picture in the place of the one before, in one write: a terminal that shows half
-    /// of it flickers.
+    /// Draws the status over the previous frame. It uses a single write to avoid flicker.
     fn draw(&mut self, picture: &Picture) {
         let text = picture.table(self.colours, Some(terminal_columns()));
         let (width, height) = terminal::size().unwrap_or((80, 24));
@@ -243,17 +242,18 @@ impl Screen {
         if self.drawn > 0 {
             let _ = queue!(frame, cursor::MoveToPreviousLine(self.drawn));
         }
-        // The picture must fit: one that scrolls could not be redrawn in place.
+        // The frame must fit the terminal, because it cannot be redrawn in place after it scrolls.
         let width = usize::from(width).max(1);
         let mut left = usize::from(height.saturating_sub(1)).max(1);
         let mut drawn = 0;
         let lines: Vec<&str> = text.lines().take(left).collect();
         for (at, line) in lines.iter().enumerate() {
-            // A long line, such as one with a command to be copied, takes the rows that the lines
-            // behind it leave.
+            // A long line, such as a command to copy, may wrap into the rows that the later lines
+            // do not need.
             let rows_max = left - (lines.len() - at - 1);
             let rows = letters(line).div_ceil(width).clamp(1, rows_max);
-            // Before the line: behind one that fills the row it would take the last letter.
+            // Clear before writing. Clearing after a line that fills the row would erase its last
+            // character.
             let _ = match rows {
                 1 => queue!(frame, Clear(ClearType::UntilNewLine)),
                 _ => queue!(frame, Clear(ClearType::FromCursorDown)),
@@ -265,7 +265,7 @@ impl Screen {
         }
         let _ = queue!(frame, Clear(ClearType::FromCursorDown));
         let mut out = std::io::stdout().lock();
-        // Whoever closed the terminal does not look any more.
+        // Ignore a write error, which means that the terminal was closed.
         let _ = out.write_all(&frame).and_then(|()| out.flush());
         self.drawn = u16::try_from(drawn).unwrap_or(u16::MAX);
     }
@@ -311,11 +311,12 @@ impl Report for Screen {
     }
 
     fn trouble(&mut self, why: &str) {
-        // On standard error and once: the picture shows the world, and there is none to show.
+        // Print each warning once, on standard error, because there is no cluster status to put it
+        // in.
         if self.trouble != why {
             eprintln!("quorate up: {}", printable(why));
             if std::io::stderr().is_terminal() {
-                // The line stands below the picture, so the next picture stands below the line.
+                // The warning is now below the last frame, so the next frame must not overwrite it.
                 self.drawn = 0;
             }
             why.clone_into(&mut self.trouble);
@@ -330,7 +331,7 @@ impl Report for Screen {
 }
 
 impl Picture {
-    /// One line for a pipe: what changed since the line before is in it.
+    /// Returns the status as a single line, which is printed to a pipe whenever it changes.
     fn line(&self) -> String {
         let status = &self.status;
         let members: Vec<String> = status
@@ -371,7 +372,8 @@ impl Picture {
         })
     }
 
-    /// `columns` is the width of the terminal. The layout for a pipe is fixed, for scripts.
+    /// Returns the full status. `columns` is the terminal's width, or `None` for the fixed layout
+    /// that scripts read.
     fn table(&self, colours: Colours, columns: Option<usize>) -> String {
         let status = &self.status;
         let phase = status.phase.as_deref().unwrap_or("Pending");
@@ -474,7 +476,7 @@ fn state(member: &MemberStatus) -> &str {
     }
 }
 
-/// A condition, coloured by whether it is as it should be; if it is not, with its message.
+/// Formats a condition, colored by whether it is healthy. An unhealthy one includes its message.
 fn condition_line(condition: &ConditionStatus, colours: Colours) -> String {
     /// Conditions that are good when they are `False`.
     const GOOD_WHEN_FALSE: [Type; 2] = [Type::Reconciling, Type::Stalled];
@@ -497,14 +499,14 @@ fn condition_line(condition: &ConditionStatus, colours: Colours) -> String {
     }
 }
 
-/// How many letters of a line are seen: all but colour codes.
+/// Returns the number of visible characters in a line, excluding color codes.
 fn letters(line: &str) -> usize {
     let codes = line.split('\x1b').skip(1);
     let in_codes = codes.map(|code| 1 + code.find('m').map_or(code.len(), |end| end + 1));
     line.chars().count() - in_codes.sum::<usize>()
 }
 
-/// The beginning of a line that fits so many places; colour codes take no room.
+/// Truncates a line to `width` visible characters, and keeps all its color codes.
 fn cut(line: &str, width: usize) -> String {
     let (mut kept, mut used, mut in_code) = (String::new(), 0, false);
     for c in line.chars() {
@@ -522,7 +524,7 @@ fn cut(line: &str, width: usize) -> String {
     kept
 }
 
-/// Prints a line; when nobody reads any more, the cluster runs on all the same.
+/// Prints a line. Errors are ignored, so that the cluster keeps running if the pipe is closed.
 fn say(line: &str) {
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
