@@ -18,7 +18,7 @@ use crate::process::harness::{Cluster, http, json as http_json};
 
 const MIB: usize = 1 << 20;
 
-/// A way to the store.
+/// An interface through which a client accesses the store.
 #[derive(Clone, Copy, Debug)]
 enum Door {
     CommandLine,
@@ -28,7 +28,7 @@ enum Door {
 
 const DOORS: [Door; 3] = [Door::CommandLine, Door::Rest, Door::Grpc];
 
-/// What a read shows of a key.
+/// The state of a key that a read returns.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     value: Vec<u8>,
@@ -36,7 +36,7 @@ struct Seen {
     mod_revision: i64,
 }
 
-/// The client port of one member, and a way to it.
+/// A client of one member, which can use each interface.
 struct Client {
     port: u16,
     runtime: Runtime,
@@ -59,7 +59,7 @@ impl Client {
         }
     }
 
-    /// Writes through a door; the revision that the answer names.
+    /// Writes a key through `door`, and returns the revision in the response.
     fn put(&self, door: Door, key: &[u8], value: &[u8]) -> i64 {
         match door {
             Door::CommandLine => {
@@ -89,7 +89,7 @@ impl Client {
         }
     }
 
-    /// Reads through a door; `None` for a key that does not exist.
+    /// Reads a key through `door`. Returns `None` if it does not exist.
     fn get(&self, door: Door, key: &[u8]) -> Option<Seen> {
         match door {
             Door::CommandLine => {
@@ -131,7 +131,7 @@ impl Client {
         }
     }
 
-    /// Deletes through a door; how many keys that were.
+    /// Deletes a key through `door`, and returns the number of deleted keys.
     fn delete(&self, door: Door, key: &[u8]) -> i64 {
         match door {
             Door::CommandLine => {
@@ -183,7 +183,7 @@ fn document(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).expect("--output=json prints JSON")
 }
 
-/// A number, also where it stands as a text.
+/// Returns the integer in a JSON number or string.
 fn number(value: &Value) -> i64 {
     let text = || value.as_str().and_then(|text| text.parse().ok());
     value
@@ -192,7 +192,7 @@ fn number(value: &Value) -> i64 {
         .unwrap_or_else(|| panic!("not a number: {value}"))
 }
 
-/// Bytes that stand under `field`, or as base64 under the name beside it.
+/// Returns the bytes in `field`, or decodes them from `{field}_base64`.
 fn textual(row: &Value, field: &str) -> Vec<u8> {
     match (row[field].as_str(), row[format!("{field}_base64")].as_str()) {
         (Some(text), None) => text.as_bytes().to_vec(),
@@ -201,7 +201,7 @@ fn textual(row: &Value, field: &str) -> Vec<u8> {
     }
 }
 
-/// Every byte of the key escaped: the strictest client there is.
+/// Returns the URL path of a key. Every byte is percent-encoded, as the strictest client would do.
 fn path(key: &[u8]) -> String {
     let escaped: String = key.iter().map(|byte| format!("%{byte:02X}")).collect();
     format!("/key/{escaped}")
@@ -252,7 +252,7 @@ fn every_door_on_every_member_shows_the_same() {
             };
             for (member, client) in clients.iter().enumerate() {
                 for reader in DOORS {
-                    // Not `assert_eq`: nobody reads two megabytes of numbers.
+                    // `assert_eq` would print megabytes of numbers on a failure.
                     let seen = client.get(reader, &key);
                     assert!(
                         seen.as_ref() == Some(&expected),
@@ -303,7 +303,7 @@ fn every_member_tells_the_same_history_and_reads_it_at_a_moment() {
     assert!(simple.contains("\t127.0.0.1\tcreate\t"), "{simple}");
     for client in &clients {
         assert_eq!(history(client), told);
-        // Nothing had been written in 1970, and in a hundred years the last value will have been.
+        // In 1970 the key did not exist, and in 2126 it has its last value.
         for (at, count) in [("1970-01-02T00:00:00Z", 0), ("2126-01-01T00:00:00Z", 1)] {
             let options = [format!("--at={at}"), "-o=json".to_owned()];
             let options: Vec<&str> = options.iter().map(String::as_str).collect();
@@ -345,7 +345,7 @@ fn a_list_shows_keys_and_values_of_every_kind() {
     }
 }
 
-/// Method, path, body; status, and a word that the remedy must hold.
+/// The request's method, path and body, the expected status, and text that the remedy must contain.
 type Mistake = (&'static str, &'static str, &'static str, u16, &'static str);
 
 const MISTAKES: &[Mistake] = &[

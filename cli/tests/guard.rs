@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-/// The binary under test, with none of the variables it reads.
+/// Returns a command for the binary under test, without the `QUORATE_*` and `ETCD_*` variables.
 pub fn quorate() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     for (name, _) in std::env::vars_os() {
@@ -17,7 +17,7 @@ pub fn quorate() -> Command {
     command
 }
 
-/// Runs to the end with `stdin` as input.
+/// Runs the binary in `dir` with `stdin` as its input, and waits for it to exit.
 pub fn run(args: &[String], stdin: &[u8], dir: &Path) -> Output {
     let mut child = quorate()
         .args(args)

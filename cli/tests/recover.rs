@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::process::harness::{http, wait_for};
 use crate::up::Up;
 
-/// A manifest of three members, with an annotation if there is one.
+/// Returns the manifest of a three-member cluster. `request` holds its annotations, or is empty.
 fn manifest(request: &str) -> String {
     format!(
         "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata:\n  name: demo\n{request}\
@@ -33,7 +33,7 @@ fn p39_two_directories_of_three_gone_are_recovered_from_the_third_when_the_manif
         let (status, text) = http(port, "PUT", "/key/a", r#"{"value":"b"}"#).expect("served");
         assert_eq!(status, 200, "{text}");
     }
-    // Read through the one that is to survive: it has all of that.
+    // A linearizable read ensures that the surviving member has applied these writes.
     let (status, _) = http(up.port(1), "GET", "/key/a", "").expect("served");
     assert_eq!(status, 200);
     assert_eq!(up.interrupt(), Some(0));
@@ -66,7 +66,7 @@ fn p39_two_directories_of_three_gone_are_recovered_from_the_third_when_the_manif
             "slot {slot}: {text}"
         );
     }
-    // The request may stay in the file: it was done.
+    // The annotation can stay in the manifest, because a completed request is not repeated.
     assert_eq!(up.status("/recovery"), None);
     assert_eq!(up.status("/epoch"), Some(2.into()));
 }

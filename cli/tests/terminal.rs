@@ -30,7 +30,7 @@ impl Screen {
         }
     }
 
-    /// What stands on a screen of this size after `written`.
+    /// Returns the contents of a screen of this size after it has received `written`.
     fn after(written: &str, width: usize, height: usize) -> String {
         let mut screen = Screen::new(width, height);
         let mut letters = written.chars();
@@ -72,7 +72,7 @@ impl Screen {
         let mut number = String::new();
         let kind = loop {
             match letters.next() {
-                // The rest of it is still on its way.
+                // The rest of the escape sequence has not arrived yet.
                 None => return,
                 Some('[') if number.is_empty() => {}
                 Some(digit) if digit.is_ascii_digit() || digit == ';' => number.push(digit),
@@ -98,7 +98,7 @@ impl Screen {
     }
 }
 
-/// A program in a terminal of its own.
+/// A process that runs in a pseudo-terminal.
 pub struct Terminal {
     shell: Child,
     pty: Arc<Pty>,
@@ -108,7 +108,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Starts `command`, of which program, arguments and removed or set variables are kept.
+    /// Starts `command`. Only its program, its arguments and its environment changes are used.
     pub fn start(command: &Command, width: usize, height: usize) -> Terminal {
         let (pty, pts) = pty_process::blocking::open().expect("a pseudo-terminal");
         let mut shell = pty_process::blocking::Command::new("sh")
@@ -153,7 +153,7 @@ impl Terminal {
         Screen::after(&self.written(), self.width, self.height)
     }
 
-    /// Waits until the screen is as `is` says.
+    /// Waits until the screen satisfies `is`, and returns its contents.
     pub fn wait_screen(&self, what: &str, is: impl Fn(&str) -> bool) -> String {
         let mut screen = String::new();
         wait_for(what, || {
@@ -167,7 +167,7 @@ impl Terminal {
         (&*self.pty).write_all(&[key]).expect("a terminal");
     }
 
-    /// Waits for the program to end; its exit code.
+    /// Waits for the process to exit, and returns its exit code.
     fn wait(&mut self) -> Option<i32> {
         let mut code = None;
         wait_for("the program to end", || {
@@ -211,7 +211,7 @@ fn in_a_terminal_one_table_is_redrawn_in_place_and_in_colour() {
     let drawn = count(&terminal.written(), "ORDINAL");
     assert!(drawn > 1, "the table was drawn {drawn} times");
 
-    // More lines, then fewer: what a longer table left below must be gone.
+    // The display grows and then shrinks. The extra lines of the longer one must be erased.
     up.write_text("kind: KvCluster\nspec: [\n");
     let broken = terminal.wait_screen("the mistake", |screen| screen.contains("problem:"));
     assert_eq!(count(&broken, "ORDINAL"), 1, "{broken}");

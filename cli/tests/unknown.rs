@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex};
 
 use crate::process::harness::{Cluster, http, wait_for};
 
-/// What a request carries that is not to be answered.
+/// The proxy drops all responses after a request that contains these bytes.
 const MARK: &[u8] = b"unsure";
 
-/// A way to a member on which answers to requests with the mark are lost.
+/// A proxy to a member that forwards requests, and drops the responses once it has seen [`MARK`].
 struct OneWay {
     port: u16,
     passed: Arc<AtomicBool>,
@@ -66,8 +66,8 @@ impl OneWay {
         command
     }
 
-    /// Runs a command whose change happens and whose answer is lost, and cuts the connection when
-    /// `happened`.
+    /// Runs a write whose response is dropped. Closes the connection once `happened` reports that
+    /// the write was applied.
     fn run(&self, args: &[&str], stdin: &str, happened: impl FnMut() -> bool) -> Output {
         self.passed.store(false, Ordering::SeqCst);
         let mut child = self.command(args).spawn().expect("the binary starts");
@@ -102,7 +102,7 @@ fn answers(mut from: TcpStream, mut to: TcpStream, passed: &AtomicBool) {
     }
 }
 
-/// Status and body of a key, asked of the member itself.
+/// Reads a key directly from the member, bypassing the proxy. Returns the status and the body.
 fn key(port: u16, path: &str) -> (u16, String) {
     http(port, "GET", path, "").expect("the member answers")
 }

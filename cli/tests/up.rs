@@ -40,7 +40,7 @@ impl Up {
         self.dir.path().join("data")
     }
 
-    /// Writes the manifest, as an editor does: another file under the same name.
+    /// Writes the manifest as an editor does, by renaming a new file over the old one.
     pub(crate) fn write(&self, replicas: u32) {
         let text = format!(
             "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata:\n  name: demo\n\
@@ -49,7 +49,7 @@ impl Up {
         self.write_text(&text);
     }
 
-    /// Writes any text in its place.
+    /// Replaces the manifest with arbitrary text.
     pub(crate) fn write_text(&self, text: &str) {
         let fresh = self.dir.path().join("cluster.yaml.new");
         fs::write(&fresh, text).expect("the manifest can be written");
@@ -98,7 +98,7 @@ impl Up {
         }
     }
 
-    /// Tells `up` to stop and waits for it; its exit code.
+    /// Sends SIGINT to `up`, waits for it to exit, and returns its exit code.
     pub(crate) fn interrupt(&mut self) -> Option<i32> {
         let mut child = self.running.take().expect("up runs");
         quorate_support::shell::signal(child.id(), "INT").expect("up runs");
@@ -143,7 +143,7 @@ impl Drop for Up {
     }
 }
 
-/// The processes that run on data directories below this one.
+/// Returns the PIDs of the members whose data directories are below `data`.
 pub(crate) fn members_of(data: &Path) -> Vec<u32> {
     let Ok(data) = data.canonicalize() else {
         return Vec::new();
@@ -211,7 +211,7 @@ fn killed_with_its_members_running_up_takes_them_over() {
     assert_eq!(up.interrupt(), Some(0));
     assert_eq!(members_of(&up.data()), Vec::<u32>::new());
     up.start();
-    // The stored status still says "ready" from before: ask the member itself.
+    // The stored status still reports "ready" from the previous run, so check the member directly.
     wait_for("the member to serve again", || {
         http(up.port(0), "GET", "/readyz", "").is_ok_and(|(status, _)| status == 200)
     });
@@ -235,7 +235,7 @@ fn a_broken_manifest_is_refused_while_the_cluster_goes_on() {
         200
     );
     up.kill();
-    // Also without its predecessor's memory, the last good manifest stays in force.
+    // The last valid manifest stays in effect even after `up` restarts.
     up.start();
     wait_for("the mistake to be shown again", || {
         up.log().contains("cluster.yaml:2")
@@ -288,7 +288,7 @@ fn settings_change_under_members_that_go_on() {
         progress.any(|progress| progress["reason"] == "Idle")
     });
     assert_eq!(members_of(&up.data()), before, "a member ended for it");
-    // Without it no member could begin anew.
+    // The settings file must be recreated, because no member could restart without it.
     fs::remove_file(up.data().join("settings")).expect("the file is there");
     wait_for("the file to be there again", || {
         up.data().join("settings").exists()
@@ -501,7 +501,7 @@ fn up_without_a_manifest_writes_one_and_keeps_the_changes_to_it() {
     fs::write(&manifest, &edited).expect("it can be edited");
     assert_eq!(once().0, Some(1));
 
-    // A lost file comes back as it was, and not with three members.
+    // A deleted manifest is restored with its edits, and not with the default of three members.
     fs::remove_file(&manifest).expect("it can be deleted");
     assert_eq!(once().0, Some(1));
     assert_eq!(fs::read_to_string(&manifest).expect("it is back"), edited);

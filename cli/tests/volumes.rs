@@ -6,7 +6,7 @@ use quorate_storage::revision_log::Options;
 use quorate_storage::space::{catchup_bytes_max, reserve_bytes, segment_bytes_max};
 use quorate_storage::wal::SEGMENT_BYTES;
 
-/// What a file system takes of a volume for itself: the eighth part at most.
+/// The file system's own overhead is at most the volume size divided by this number.
 const FILE_SYSTEM: u64 = 8;
 
 #[test]
@@ -26,12 +26,14 @@ fn a_member_fits_into_volumes_of_any_size_with_the_quota_that_follows_from_it() 
         let total = volume - volume / FILE_SYSTEM;
         let quota = history_bytes(volume);
         let segment = |most: u64| segment_bytes_max(total).min(most);
-        // Four files in reserve, and two that are partly used.
+        // The log also needs four reserve segments and two partly used ones.
         let log = catchup_bytes_max(total) + 6 * segment(u64::from(SEGMENT_BYTES));
         let segment = segment(Options::default().segment_bytes);
-        // In use, dead, and never clean.
+        // The history has live data, up to half as much dead data, and two segments that are never
+        // clean.
         let history = quota + quota / 2 + 2 * segment;
-        // The second one arrives from the leader; a segment is rewritten, another is copied.
+        // A second history can arrive from the leader, while one segment is rewritten and another
+        // is copied.
         let taken = log + 2 * history + 2 * segment + reserve_bytes(total);
         assert!(taken <= total, "{mebibytes} Mi: {taken} of {total}");
     }

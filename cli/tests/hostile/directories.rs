@@ -10,12 +10,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-/// What becomes of a directory.
+/// The expected result of starting a member on a damaged directory.
 enum Fate {
-    /// It is served, and the key is there.
+    /// The member starts and serves the key.
     Served,
-    /// Exit code 4; the log says all of this, and nothing has changed but the lock file
-    /// and the count of starts.
+    /// The member exits with code 4 and logs all these texts. Only the lock file and the start
+    /// counter may have changed.
     Refused(&'static [&'static str]),
 }
 use Fate::{Refused, Served};
@@ -53,7 +53,7 @@ fn in_its_place(dir: &Path, file: &str) {
     fs::create_dir(dir.join(file)).expect("our folder");
 }
 
-/// A single voter has nobody to repair its log from.
+/// The expected log texts for a damaged log. A single voter has no peer to repair it from.
 const HALTS: &[&str] = &["only voter", "00000001.wal", "was not changed", "backup"];
 const MISPLACED: &str = "in place of";
 
@@ -345,7 +345,7 @@ const CASES: &[(&str, Harm, Fate)] = &[
     ),
 ];
 
-/// Every file with its bytes, except the lock and the count of starts.
+/// Returns the contents of every file, except the lock and the identity files, which count starts.
 fn tree(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut found = BTreeMap::new();
     let Ok(entries) = fs::read_dir(dir) else {
@@ -359,7 +359,7 @@ fn tree(dir: &Path) -> BTreeMap<String, Vec<u8>> {
             let below = tree(&entry.path()).into_iter();
             found.extend(below.map(|(path, bytes)| (format!("{name}/{path}"), bytes)));
         } else if name != "lock" && !name.starts_with("identity") {
-            // A link to nowhere is there, and has no bytes.
+            // A dangling symlink is recorded as an empty file.
             found.insert(name, fs::read(entry.path()).unwrap_or_default());
         }
     }

@@ -18,11 +18,11 @@ fn connect(member: &Member) -> TcpStream {
     stream
 }
 
-/// Sends bytes, says that no more will come, and waits until the member closes. Returns what it
-/// said.
+/// Sends bytes, shuts down the write side, and returns the member's response once it closes the
+/// connection.
 fn tell(member: &Member, bytes: &[u8]) -> Vec<u8> {
     let mut stream = connect(member);
-    // The member may have refused before it has read all.
+    // The member may close the connection before it has read everything.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
     let mut said = Vec::new();
@@ -42,7 +42,7 @@ fn damaged(mut bytes: Vec<u8>, at: usize) -> Vec<u8> {
     bytes
 }
 
-/// Bytes like any, the same in every run.
+/// Returns pseudo-random bytes that depend only on `seed`.
 fn noise(seed: u64, len: usize) -> Vec<u8> {
     let mut state = seed;
     let next = || {
@@ -200,7 +200,7 @@ fn callers_who_are_not_who_they_should_be_are_refused_with_the_reason() {
             HelloRefusal::OtherMember,
         ),
     ];
-    // From here on the member knows this life of its peer.
+    // After this hello, the member knows the peer's current incarnation.
     assert_eq!(reply(&member, &good).refusal, None);
     let seen = HelloRefusal::Stale(good.life.start);
     let life = |secret, incarnation, nonce| {
@@ -258,7 +258,7 @@ fn strange_messages_after_a_good_hello_end_the_connection() {
     ));
     for (case, bytes) in cases {
         let told = member.log().len();
-        // A reply to the hello comes first; then the connection ends without our help.
+        // The member replies to the hello, and must then close the connection on its own.
         let mut stream = connect(&member);
         stream.write_all(&hello).expect("it takes a hello");
         // It may have closed before all was written.

@@ -33,11 +33,11 @@ fn idle_connections_leave_the_log_its_files() {
     let mut idle = Vec::new();
     for _ in 0..1000 {
         let mut stream = connect(&member);
-        // It may have given way already.
+        // The member may already have closed this connection to accept another.
         let _ = stream.write_all(hello);
         idle.push(stream);
     }
-    // More than a segment of the log, so that it opens further files.
+    // Write more than one log segment, so that the member must open new files.
     for number in 0..40 {
         put(&member, &format!("large-{number}"), MB);
     }
@@ -60,8 +60,8 @@ fn readers_that_take_nothing_do_not_fill_the_memory() {
         .enable_all()
         .build();
     let runtime = runtime.expect("a runtime");
-    // 1.5 GB in all. Who asks has a connection of its own, and stops reading when the first
-    // answers come: nothing runs on this runtime any more.
+    // The responses total 1.5 GB. Each reader has a separate connection. All stop reading when the
+    // first responses arrive, because the runtime is not driven after that.
     runtime.block_on(async {
         for _ in 0..30 {
             let endpoint = tonic::transport::Endpoint::from_shared(url.clone()).expect("a URL");

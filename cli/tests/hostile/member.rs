@@ -7,12 +7,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Child;
 
-/// A single voter; its process ends with the value.
+/// A cluster with a single voter. Dropping it kills the process.
 pub struct Member {
     dir: tempfile::TempDir,
     base: u16,
     process: Option<Child>,
-    /// How many files and connections it may open; `None`: as many as the test.
+    /// The member's file descriptor limit. With `None`, it inherits the test's limit.
     descriptors: Option<u32>,
 }
 
@@ -22,7 +22,7 @@ impl Member {
         Self::start(None)
     }
 
-    /// The same, in a process that may have so many files and connections open.
+    /// Like [`Member::with_a_key`], with a limit on the member's file descriptors.
     pub fn with_descriptors(descriptors: u32) -> Self {
         Self::start(Some(descriptors))
     }
@@ -42,34 +42,34 @@ impl Member {
         member
     }
 
-    /// Where clients are served.
+    /// Returns the port that serves clients.
     pub fn client_port(&self) -> u16 {
         self.base
     }
 
-    /// Where peers are served.
+    /// Returns the port that serves peers.
     pub fn peer_port(&self) -> u16 {
         self.base + 1
     }
 
-    /// Its data directory.
+    /// Returns the member's data directory.
     pub fn data(&self) -> PathBuf {
         self.dir.path().join("data")
     }
 
-    /// A path beside the data directory.
+    /// Returns a path next to the data directory.
     pub fn aside(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// What it has logged since the log was last emptied.
+    /// Returns the member's log since its last start.
     pub fn log(&self) -> String {
         fs::read_to_string(self.aside("log")).unwrap_or_default()
     }
 
-    /// Starts the process on whatever the directory holds; the log begins anew.
+    /// Starts the process on the current contents of the data directory, with an empty log file.
     pub fn spawn(&mut self) {
-        // There is none before the first start.
+        // The log file does not exist before the first start.
         let _ = fs::remove_file(self.aside("log"));
         let client = format!("http://127.0.0.1:{}", self.base);
         let peer = format!("http://127.0.0.1:{}", self.base + 1);
@@ -91,7 +91,7 @@ impl Member {
         });
     }
 
-    /// Waits until it serves, or has ended; its exit code then.
+    /// Waits until the member is ready or has exited. Returns the exit code if it has exited.
     pub fn wait_settled(&mut self) -> Option<i32> {
         let (base, log) = (self.base, self.aside("log"));
         let process = self.process.as_mut().expect("it was started");
@@ -117,7 +117,7 @@ impl Member {
         assert_eq!(code, None, "it has ended:\n{}", self.log());
     }
 
-    /// Kills it as a power button would.
+    /// Kills the member with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             process.kill().expect("the process is ours");
@@ -125,7 +125,7 @@ impl Member {
         }
     }
 
-    /// Stops it in good order.
+    /// Stops the member gracefully with SIGTERM.
     pub fn stop(&mut self) {
         let mut process = self.process.take().expect("it runs");
         quorate_support::shell::signal(process.id(), "TERM").expect("it runs");
@@ -133,7 +133,7 @@ impl Member {
         assert!(ended.success(), "{ended}:\n{}", self.log());
     }
 
-    /// The most memory it has ever taken, bytes.
+    /// Returns the member's peak resident memory in bytes.
     pub fn memory_bytes_max(&self) -> usize {
         let process = self.process.as_ref().expect("it runs");
         let status = fs::read_to_string(format!("/proc/{}/status", process.id()));
@@ -154,7 +154,7 @@ impl Member {
             .expect("such a metric")
     }
 
-    /// The key is there, and nothing has panicked.
+    /// Asserts that the key is still readable and that the log has no panic.
     pub fn check(&self, case: &str) {
         let (status, body) = http(self.base, "GET", "/key/before", "")
             .unwrap_or_else(|error| panic!("{case}: {error}; its log:\n{}", self.log()));
@@ -165,7 +165,7 @@ impl Member {
         self.check_log(case);
     }
 
-    /// Nothing has panicked.
+    /// Asserts that the log has no panic.
     pub fn check_log(&self, case: &str) {
         let log = self.log();
         assert!(!log.contains("panicked"), "{case}:\n{log}");

@@ -75,7 +75,8 @@ fn watch_request(key: &'static str, end: &'static str, start: i64) -> pb::WatchR
     }
 }
 
-/// Opens a connection that watches `abuse/` so many times, and reads only the confirmations.
+/// Opens a connection with this many watchers of `abuse/`. Its window fits only their
+/// confirmations.
 fn stalled_watchers(member: &Member, watchers: usize, start: i64) -> Http2 {
     let window = u32::try_from(64 * watchers).expect("a few thousand watchers");
     let mut client = Http2::connect(member.client_port(), window);

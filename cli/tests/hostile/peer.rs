@@ -19,31 +19,31 @@ use std::time::Duration;
 /// Kind of a frame that carries a Raft message.
 pub const RAFT: u8 = 3;
 
-/// What it says to members that dial it.
+/// How the fake peer responds to a member's hello.
 #[derive(Clone, Copy, Debug)]
 pub enum Answer {
-    /// What a member says.
+    /// Accepts the hello, as a real member does.
     Welcome,
-    /// No.
+    /// Rejects the hello for this reason.
     Refuse(HelloRefusal),
-    /// Bytes that are no answer.
+    /// Sends bytes that are not a valid reply.
     Garbage,
 }
 
-/// Such a peer. It listens until the tests end.
+/// A fake peer, which listens until the test process exits.
 pub struct FakePeer {
-    /// Where it listens.
+    /// Its peer URL.
     pub url: String,
     /// Its member ID, once it has been added.
     pub id: Arc<AtomicU64>,
-    /// Whom it says to be one start of which directory.
+    /// The incarnation that it claims, which identifies one start of one data directory.
     pub life: OwnIncarnation,
     answer: Arc<Mutex<Answer>>,
     callers: Arc<Mutex<BTreeMap<u64, PeerIncarnation>>>,
 }
 
 impl FakePeer {
-    /// Listens.
+    /// Starts listening on a free loopback port.
     pub fn start(answer: Answer) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");
@@ -61,7 +61,7 @@ impl FakePeer {
                 let (id, answer) = (Arc::clone(&id), Arc::clone(&answer));
                 let callers = Arc::clone(&callers);
                 std::thread::spawn(move || {
-                    // Whoever calls may go away at any time.
+                    // Ignore failures, because the caller can disconnect at any time.
                     let _ = serve(&stream, id.load(Ordering::Relaxed), life, &answer, &callers);
                 });
             }
@@ -69,22 +69,22 @@ impl FakePeer {
         peer
     }
 
-    /// Changes what it says from now on.
+    /// Sets the response to later hellos.
     pub fn now(&self, answer: Answer) {
         *self.answer.lock().expect("nobody panicked") = answer;
     }
 
-    /// The members that have dialled it, and how they have introduced themselves.
+    /// Returns the members that have connected to it, with the incarnation in each one's hello.
     pub fn callers(&self) -> BTreeMap<u64, PeerIncarnation> {
         self.callers.lock().expect("nobody panicked").clone()
     }
 
-    /// Forgets who has dialled it.
+    /// Clears the list of members that have connected.
     pub fn forget_callers(&self) {
         self.callers.lock().expect("nobody panicked").clear();
     }
 
-    /// Has itself added through a client port.
+    /// Adds this peer to the cluster through the client port `port`.
     pub fn add(&self, port: u16, is_learner: bool) {
         let request = MemberAddRequest {
             peer_urls: vec![self.url.clone()],
@@ -102,7 +102,7 @@ impl FakePeer {
         });
     }
 
-    /// Has itself removed.
+    /// Removes this peer from the cluster through the client port `port`.
     pub fn remove(&self, port: u16) {
         let id = self.id.load(Ordering::Relaxed);
         wait_for("the removal to be taken", || {
@@ -112,7 +112,7 @@ impl FakePeer {
         });
     }
 
-    /// What it would say to the member that serves clients on `port`.
+    /// Returns a valid hello from this peer to the member that serves clients on `port`.
     pub fn hello(&self, port: u16, purpose: Purpose) -> Hello {
         let (_, status) = json(port, "GET", "/status", "").expect("the member serves");
         let text = |name: &str| status[name].as_str().expect("a text").replace('-', "");
@@ -159,7 +159,7 @@ fn serve(
     let asked = hello.purpose == Purpose::Confirm;
     let answer = *answer.lock().expect("nobody panicked");
     let refusal = match answer {
-        // To whoever asks it is always the one that was meant.
+        // Always confirm its identity, whatever `answer` is.
         _ if asked => None,
         Answer::Welcome => None,
         Answer::Refuse(why) => Some(why),
@@ -185,12 +185,13 @@ fn serve(
         .lock()
         .expect("nobody panicked")
         .insert(hello.from, hello.life);
-    // It listens and says nothing, as long as the other side likes.
+    // Discard all input until the member closes the connection.
     while stream.read(&mut [0; 4096]).ok()? > 0 {}
     Some(())
 }
 
-/// Calls the peer port beside a client port and says `hello`; the connection, and the answer.
+/// Sends `hello` to the peer port of the member on client port `port`. Returns the connection and
+/// the reply.
 pub fn call(port: u16, hello: &Hello) -> (TcpStream, HelloReply) {
     let mut stream = TcpStream::connect(("127.0.0.1", port + 1)).expect("it listens");
     let timeout = Some(Duration::from_secs(20));
@@ -204,7 +205,7 @@ pub fn call(port: u16, hello: &Hello) -> (TcpStream, HelloReply) {
     (stream, reply)
 }
 
-/// A frame with a message that begins with `number`.
+/// Returns a frame whose message is the kind byte `number` followed by `rest`.
 pub fn framed(number: u8, rest: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     put_frame(&mut bytes, |to| {

@@ -5,13 +5,13 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-/// Sends bytes and reads until the member closes, which it must do by itself, or once it hears that
-/// no more will come when that is said.
+/// Sends bytes, and returns the response once the member closes the connection. With `no_more`, the
+/// write side is shut down first. Otherwise the member must close on its own.
 fn tell(member: &Member, bytes: &[u8], no_more: bool) -> Vec<u8> {
     let mut stream = TcpStream::connect(("127.0.0.1", member.client_port())).expect("it listens");
     let timeout = Some(Duration::from_secs(30));
     stream.set_read_timeout(timeout).expect("a socket");
-    // The member may have refused before it has read all.
+    // The member may close the connection before it has read everything.
     let _ = stream.write_all(bytes);
     if no_more {
         let _ = stream.shutdown(Shutdown::Write);
@@ -94,7 +94,7 @@ fn http_mistakes_are_told_what_and_what_to_do() {
         );
         let short: &[u16] = &[414, 431];
         let told = said.contains("\"remedy\":\"") && said.contains("\"message\":\"");
-        // The parser itself answers what is beyond its bounds, by the status alone.
+        // The HTTP parser rejects an oversized request itself, with a status code and no body.
         assert!(
             told || status.is_some_and(|code| short.contains(&code)),
             "{case}: {said}"

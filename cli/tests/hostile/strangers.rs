@@ -10,7 +10,7 @@ use quorate_member::peer::HelloRefusal;
 use quorate_member::transport::{Hello, Purpose};
 use std::io::Write as _;
 
-/// Everybody takes part, takes writes and answers reads.
+/// Asserts that every member has joined, serves reads and accepts writes.
 fn check(cluster: &Cluster, case: &str) {
     cluster.wait_ready(&[0, 1, 2]);
     for slot in 0..3 {
@@ -23,7 +23,7 @@ fn check(cluster: &Cluster, case: &str) {
     }
 }
 
-/// The same after each of them was killed and has come back.
+/// Kills and restarts each member in turn, and runs [`check`] after each restart.
 fn check_restarts(cluster: &mut Cluster, case: &str) {
     for slot in 0..3 {
         cluster.kill(slot);
@@ -35,12 +35,12 @@ fn check_restarts(cluster: &mut Cluster, case: &str) {
     }
 }
 
-/// A seal that no directory has made.
+/// Returns a `Stale` rejection whose seal does not come from any member's data directory.
 fn forged() -> HelloRefusal {
     HelloRefusal::Stale(OwnIncarnation::new([66; 16], 1 << 40, 1).told_to(1).start)
 }
 
-/// What answers to a hello may say against the caller.
+/// Returns the rejections that claim that the caller is no longer a valid member.
 fn refusals() -> [HelloRefusal; 4] {
     [
         HelloRefusal::Removed,
@@ -110,7 +110,7 @@ fn a_member_whose_address_lies_ends_nobody() {
         check(&cluster, &case);
         liar.remove(port);
     }
-    // As a voter it takes a vote with it, and no more.
+    // A lying voter costs the cluster only its own vote.
     let liar = FakePeer::start(Answer::Refuse(HelloRefusal::OtherDirectory));
     liar.add(port, false);
     wait_for("everybody to hear a voter", || liar.callers().len() == 3);
@@ -129,7 +129,7 @@ fn an_added_member_that_lies_costs_no_member() {
         .collect();
     for (slot, hello) in hellos.iter().enumerate() {
         let port = cluster.port(slot);
-        // In the name of another member, with all that it was told itself.
+        // Impersonate each other member, using the incarnations that the liar legitimately knows.
         for other in hellos.iter().filter(|other| other.to != hello.to) {
             for life in [hello.life, liar.callers()[&other.to]] {
                 let forged = Hello {
@@ -141,7 +141,8 @@ fn an_added_member_that_lies_costs_no_member() {
                 assert!(reply.refusal.is_some() && reply.life.is_none(), "{reply:?}");
             }
         }
-        // Heartbeats of the last of all terms, and of every kind of message nothing but ones.
+        // Send heartbeats with huge terms, and then a message of each kind that is filled with
+        // 0xff.
         let heartbeat = |term: u64| {
             let numbers = [hello.from, hello.to, term].map(varint).concat();
             framed(RAFT, &[&numbers[..], &[7], &[0; 2]].concat())
@@ -164,7 +165,7 @@ fn an_added_member_that_lies_costs_no_member() {
     }
 }
 
-/// A number as members write it.
+/// Encodes a number as a varint, as the peer protocol does.
 fn varint(mut number: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     while number >= 0x80 {

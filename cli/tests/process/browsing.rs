@@ -3,7 +3,7 @@
 use super::harness::{Cluster, wait_for};
 use super::shell::{output, run, spawn};
 
-/// Runs each script, and expects these words of it, however they are spaced.
+/// Runs each script, and asserts that its output contains the expected text, ignoring spacing.
 fn check(cluster: &Cluster, scripts: &[(&str, &str)]) {
     for (script, expected) in scripts {
         let said = run(
@@ -18,7 +18,7 @@ fn check(cluster: &Cluster, scripts: &[(&str, &str)]) {
     }
 }
 
-/// Revisions 2 to 5.
+/// A script that writes revisions 2 to 5.
 const FILL: &str = r"quorate put app/conf a; quorate put app/db/url u; quorate put top t
     printf 'a\nb\n' | quorate put app/conf -";
 

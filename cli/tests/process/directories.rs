@@ -63,7 +63,7 @@ fn an_old_copy_of_a_directory_never_votes_again() {
         let log = cluster.log(2);
         log.contains("this data directory is stale")
     });
-    // The two others are a quorum without it; it alone with one of them must not become one.
+    // The other two members have a quorum. The stale copy must not form a quorum with one of them.
     let before = writers.acknowledged();
     wait_for("writes to go on", || writers.acknowledged() > before + 20);
     cluster.kill(1);
@@ -127,7 +127,7 @@ fn a_member_with_a_damaged_log_or_history_is_made_whole_under_load() {
         cluster.wait_ready(&[2]);
     }
     assert!(cluster.log(2).contains("repaired"), "{}", cluster.log(2));
-    // What is acknowledged now rests on the member that was damaged.
+    // With m1 down, every acknowledged write depends on the repaired member.
     cluster.kill(1);
     let before = writers.acknowledged();
     wait_for("writes to go on", || writers.acknowledged() > before + 20);
@@ -156,7 +156,8 @@ fn a_removed_member_stays_out_when_it_comes_back_with_its_old_data() {
     cluster.spawn(2);
     assert_eq!(cluster.wait_exit(2), Some(0));
     assert!(cluster.log(2).contains("no longer participates"));
-    // Also when it starts once more, and stays for whoever may give it another identity.
+    // It is also rejected after another start. With an admin port, it keeps running so that it can
+    // be given a new identity.
     cluster.spawn_with(2, &["--listen-admin=127.0.0.1:0".to_owned()]);
     let gone = cluster.port(2);
     wait_for("it to say so", || {

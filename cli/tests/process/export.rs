@@ -61,7 +61,8 @@ fn a_file_that_etcd_has_changed_has_no_keyspaces_and_no_wider_access() {
     );
     assert!(warning.contains("etcd has no keyspaces"), "{warning}");
 
-    // bbolt's next transaction writes the first meta page with the number 2.
+    // Simulate a write by etcd: bbolt's next transaction has the ID 2, and uses the first meta
+    // page.
     let path = cluster.dir.path().join("etcd.db");
     let mut file = fs::read(&path).unwrap();
     file[64] = 2;
@@ -114,7 +115,7 @@ fn a_directory_is_restored_with_its_log_or_up_to_its_last_revision() {
     (0..3).for_each(|slot| cluster.kill(slot));
     let restore = "rm -rf new; quorate snapshot restore m0 --data-dir new 2>&1";
 
-    // A copy of a running member can have a newer watermark than segments.
+    // In a copy of a running member, the watermark can be newer than the segments.
     let replayed = run(&cluster, &format!("cp early/*.rev m0/history; {restore}"));
     assert!(replayed.contains("last revision in m0 is 3"), "{replayed}");
     assert!(!replayed.contains("may be lost"), "{replayed}");
@@ -145,7 +146,7 @@ fn a_member_stops_when_a_procedure_for_etcd_has_changed_its_directory() {
     };
     rejects("rm m0/member", "To wipe this member, delete everything");
     rejects("mkdir -p m0/member/snap", "To serve etcd's data");
-    // An earlier version has created neither file.
+    // Simulate a directory of an earlier version, which created neither file.
     run(&cluster, "rm -r m0/member*");
     cluster.spawn(0);
     cluster.wait_ready(&[0]);

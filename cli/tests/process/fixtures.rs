@@ -186,7 +186,7 @@ fn a_data_directory_is_exported_for_etcd_and_restored_in_full() {
     restores_in_full(&fixture, "etcd.db");
 }
 
-/// The file is `quorate snapshot export` of the snapshot in the fixture of format 5.
+/// The file was written by `quorate snapshot export` from the snapshot in the format 5 fixture.
 #[test]
 fn an_etcd_snapshot_with_our_bucket_of_format_1_restores_in_full() {
     let fixture = Fixture::unpack("format-5", &["expected.json"]);

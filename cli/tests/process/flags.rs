@@ -20,7 +20,7 @@ fn a_log_is_moved_to_another_directory_and_never_given_to_another_member() {
     assert_eq!(cluster.wait_exit(0), Some(1));
     assert!(cluster.log(0).contains("move that directory into"));
     run(&cluster, "mkdir fast; mv m0/wal fast");
-    // Whoever forgets the flag finds the log as well.
+    // The member also finds its log if the flag is omitted later.
     for flags in [&[&*flag][..], &[]] {
         restart(&mut cluster, 0, flags);
         cluster.wait_ready(&[0]);

@@ -11,13 +11,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-/// The program.
+/// The path of the binary under test.
 const NODE: &str = env!("CARGO_BIN_EXE_quorate");
 
-/// How long anything may take before a test gives up, with what it waited for in the message.
+/// The timeout of every wait. When it expires, the test fails and names the awaited condition.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How often the loops run: 2, or what `QUORATE_TEST_ROUNDS` says.
+/// Returns the number of test iterations: `QUORATE_TEST_ROUNDS`, or 2 by default.
 pub fn rounds() -> usize {
     std::env::var("QUORATE_TEST_ROUNDS")
         .ok()
@@ -25,7 +25,7 @@ pub fn rounds() -> usize {
         .unwrap_or(2)
 }
 
-/// Waits for a condition; panics with `what` when it does not come true.
+/// Waits for a condition, and panics with `what` after [`PATIENCE`].
 pub fn wait_for(what: &str, condition: impl FnMut() -> bool) {
     if let Err(error) = wait::until(what, PATIENCE, condition) {
         panic!("{error}");
@@ -43,7 +43,7 @@ pub fn wait_for_progress(what: &str, more: u64, count: impl Fn() -> u64) {
     }
 }
 
-/// The first port of a block of 100 that nobody listens on.
+/// Returns the first port of a block of 100, whose first 50 ports were found to be free.
 pub fn free_ports() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     for _ in 0..100 {
@@ -58,7 +58,8 @@ pub fn free_ports() -> u16 {
     panic!("no block of free ports between 20000 and 30000");
 }
 
-/// A static cluster of three members. Where the shared cluster returns an error, this one panics.
+/// A static three-member cluster. It wraps `cluster::Cluster`, and panics instead of returning
+/// errors.
 pub struct Cluster {
     members: cluster::Cluster,
     /// Holds the data and the logs.
@@ -145,7 +146,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Copies a directory with all that is in it, and its mode.
+/// Copies a directory recursively, including its permissions.
 pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     let mode = fs::metadata(from).expect("it exists").permissions();
@@ -173,7 +174,7 @@ pub fn spawn_node(args: &[String], log: &Path) -> Child {
     launch(&mut Command::new(NODE), args, log)
 }
 
-/// The same, in a process that may have so many files and connections open.
+/// Like [`spawn_node`], with a limit on the process's file descriptors.
 pub fn spawn_node_with_descriptors(descriptors: u32, args: &[String], log: &Path) -> Child {
     let limited = r#"ulimit -n "$0" && exec "$@""#;
     let mut shell = Command::new("sh");
@@ -196,7 +197,7 @@ fn launch(node: &mut Command, args: &[String], log: &Path) -> Child {
         .expect("the binary was built with the tests")
 }
 
-/// One HTTP request on loopback: status and body.
+/// Sends one HTTP request to a loopback port, and returns the status and the body.
 pub fn http(port: u16, method: &str, path: &str, body: &str) -> Result<(u16, String)> {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;

@@ -14,7 +14,7 @@ use tokio_stream::StreamExt as _;
 use tonic::transport::Endpoint;
 
 const TTL: Duration = Duration::from_secs(3);
-/// A watcher that hears nothing for so long goes on at the next member.
+/// A watcher that receives nothing for this long resumes on the next member.
 const SILENCE: Duration = Duration::from_millis(300);
 const LAST_KEY: &str = "last";
 
@@ -87,7 +87,7 @@ fn watchers_hear_one_history_and_no_lease_ends_early_whoever_fails() {
     println!("{} events, {} leases", history.len(), promised.len());
 }
 
-/// Every event up to the last write, with when it was heard.
+/// Returns every event up to the last write, with the time at which it was received.
 fn watch(ports: [u16; 3], first: usize) -> Vec<(Event, Instant)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -102,7 +102,8 @@ fn watch(ports: [u16; 3], first: usize) -> Vec<(Event, Instant)> {
     heard
 }
 
-/// Goes on where `heard` ends; `None` when the member fails before the last write.
+/// Resumes the watch after the last event in `heard`. Returns `None` if the member fails before the
+/// last write.
 async fn follow(port: u16, heard: &mut Vec<(Event, Instant)>) -> Option<()> {
     let create = pb::WatchCreateRequest {
         key: "\0".into(),
@@ -133,8 +134,8 @@ async fn follow(port: u16, heard: &mut Vec<(Event, Instant)>) -> Option<()> {
     }
 }
 
-/// Gives one key after the other a lease, and renews each until an answer fails or a hundred have
-/// come. Returns until when each key was promised.
+/// Writes one leased key after another, and renews each lease 100 times or until a renewal fails.
+/// Returns the earliest time at which each key may expire.
 fn hold(port: u16, stop: &AtomicBool) -> BTreeMap<String, Instant> {
     let mut promised = BTreeMap::new();
     for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {

@@ -7,7 +7,7 @@ use std::fs;
 
 use super::harness::{Cluster, http, wait_for};
 
-/// The names of `deploy/metrics.txt` that a member reports.
+/// Returns the member metrics that `deploy/metrics.txt` lists.
 fn wanted() -> BTreeSet<String> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/metrics.txt");
     let list = fs::read_to_string(path).expect("a list made by `cargo xtask fix`");
@@ -15,7 +15,7 @@ fn wanted() -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
-/// The names of the series that the members report together: some are the leader's alone.
+/// Returns the metric names of all members combined, because only the leader reports some.
 fn reported(cluster: &Cluster) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for slot in 0..3 {

@@ -5,7 +5,7 @@ use super::writers::{Writers, judge};
 use quorate_support::wait;
 use std::time::Duration;
 
-/// Longer than a member lets its disk hang; a minute where the loops are long.
+/// Returns a pause that exceeds a member's timeout for a hung disk. It is a minute in long runs.
 fn pause() -> Duration {
     Duration::from_secs(if rounds() > 2 { 60 } else { 8 })
 }

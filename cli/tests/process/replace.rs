@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-/// The slot whose disk suffers.
+/// The ordinal of the member whose data directory is changed.
 const SLOT: u16 = 1;
 
 fn directory(up: &Up, slot: u16) -> PathBuf {
@@ -29,7 +29,7 @@ fn ids(up: &Up) -> BTreeSet<u64> {
         .collect()
 }
 
-/// Kills `up` and the members in these slots; the others run on.
+/// Kills `up` and the members with these ordinals. The other members keep running.
 fn kill_with(up: &mut Up, slots: &[u16]) {
     up.kill();
     for slot in slots {
@@ -41,7 +41,8 @@ fn kill_with(up: &mut Up, slots: &[u16]) {
     }
 }
 
-/// What is done to a directory of three is healed by a new member in its slot, and nothing is lost.
+/// Applies `mishap` to a three-member cluster. Asserts that a new member replaces the affected one,
+/// and that no write is lost.
 fn replaced_after(mishap: impl FnOnce(&mut Up)) {
     let mut up = Up::new(3);
     up.start();
@@ -103,7 +104,8 @@ fn exchanged_directories_are_refused_and_the_table_says_so() {
         fs::rename(directory(up, 2), directory(up, 1)).expect("the directory was there");
         fs::rename(&aside, directory(up, 2)).expect("the directory was there");
     };
-    // Stopped in order, each has written down who else is a member: that is what it goes by.
+    // Stop gracefully, so that each member has persisted the membership. It detects the swap from
+    // that.
     assert_eq!(up.interrupt(), Some(0));
     swap(&up);
     up.start();
@@ -114,7 +116,7 @@ fn exchanged_directories_are_refused_and_the_table_says_so() {
         };
         told(1) && told(2) && up.log().contains("belongs to member")
     });
-    // Put right by hand, the same three members go on.
+    // After the directories are swapped back, the same three members resume.
     kill_with(&mut up, &[1, 2]);
     swap(&up);
     up.start();

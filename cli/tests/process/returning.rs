@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
-/// Writes until the members keep as much of the log in memory as they ever will.
+/// The number of initial writes, which fills the members' in-memory log to its limit.
 const WRITES_BEFORE: u64 = 6_000;
-/// Writes while the member is away, for each round: with two, it is served from the log; with many,
-/// by a snapshot.
+/// The number of writes per round while the member is down. After two rounds, it catches up from
+/// the log. After many, it needs a snapshot.
 const WRITES_AWAY: u64 = 1_500;
-/// How much more than before a member may have in memory at any moment, KiB: what may be on its way
-/// to a peer, held as entries, frames and records at worst, and the log that a start reads.
+/// The allowed growth of a member's peak memory, in KiB. It covers the data in flight to a peer,
+/// held at worst as entries, frames and records, and the log that is read at startup.
 const GROWTH_KIB_MAX: u64 = 96 << 10;
-/// Clients that write, and as many that read: each read is a round of heartbeats.
+/// The number of writers, and also of readers. Each read causes a round of heartbeats.
 const CLIENTS: usize = 8;
 
 #[derive(Default)]
@@ -103,7 +103,7 @@ async fn read(port: u16, counts: Arc<Counts>) {
             key: "nothing".into(),
             ..RangeRequest::default()
         };
-        // Whether it is answered says nothing about what is tested here.
+        // The reads only generate load, so errors are ignored.
         let _ = kv.range(range).await;
     }
 }
@@ -125,7 +125,7 @@ fn sent_bytes(cluster: &Cluster, others: [usize; 2], member: &str) -> u64 {
     others.into_iter().map(sent).sum()
 }
 
-/// Resident memory of a member in KiB: `VmRSS` now, `VmHWM` at most.
+/// Returns a member's resident memory in KiB. `what` is `VmRSS` (current) or `VmHWM` (peak).
 fn resident_kib(cluster: &Cluster, slot: usize, what: &str) -> u64 {
     let path = format!("/proc/{}/status", cluster.pid(slot));
     let text = std::fs::read_to_string(path).expect("the process runs");

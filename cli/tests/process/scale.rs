@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The most slots that any of these tests uses.
+/// The largest cluster size in these tests.
 const SLOTS: u16 = 5;
 
-/// The membership by a linearizable read through one member; `None` when it does not answer.
+/// Lists the members with a linearizable read through `port`. Returns `None` if the request fails.
 pub async fn members(port: u16) -> Option<Vec<Member>> {
     let address = format!("http://127.0.0.1:{port}");
     let mut client = ClusterClient::connect(address).await.ok()?;
@@ -31,7 +31,7 @@ fn runtime() -> tokio::runtime::Runtime {
     runtime.expect("a runtime")
 }
 
-/// Reads the membership again and again and keeps the largest number of non-voters seen at once.
+/// Polls the membership, and records the largest number of simultaneous learners.
 struct Watch {
     stop: Arc<AtomicBool>,
     thread: std::thread::JoinHandle<(usize, usize)>,
@@ -57,7 +57,8 @@ impl Watch {
         Self { stop, thread }
     }
 
-    /// The most non-voters at once, and how often the membership was read.
+    /// Stops polling, and returns the largest number of learners and the number of successful
+    /// reads.
     fn stop(self) -> (usize, usize) {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().expect("the watch does not panic")
@@ -68,7 +69,7 @@ fn ports(up: &Up, slots: u16) -> Vec<u16> {
     (0..slots).map(|slot| up.port(slot)).collect()
 }
 
-/// Exactly `voters` members, all of them voters, each with a process of its own, and no other.
+/// Asserts that the cluster has exactly `voters` members and processes, and no learner.
 fn assert_no_ghost(up: &Up, voters: u16) {
     for port in ports(up, voters) {
         let found = runtime()
@@ -93,7 +94,7 @@ fn scaled_under_writes_by_editing_the_manifest() {
     up.wait_voters(3);
     let cluster = uuid(&up);
     let writers = Writers::start(&ports(&up, SLOTS));
-    // Slot 0 is there in every size.
+    // The member with ordinal 0 exists at every cluster size.
     let watch = Watch::start(ports(&up, 1));
     wait_for("some writes", || writers.acknowledged() > 20);
     let mut from = 3;
@@ -126,7 +127,7 @@ fn scaled_under_writes_by_editing_the_manifest() {
     assert_eq!(uuid(&up), cluster);
 }
 
-/// Pseudo-random numbers: xorshift, good enough to choose moments.
+/// A xorshift generator, which is random enough to choose when to kill `up`.
 struct Moments(u64);
 
 impl Moments {
@@ -153,7 +154,7 @@ fn up_killed_at_random_moments_of_scaling_resumes_and_converges() {
         if round % 3 == 0 {
             up.write(sizes[(round / 3) % sizes.len()]);
         }
-        // Not a wait for anything: the moment is the point.
+        // This sleep does not wait for a condition. It randomizes the time of the kill.
         std::thread::sleep(Duration::from_millis(moments.below(1500))); // random moment
         up.kill();
         assert_eq!(uuid(&up), cluster, "round {round}");
@@ -184,7 +185,7 @@ fn up_killed_at_random_moments_of_its_first_start_forms_one_cluster() {
         let mut seen = std::collections::BTreeSet::new();
         for _ in 0..4 {
             up.start();
-            // Not a wait for anything: the moment is the point.
+            // This sleep does not wait for a condition. It randomizes the time of the kill.
             std::thread::sleep(Duration::from_millis(moments.below(400))); // random moment
             up.kill();
             let uuid = up.status("/clusterUUID");

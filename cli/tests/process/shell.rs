@@ -3,7 +3,7 @@
 use super::harness::Cluster;
 use std::process::{Child, Command, Stdio};
 
-/// A shell in the cluster's folder, in which `quorate` speaks to all members.
+/// Starts a script in the cluster's directory. In it, `quorate` uses the endpoints of all members.
 pub fn spawn(cluster: &Cluster, script: &str) -> Child {
     let endpoints = [0, 1, 2].map(|slot| format!("127.0.0.1:{}", cluster.port(slot)));
     let script = format!(r#"quorate() {{ "$0" --timeout 30s "$@"; }}; {script}"#);

@@ -93,7 +93,7 @@ fn three_short_lines_form_one_cluster_and_resume_it() {
     }
 }
 
-/// Tools that start an etcd can start Quorate: a link of that name takes etcd's flags.
+/// Tools that start etcd can start Quorate, because a symlink named `etcd` accepts etcd's flags.
 #[test]
 fn called_as_etcd_with_etcds_flags_three_members_form_a_cluster() {
     let dir = tempfile::tempdir().expect("a folder");

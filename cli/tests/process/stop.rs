@@ -3,7 +3,7 @@
 use super::harness::{Cluster, http, json, rounds, wait_for};
 use super::shell::run;
 
-/// What a member has logged since it was last told to stop.
+/// Returns a member's log since its last SIGTERM.
 fn since_told(cluster: &Cluster, slot: usize) -> String {
     let log = cluster.log(slot);
     let (_, since) = log
@@ -12,8 +12,8 @@ fn since_told(cluster: &Cluster, slot: usize) -> String {
     since.to_owned()
 }
 
-/// How it looks when a leader has waited for an election timeout: for a successor that does not
-/// come, or until it notices that it has lost its quorum.
+/// Asserts that a stopping leader did not wait for an election timeout, either for a leadership
+/// transfer that never completes or until it detects the loss of quorum.
 fn assert_waited_for_nobody(log: &str) {
     let count = |what| log.matches(what).count();
     assert_eq!(count("QuorumLost"), 0, "{log}");
@@ -94,7 +94,7 @@ fn a_leader_that_stops_alone_is_followed_by_another_at_once() {
     );
 }
 
-/// Removes a member by asking another. Refusals that change nothing are repeated.
+/// Removes the member `slot` through the member `through`, and retries after transient rejections.
 fn remove(cluster: &Cluster, slot: usize, through: usize) {
     let (_, status) = json(cluster.port(slot), "GET", "/status", "").expect("it runs");
     let id = status["member_id"].as_str().expect("an ID");
@@ -102,14 +102,15 @@ fn remove(cluster: &Cluster, slot: usize, through: usize) {
     let remove = format!("quorate member remove {id} --endpoints 127.0.0.1:{port} 2>&1");
     wait_for("connections that are old enough", || {
         let said = run(cluster, &format!("{remove} && echo done || true"));
-        // A member serves a moment before its name is known, and counts as started from then on.
+        // A member serves shortly before its name is published, and counts as started only after
+        // that.
         let expected = ["done", "unhealthy", "not enough started"];
         assert!(expected.iter().any(|it| said.contains(it)), "{said}");
         said.contains("done")
     });
 }
 
-/// Clients take that refusal for their own mistake, and do not ask another member.
+/// Clients treat the learner error as their own mistake, and would not retry on another member.
 #[test]
 fn a_member_that_is_being_removed_never_calls_itself_a_learner() {
     let cluster = Cluster::start();
@@ -139,7 +140,7 @@ fn after_a_crash_a_serializable_read_does_not_go_back_in_time() {
     let port = cluster.port(0);
     http(port, "PUT", "/key/a", r#"{"value":"newest"}"#).unwrap();
     (0..3).for_each(|slot| cluster.kill(slot));
-    // So that its reads wait for a leader however busy the machine is.
+    // A long election timeout makes its reads wait for a leader, even on a busy machine.
     cluster.spawn_with(0, &["--election-timeout=20000".to_owned()]);
     (1..3).for_each(|slot| cluster.spawn(slot));
     wait_for("an answer", || {

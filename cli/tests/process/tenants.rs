@@ -24,7 +24,7 @@ fn restore(cluster: &mut Cluster, sh: &Shell, file: &str) {
     cluster.wait_ready(&[0, 1, 2]);
 }
 
-/// Takes the steps of a move of the empty keyspace up to the seal.
+/// Runs the steps of a move of the empty keyspace, up to and including sealing the source.
 fn seal(clusters: &[Cluster; 2]) {
     let [source, target] =
         [0, 1].map(|at| Admin::logged_in(clusters[at].endpoint(0), "root").expect("it serves"));
@@ -80,7 +80,7 @@ fn a_restore_follows_the_identity_of_a_keyspace() {
     ));
     assert_eq!(sh.words(&format!("list {SHOP} --context=b")), "a b");
 
-    // The archive of the cluster that it has left still has the same tenant.
+    // After the keyspace moves back, the archive of cluster b still counts as the same tenant's.
     sh.ok("backup wait --context=b");
     sh.ok("keyspace remove shop --delete-keys");
     sh.ok("keyspace move shop --context=b --to=a");

@@ -174,7 +174,7 @@ fn operator_issued_certificates_make_a_cluster_that_lets_nobody_else_in() {
     }
     for (leaf, why) in [("stranger", "unknown CA"), ("expired", "expired on")] {
         let output = secure.run(quorate, leaf, &["--timeout=5s", "put", "k", "w"]);
-        // Refused in the handshake: nothing was sent, and that is certain.
+        // The TLS handshake fails, so the write was certainly not sent and the exit code is 1.
         assert_eq!(output.status.code(), Some(1), "{leaf}: {output:?}");
         wait_for("the reason in the log", || logs().contains(why));
     }

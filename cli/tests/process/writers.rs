@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// One write that was acknowledged: the revision the server named.
+/// The revision that the server returned for each acknowledged write, by key.
 type Acknowledged = BTreeMap<String, u64>;
 
 /// Running writers.
@@ -22,7 +22,7 @@ pub struct Writers {
     threads: Vec<JoinHandle<Acknowledged>>,
 }
 
-/// The time between two acknowledgements, whoever got them.
+/// Tracks the longest time between two acknowledgments, across all writers.
 struct Gap {
     last: Instant,
     longest: Duration,
@@ -45,7 +45,7 @@ pub fn now() -> Instant {
 }
 
 impl Writers {
-    /// One writer for each port.
+    /// Starts one writer for each port.
     pub fn start(ports: &[u16]) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicUsize::new(0));
@@ -81,7 +81,7 @@ impl Writers {
         std::mem::take(&mut gap.longest)
     }
 
-    /// Stops the writers; everything that was acknowledged, by key.
+    /// Stops the writers, and returns all acknowledged writes.
     pub fn stop(self) -> Acknowledged {
         self.stop.store(true, Ordering::Relaxed);
         let mut all = BTreeMap::new();
@@ -106,7 +106,7 @@ fn write(
         }
         let key = format!("w{writer}-{number:08}");
         let body = format!("{{\"value\":\"value of {key}\"}}");
-        // Whatever is not a clear success is unknown: the key is never written again.
+        // Any result other than success has an unknown outcome, so the key is never written again.
         match json(port, "PUT", &format!("/key/{key}"), &body) {
             Ok((200, reply)) => {
                 let revision = reply["revision"]
@@ -122,7 +122,7 @@ fn write(
     acknowledged
 }
 
-/// Everything stored under a prefix, through one member: key to (value, revision).
+/// Returns the value and the revision of each key with `prefix`, as read through one member.
 pub fn stored(port: u16, prefix: &str) -> BTreeMap<String, (String, u64)> {
     let mut all = BTreeMap::new();
     let mut after = String::new();
@@ -142,7 +142,8 @@ pub fn stored(port: u16, prefix: &str) -> BTreeMap<String, (String, u64)> {
     }
 }
 
-/// Nothing acknowledged is missing or changed, and revisions are contiguous from `first` on.
+/// Asserts that no acknowledged write is missing or changed, that revisions are contiguous from
+/// `first` on, and that all members agree.
 pub fn judge(acknowledged: &Acknowledged, ports: &[u16], first: u64) {
     let reference = stored(ports[0], "w");
     for (key, revision) in acknowledged {
@@ -173,7 +174,7 @@ pub fn judge(acknowledged: &Acknowledged, ports: &[u16], first: u64) {
     hashes_agree(ports);
 }
 
-/// Every member's hash of the whole history, at one revision.
+/// Asserts that all members report the same history hash at the same revision.
 fn hashes_agree(ports: &[u16]) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

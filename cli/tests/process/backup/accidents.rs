@@ -1,4 +1,4 @@
-//! What administrators and accidents do to an archive. `cargo xtask drills` combines these.
+//! Tests of archives after mistakes and accidents. `cargo xtask drills` combines these cases.
 
 use super::super::harness::{copy, free_ports, wait_for};
 use super::Shell;
