@@ -9,12 +9,12 @@ use quorate_api::admin::v1 as pb;
 
 use crate::crd::{AuthSpec, KeyAccess, PermissionSpec, RoleSpec, UserSpec};
 
-/// The key of a Secret of the type `kubernetes.io/basic-auth`.
+/// The password's key in a Secret of the type `kubernetes.io/basic-auth`.
 const PASSWORD: &str = "password";
-/// bcrypt takes no more.
+/// The maximum input length of bcrypt.
 const PASSWORD_BYTES_MAX: usize = 72;
 
-/// Holds passwords, and so shows nothing of itself.
+/// The declared users and roles. It holds passwords, so its `Debug` output omits the content.
 #[derive(Clone)]
 pub(super) struct Declaration(pub pb::DeclareAuthRequest);
 
@@ -24,7 +24,8 @@ impl std::fmt::Debug for Declaration {
     }
 }
 
-/// `secrets` are those that exist, by name. An error is a sentence with the remedy.
+/// Builds the request from the spec. `secrets` holds the existing Secrets, by name. An error is a
+/// sentence that includes the remedy.
 pub(super) fn declaration(
     spec: &AuthSpec,
     secrets: &BTreeMap<String, Secret>,
@@ -73,7 +74,8 @@ fn password(secret: Option<&Secret>) -> Result<String, &'static str> {
         Err(_) => Err("has a password that is not UTF-8"),
         Ok("") => Err("has no password"),
         Ok(text) if text.len() > PASSWORD_BYTES_MAX => Err("has a password that is too long"),
-        // Nobody who types it would send that, and an application that reads the Secret would.
+        // An application that reads the Secret would send the line break, but a user who types the
+        // password would not.
         Ok(text) if text.ends_with('\n') => Err("has a password that ends with a line break"),
         Ok(text) => Ok(text.to_owned()),
     }

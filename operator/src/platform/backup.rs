@@ -11,9 +11,9 @@ use k8s_openapi::api::core::v1::Secret;
 
 use crate::crd::{Archive, KvClusterSpec};
 
-/// The entry of the encryption Secret.
+/// The key of the encryption Secret that holds the encryption keys.
 pub(super) const KEYS: &str = "keys";
-/// The entry of the CA Secret.
+/// The key of the CA Secret that holds the certificate.
 pub(super) const CA: &str = "ca.crt";
 
 /// Returns the name of each directory, with the Secret that it holds if the spec names one.

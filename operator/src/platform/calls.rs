@@ -24,8 +24,8 @@ use super::members::{
 };
 use super::restore::Source;
 
-/// The slots whose members can say what the membership is, the last leader first: it answers
-/// without asking another.
+/// Returns the slots whose members can report the membership. The last known leader comes first,
+/// because it can respond without contacting another member.
 pub(super) fn who_can_say(
     record: &Record,
     nodes: &BTreeMap<Slot, Seen<NodeView>>,
@@ -48,7 +48,7 @@ pub(super) fn who_can_say(
     Ok(members)
 }
 
-/// The member to send changes through: the leader, or else any.
+/// Returns the slot to send changes to: the leader's, or else that of any member.
 fn through(membership: &Seen<MembershipView>) -> Result<Slot, Error> {
     let view = membership.known();
     view.and_then(|view| {
@@ -58,7 +58,7 @@ fn through(membership: &Seen<MembershipView>) -> Result<Slot, Error> {
 }
 
 impl<A: Addresses> Members<A> {
-    /// Makes the call a step stands for. `name` is what the node in a slot is called.
+    /// Makes the admin call for a step. `name` returns the name of the node in a slot.
     pub async fn call(
         &mut self,
         observed: &Observed,
@@ -140,7 +140,7 @@ impl<A: Addresses> Members<A> {
         self.ask(slot, CHANGE_TIMEOUT, call).await.map(drop)
     }
 
-    /// Keeps the request for [`Step::Restore`], and returns what the planner may know of it.
+    /// Stores the request for [`Step::Restore`], and returns its digest or error for the planner.
     pub fn prepare_restore(&mut self, source: Result<Source, String>) -> RestoreSource {
         self.restore = source.clone().ok();
         source.map_or_else(RestoreSource::SecretMissing, |source| {
@@ -161,7 +161,8 @@ impl<A: Addresses> Members<A> {
         self.ask(slot, CHANGE_TIMEOUT, call).await.map(drop)
     }
 
-    /// Has a member compare its users and roles with a declaration, or says why there is none.
+    /// Asks a member to compare its users and roles with the declaration. If the declaration could
+    /// not be built, returns the reason instead.
     pub async fn compare_auth(
         &mut self,
         membership: &Seen<MembershipView>,
@@ -194,7 +195,7 @@ impl<A: Addresses> Members<A> {
         Ok(self.ask(through(membership)?, limit, call).await?.changes)
     }
 
-    /// Changes the membership or its leader, by way of a member.
+    /// Sends a membership change or a leader transfer to the member in the slot `through`.
     async fn change(
         &mut self,
         through: Slot,
@@ -255,8 +256,8 @@ impl<A: Addresses> Members<A> {
         settle(through, answer)
     }
 
-    /// Asks, right before a member's slot is stopped, whether the cluster keeps its quorum without
-    /// it; without a member there is nothing to ask. When nobody answers, nothing may be stopped.
+    /// Checks, right before a member is stopped, that the cluster keeps its quorum without it. A
+    /// slot without a member needs no check. If there is no response, the stop is not allowed.
     pub async fn ask_to_stop(
         &mut self,
         observed: &Observed,

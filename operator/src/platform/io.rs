@@ -32,7 +32,7 @@ pub(crate) fn now() -> UnixMs {
     UnixMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// `None` when the work takes longer.
+/// Runs `work` with a timeout, and returns `None` if it times out.
 pub(super) fn within<F: Future>(
     limit: Duration,
     work: F,
@@ -41,7 +41,7 @@ pub(super) fn within<F: Future>(
         Some(io) => io.timer(limit),
         None => Box::pin(tokio::time::sleep(limit)),
     };
-    // On the heap: a pass holds many of these, and a call to the API server takes kilobytes.
+    // Boxed, because a pass holds many of these futures and an API call's takes kilobytes.
     let first = select(Box::pin(work), timer);
     async {
         match first.await {
@@ -87,13 +87,13 @@ pub(crate) mod simulated {
 
     /// The simulator's time, randomness and connections.
     pub trait Io: Send + Sync {
-        /// The time of day.
+        /// Returns the current Unix time in milliseconds.
         fn unix_ms(&self) -> i64;
-        /// Ends after so long.
+        /// Returns a future that completes after `duration`.
         fn timer(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>>;
-        /// The next number drawn from the seed.
+        /// Returns the next number from the seeded generator.
         fn random(&self) -> u64;
-        /// The admin service at this URL.
+        /// Connects to the admin service at this URL.
         fn connect(&self, url: &str) -> super::Connection;
     }
 
@@ -101,7 +101,7 @@ pub(crate) mod simulated {
         static IO: RefCell<Option<Arc<dyn Io>>> = const { RefCell::new(None) };
     }
 
-    /// From now on passes on this thread use this I/O, or real I/O if it is `None`.
+    /// Makes later passes on this thread use `io`, or real I/O if it is `None`.
     #[cfg(any(test, feature = "sim"))]
     pub fn install(io: Option<Arc<dyn Io>>) {
         IO.set(io);

@@ -33,11 +33,11 @@ pub trait Host {
     }
 }
 
-/// How far a step has come.
+/// The progress of an applied step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
     Done,
-    /// A move waits until its platform gives it a turn.
+    /// The move waits until the platform's limit on concurrent moves lets it start.
     Queued,
     /// A move needs another pass.
     Unfinished,
@@ -55,7 +55,7 @@ pub struct Pass {
 }
 
 impl Pass {
-    /// Returns how far the move of this pass has come, if it had one that did not fail.
+    /// Returns the progress of this pass's move, or `None` if there was no move or it failed.
     pub fn moved(&self) -> Option<Applied> {
         let (_, outcome) = self.steps.iter().find(|(step, _)| step.is_move())?;
         outcome.as_ref().ok().copied()
@@ -89,8 +89,8 @@ pub async fn reconcile(
         steps: Vec::new(),
         warnings: Vec::new(),
     };
-    // The clients of a moved partition are rejected until its Service follows, so that cannot wait
-    // for a turn in the queue.
+    // The clients of a moved partition are rejected until its Service is updated, so do that now
+    // instead of waiting in the queue for another pass.
     if round(host, &mut keyspace, &mut pass).await? {
         round(host, &mut keyspace, &mut pass).await?;
     }
@@ -122,12 +122,12 @@ async fn round(
         planned = plan(keyspace, &observed);
     }
     if recording.is_err() {
-        // The Service of a moved partition must follow it in any case.
+        // The Service of a moved partition must be updated even if the status write failed.
         planned
             .steps
             .retain(|step| matches!(step, Step::EnsureObject(_)));
     }
-    // A pass has time for one move.
+    // A pass has time for only one move.
     let has_moved = pass.steps.iter().any(|(step, _)| step.is_move());
     planned.steps.retain(|step| !(has_moved && step.is_move()));
     let mut is_moved = false;

@@ -19,7 +19,7 @@ use crate::keyspace::moving::Outcome;
 
 /// A pass copies for this long, and leaves the rest of a move to the next one.
 const COPY_MS: i64 = 10_000;
-/// A checksum reads the whole partition.
+/// The timeout of an export. It is long because a checksum reads the whole partition.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The member of a cluster that a pass calls.

@@ -30,38 +30,38 @@ use crate::platform::restore::Source;
 
 pub(super) type Client = AdminClient<Connection>;
 
-/// Who a node is: answered from memory, so that silence means trouble.
+/// The timeout of an identity call. A node responds from memory, so a delay indicates a problem.
 pub(super) const IDENTITY_TIMEOUT: Duration = short_timeout(500);
 
-/// A linearizable read: longer than an election may take is no use to a pass.
+/// The timeout of a linearizable read. Waiting for longer than an election does not help a pass.
 pub(super) const MEMBERSHIP_TIMEOUT: Duration = short_timeout(1_500);
 
-/// A change of the membership, a join, a transfer.
+/// The timeout of a membership change, a join or a leader transfer.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The members of unit tests share the operator's thread, so a pause of that thread silences them.
+/// Lengthens a timeout in unit tests, where members share the operator's thread and stall with it.
 const fn short_timeout(ms: u64) -> Duration {
     Duration::from_millis(if cfg!(test) { 3_000 } else { ms })
 }
 
-/// Entries a member may lack and still count as caught up.
+/// The number of entries that a member may lag behind and still count as caught up.
 const LAG_MAX: u64 = 1_024;
 
-/// A member the leader heard of this long ago is in contact: two election timeouts.
+/// The maximum age of the leader's last contact with a reachable member: two election timeouts.
 const CONTACT_MS_MAX: u64 = 2_000;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// The membership is not the one the change was decided on.
+    /// The membership has changed since the step was planned.
     #[error("{0}")]
     Conflict(String),
-    /// The member refused, and nothing was changed.
+    /// The member rejected the request, and nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// A member asks for patience, and nothing was changed: it is asked again.
+    /// The member is not ready for the request, and nothing was changed. The step is retried.
     #[error("{0}")]
     NotYet(String),
-    /// The member did not answer: the outcome is unknown.
+    /// The member did not respond, so the outcome is unknown.
     #[error("{0}")]
     Unanswered(String),
 }
@@ -71,7 +71,7 @@ pub(super) trait Addresses {
     fn admin_url(&self, slot: Slot) -> Option<String>;
     fn peer_url(&self, slot: Slot) -> String;
     fn slot_of_peer_url(&self, url: &str) -> Option<Slot>;
-    /// The name the slot's certificate must have, where that is not the host of its URL.
+    /// Returns the name that the slot's certificate must have, if it differs from the URL's host.
     fn server_name(&self, slot: Slot) -> Option<String>;
 }
 
@@ -80,30 +80,30 @@ pub(super) enum Security {
     Plain,
     Encrypted {
         material: Box<Material>,
-        /// Another mark is another material: connections are reopened.
+        /// Identifies `material`. Connections are reopened when it changes.
         mark: String,
     },
-    /// Not at all: encryption is asked for and cannot be given, with the reason.
+    /// TLS is required but unavailable for the given reason, so no call is made.
     Missing(String),
 }
 
-/// The admin services of all slots. Connections are made when needed and made again when lost.
+/// The client for the admin services of all slots. It connects on demand, and reconnects.
 #[derive(Clone, Debug)]
 pub(super) struct Members<A> {
     pub addresses: A,
-    /// By URL: a slot that has moved gets another connection.
+    /// Connections by URL, so that a slot whose address changes gets a new connection.
     channels: BTreeMap<String, Connection>,
     security: Security,
-    /// What users and roles were last compared with.
+    /// The declaration that the users and roles were last compared with.
     pub declaration: Option<Declaration>,
     /// The restore request as it was last read.
     pub restore: Option<Source>,
 }
 
-/// What a node says of itself, and which process it is.
+/// The identity that a node reports, including its process.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
-    /// The planner's view. Whether it is ready is for the platform to find out.
+    /// The planner's view of the node. The platform fills in `ready`.
     pub node: NodeView,
     pub pid: u32,
     pub name: String,
@@ -175,7 +175,7 @@ impl<A: Addresses> Members<A> {
         }
     }
 
-    /// One call to the node in a slot, given up after `limit`; the error names the slot.
+    /// Makes one call to the node in a slot, with the timeout `limit`. An error names the slot.
     pub async fn ask<T>(
         &mut self,
         slot: Slot,
@@ -189,7 +189,7 @@ impl<A: Addresses> Members<A> {
         answer.map_err(|status| failed(slot, &status, &self.security))
     }
 
-    /// Asks the nodes in these slots who they are, all at once.
+    /// Queries the identities of the nodes in these slots concurrently.
     pub async fn identities(&mut self, slots: &[Slot]) -> BTreeMap<Slot, Seen<Answer>> {
         let mut asked = Vec::new();
         for slot in slots {
@@ -202,8 +202,8 @@ impl<A: Addresses> Members<A> {
         slots.iter().copied().zip(answers).collect()
     }
 
-    /// Tells the members that run what is being done, for their consoles. Nothing depends on it, so
-    /// whoever does not listen is told after the next pass.
+    /// Sends the status to the running members, which show it in their consoles. Failures are
+    /// ignored, because nothing depends on it and the next pass sends it again.
     pub async fn brief(&mut self, status: &KvClusterStatus) {
         let listening = status.members.iter().filter(|row| row.version.is_some());
         let clients = listening.filter_map(|row| self.client(row.ordinal).ok());
@@ -221,7 +221,7 @@ impl<A: Addresses> Members<A> {
         join_all(clients.map(tell)).await;
     }
 
-    /// The membership by a linearizable read, from the first of these slots that can tell.
+    /// Reads the membership linearizably, from the first of these slots that responds.
     pub async fn membership(&mut self, slots: &[Slot]) -> Seen<MembershipView> {
         let mut silence = "no member is running".to_owned();
         for slot in slots {
@@ -269,7 +269,7 @@ async fn limited<T>(
     }
 }
 
-/// What a change of the membership came to.
+/// Converts the response to a membership change into a result.
 pub(super) fn settle(through: Slot, answer: pb::ChangeResponse) -> Result<(), Error> {
     match answer.outcome {
         Some(Outcome::Changed(_)) => Ok(()),
@@ -297,8 +297,8 @@ fn failed(slot: Slot, status: &Status, security: &Security) -> Error {
     }
 }
 
-/// The part of a status that a person can use. A certificate that is refused for its time although
-/// it is valid here shows what nobody would think of: the clocks.
+/// Returns the most useful message of a gRPC status. If a member rejects the validity period of a
+/// certificate that is valid by the local clock, the message points out the clock skew.
 fn why(status: &Status, security: &Security) -> String {
     let mut text = status.message().to_owned();
     let mut cause = std::error::Error::source(status);

@@ -40,8 +40,8 @@ pub struct Mover<'a, S> {
 }
 
 impl<S: Side> Mover<'_, S> {
-    /// Takes steps until the move ends or `go_on` returns false. That is given the bytes that are
-    /// copied and their total, and is not asked while the source is frozen.
+    /// Runs steps until the move ends or `go_on` returns false. `go_on` receives the copied and the
+    /// total bytes, and is not called while the source is frozen.
     pub async fn run(mut self, go_on: impl FnMut(u64, u64) -> bool) -> Result<Outcome, S::Error> {
         let mut may_be_frozen = false;
         let outcome = self.take_steps(&mut may_be_frozen, go_on).await;
@@ -150,7 +150,7 @@ impl<S: Side> Mover<'_, S> {
         if theirs.unreadable {
             return Ok(None);
         }
-        // This fails if another mover has changed the target, so a difference is a real one.
+        // The import fails if another mover has changed the target, so a mismatch is real.
         progress.verified = theirs == ours;
         self.import(to, None, progress).await?;
         Ok(Some(theirs == ours))

@@ -72,7 +72,7 @@ pub(super) fn restore(progress: pb::RestoreProgress) -> RestoreView {
     }
 }
 
-/// Returns a text for the middle of a sentence, or `None` if it is empty.
+/// Trims and truncates a text for use inside a sentence. Returns `None` if it is empty.
 pub(super) fn text(text: &str) -> Option<String> {
     let text = text.trim().trim_end_matches('.');
     (!text.is_empty()).then(|| text.chars().take(TEXT_LENGTH_MAX).collect())

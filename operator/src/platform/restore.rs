@@ -36,8 +36,8 @@ pub(super) fn wanted<'a>(cluster: &'a KvCluster, record: &Record) -> Option<&'a 
 }
 
 impl Source {
-    /// `secrets` are those that exist, by name. An error is a sentence with the remedy. `salt`
-    /// keeps the digest, which is logged, from identifying a password.
+    /// Builds the request. `secrets` holds the existing Secrets, by name. An error is a sentence
+    /// with the remedy. `salt` keeps the digest, which is logged, from identifying a password.
     pub fn new(
         spec: &RestoreSpec,
         secrets: &BTreeMap<String, Secret>,

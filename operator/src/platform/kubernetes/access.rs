@@ -12,13 +12,12 @@ use kube::{Client, Config};
 use super::Error;
 use crate::platform::io;
 
-/// The longest a call may take. A pass makes a few dozen, most of them in milliseconds.
+/// The timeout of one request. A pass makes a few dozen, and most take milliseconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest a connection may take to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A client by the usual places: the pod's service account, or `KUBECONFIG`.
+/// Creates a client from the pod's service account or from `KUBECONFIG`.
 pub async fn connect() -> Result<Client, String> {
     let config = Config::infer()
         .await
@@ -26,7 +25,7 @@ pub async fn connect() -> Result<Client, String> {
     client(config)
 }
 
-/// The client: it makes each call once, and gives up on a connection that is not made.
+/// Creates a client that never retries and has a connection timeout.
 fn client(mut config: Config) -> Result<Client, String> {
     config.default_retry = false;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
@@ -34,7 +33,7 @@ fn client(mut config: Config) -> Result<Client, String> {
         .map_err(|error| format!("cannot create the Kubernetes client: {error}"))
 }
 
-/// Makes one call, with its time limit. `doing` begins the message of an error.
+/// Makes one request with a timeout. `doing` is the prefix of the error message.
 pub(super) async fn call<T>(
     doing: &str,
     call: impl Future<Output = Result<T, kube::Error>>,
@@ -47,7 +46,7 @@ pub(super) async fn call<T>(
     }
 }
 
-/// A failure in our words. A conflict is a fact about the world and not a fault.
+/// Classifies a client error. A conflict means that the state has changed, and is not a fault.
 pub(super) fn failed(doing: &str, error: &kube::Error) -> Error {
     match error {
         kube::Error::Api(status) => {
@@ -74,7 +73,7 @@ fn is_admission(message: &str) -> bool {
     causes.iter().any(|cause| message.contains(cause))
 }
 
-/// An error with what lies behind it: the outermost text alone often says little.
+/// Formats an error with its chain of sources, because the outermost message is often vague.
 fn causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -99,7 +98,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that is too busy for everything, and asks to be left alone for ten minutes.
+    /// Starts a server that responds to every request with 429 and a `Retry-After` of ten minutes.
     async fn busy(asked: Arc<AtomicUsize>) -> Config {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -25,7 +25,7 @@ use crate::plan::Step;
 use crate::platform::members::Members;
 use crate::quantity;
 
-/// The most slots a set may be given: more than any cluster has members.
+/// The maximum replica count of a StatefulSet, which exceeds the size of any cluster.
 const SLOTS_MAX: u32 = 16;
 
 pub(super) fn post() -> PostParams {
@@ -42,7 +42,7 @@ pub(super) fn patch() -> PatchParams {
     }
 }
 
-/// Changes what `change` names and nothing else. It carries the UID or the version it is meant for.
+/// Applies a merge patch. `change` must include the UID or resourceVersion of the intended object.
 pub(super) async fn merge<K>(
     api: &Api<K>,
     name: &str,
@@ -56,7 +56,7 @@ where
     call(doing, api.patch(name, &params, &change)).await
 }
 
-/// Deletes the object of that UID; another one in its place, or none, is left as it is.
+/// Deletes the object with this UID. It succeeds without effect if that object no longer exists.
 pub(super) async fn delete<K>(
     api: &Api<K>,
     name: &str,
@@ -115,7 +115,7 @@ impl Kubernetes {
             }
             Step::ReleaseVolume { slot, uid } => self.release_volume(live, *slot, uid).await,
             Step::ResizeVolume { slot, uid, bytes } => {
-                // In the user's words, as long as they mean this size.
+                // Keep the spec's notation, such as `10Gi`, if it equals the planned size.
                 let text = &cluster.spec.storage.size;
                 let size = match quantity::bytes(text) == Some(*bytes) {
                     true => text.clone(),
@@ -136,7 +136,7 @@ impl Kubernetes {
                 }
                 self.stop(live, *slot, uid).await
             }
-            // The set starts its pods again by itself.
+            // The StatefulSet recreates a deleted pod automatically.
             Step::RestartSlot { slot, uid } => self.stop(live, *slot, uid).await,
             Step::LabelSlot { slot, uid, role } => self.label(live, *slot, uid, *role).await,
             Step::Restore { .. }
@@ -155,7 +155,7 @@ impl Kubernetes {
         }
     }
 
-    /// Whom this pass asked; a call without them is refused, never left out.
+    /// Returns the member client of this pass. Without one, a call fails instead of being skipped.
     fn members(&mut self) -> Result<&mut Members<PodAddresses>, Error> {
         self.members
             .as_mut()
@@ -203,7 +203,7 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// One object around the set, or the template of the set.
+    /// Applies or deletes one supporting object, or updates the StatefulSet's template.
     async fn ensure_object(&mut self, live: &LiveObjects, id: &str) -> Result<(), Error> {
         if id == set_id(&live.names.cluster) {
             return self.patch_set(live).await;
@@ -247,7 +247,7 @@ impl Kubernetes {
         let write = api.patch(&wanted.name, &params, &change);
         let written = call(&format!("{} cannot be applied", wanted.id), write).await;
         let written = written.map_err(|error| match error {
-            // An object is created by this: what is not there is its kind.
+            // Applying creates a missing object, so "not found" means that its CRD is missing.
             Error::Conflict(why) if wanted.resource.group == ISSUER_GROUP => {
                 Error::Refused(format!(
                     "{why}. Is cert-manager installed? Install it, or choose another \
@@ -262,9 +262,9 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// The template as it is to be, in place of the one there is. The size is not touched, and the
-    /// version makes sure that the set is the one this pass saw. Replaced and not merged: what
-    /// somebody else has put into it goes (H60).
+    /// Replaces the StatefulSet's template with the rendered one, and leaves the replica count
+    /// alone. The resourceVersion ensures that the StatefulSet is unchanged since this pass read
+    /// it. The template is not merged, so additions by other clients are removed (H60).
     async fn patch_set(&mut self, live: &LiveObjects) -> Result<(), Error> {
         let (Some(wanted), Some((_, version))) = (&live.rendered_set, set_version(live)?) else {
             return Err(Error::Conflict("the StatefulSet does not exist".to_owned()));
@@ -325,7 +325,8 @@ impl Kubernetes {
                 body["spec"]["replicas"] = json!(count);
                 let set = super::decode(&body)
                     .map_err(|error| Error::Refused(format!("invalid StatefulSet: {error}")))?;
-                // Created and never applied: a set that somebody made meanwhile keeps its size.
+                // Create instead of applying, so that a concurrently created StatefulSet keeps its
+                // replica count.
                 let doing = format!("StatefulSet {name} cannot be created");
                 let params = post();
                 let written = call(&doing, sets.create(&params, &set)).await?;
@@ -340,7 +341,7 @@ impl Kubernetes {
                 });
                 let doing = format!("StatefulSet {name} cannot be scaled");
                 let written = merge(&sets, name, &change, &doing).await?;
-                // Only the size was changed: what was applied stands under the new version.
+                // Only the replica count changed, so the applied template is still current.
                 let now = written.metadata.resource_version.unwrap_or_default();
                 if let Some((_, applied)) = self.applied.get_mut(&set_id(name))
                     && *applied == version
@@ -399,8 +400,8 @@ impl Kubernetes {
         }
     }
 
-    /// Stamps a claim that somebody else made, the StatefulSet controller for one, or that has lost
-    /// its marks. From here on it is no volume that an earlier object has left.
+    /// Stamps a PVC that has lost its annotations, or that another client created, such as the
+    /// StatefulSet controller. The PVC then no longer counts as retained from an earlier cluster.
     async fn adopt_volume(
         &self,
         live: &LiveObjects,
@@ -430,7 +431,7 @@ impl Kubernetes {
         self.change_claim(live, slot, uid, change).await
     }
 
-    /// Changes the claim of that UID, if nobody has changed it since it was read.
+    /// Patches the PVC with this UID, unless it has changed since it was read.
     async fn change_claim(
         &self,
         live: &LiveObjects,
@@ -451,7 +452,7 @@ impl Kubernetes {
     }
 }
 
-/// The live set's UID and version; `None` when there is no set.
+/// Returns the UID and resourceVersion of the live StatefulSet, or `None` if it does not exist.
 fn set_version(live: &LiveObjects) -> Result<Option<(String, String)>, Error> {
     let set = live.set.known();
     let set = set.ok_or_else(|| Error::Conflict("the StatefulSet could not be read".to_owned()))?;
@@ -462,7 +463,7 @@ fn set_version(live: &LiveObjects) -> Result<Option<(String, String)>, Error> {
     Ok(text("uid").zip(text("resourceVersion")))
 }
 
-/// What the set's template is called in plans.
+/// Returns the object ID that plans use for the StatefulSet's template.
 pub(super) fn set_id(cluster: &str) -> String {
     format!("statefulset/{cluster}")
 }
@@ -471,7 +472,7 @@ pub(super) fn is_ours(live: &Value, names: &Names) -> bool {
     serde_json::from_value(live["metadata"].clone()).is_ok_and(|metadata| names.own(&metadata))
 }
 
-/// The live object was our cluster's before this one, and is nobody's since.
+/// Returns whether the object was orphaned by an earlier cluster of the same name.
 pub(super) fn is_left(live: &Value, names: &Names) -> bool {
     let metadata = serde_json::from_value(live["metadata"].clone());
     metadata.is_ok_and(|metadata| names.are_left_on(&metadata))

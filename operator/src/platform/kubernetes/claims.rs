@@ -24,7 +24,7 @@ const OWNER_UID: &str = "quorate.dev/owner-uid";
 const ORDINAL: &str = "quorate.dev/ordinal";
 const MEMBER_ID: &str = "quorate.dev/member-id";
 const INCARNATION: &str = "quorate.dev/incarnation";
-/// On a claim that was kept after its cluster: the cluster's name and UID.
+/// Annotation of a PVC that was retained when its cluster was deleted: the cluster's name and UID.
 pub const RETAINED_FROM: &str = "quorate.dev/retained-from";
 
 pub fn spec(storage: &StorageSpec) -> PersistentVolumeClaimSpec {
@@ -44,7 +44,7 @@ pub fn spec(storage: &StorageSpec) -> PersistentVolumeClaimSpec {
     }
 }
 
-/// The claim of a slot, stamped. It has no owner: it outlives its cluster if that is asked for.
+/// Builds the stamped PVC of a slot. It has no owner reference, so that it can outlive its cluster.
 pub(super) fn claim(names: &Names, storage: &StorageSpec, stamp: &Stamp) -> PersistentVolumeClaim {
     let mut all = claim_metadata::annotations(storage);
     all.extend(annotations(stamp));
@@ -78,7 +78,7 @@ pub(super) fn annotations(stamp: &Stamp) -> BTreeMap<String, String> {
     ])
 }
 
-/// The stamp of a claim; `None` when it has none, or a part of it is missing or makes no sense.
+/// Returns the stamp of a PVC, or `None` if any of its annotations is missing or invalid.
 pub(super) fn stamp(claim: &PersistentVolumeClaim) -> Option<Stamp> {
     let annotations = claim.metadata.annotations.as_ref()?;
     let text = |key: &str| annotations.get(key);
@@ -97,8 +97,8 @@ fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
     quantity::bytes(&storage.0)
 }
 
-/// How far a claim is with its growth, by what is written on it. Whether its class lets it grow is
-/// for whoever can read the class.
+/// Returns the resize progress from the PVC's status. The caller checks whether the StorageClass
+/// allows expansion.
 fn growth(claim: &PersistentVolumeClaim) -> Growth {
     let Some(status) = &claim.status else {
         return Growth::Possible;
@@ -115,7 +115,7 @@ fn growth(claim: &PersistentVolumeClaim) -> Growth {
             return Growth::Failed(error.message.clone().unwrap_or_else(|| type_.to_owned()));
         }
     }
-    // Said without a condition: `ControllerResizeInfeasible`, `NodeResizeFailed` and the like.
+    // Some failures have no condition, such as `ControllerResizeInfeasible` or `NodeResizeFailed`.
     if stage.ends_with("Infeasible") || stage.ends_with("Failed") {
         return Growth::Failed(stage.to_owned());
     }
@@ -129,8 +129,8 @@ fn growth(claim: &PersistentVolumeClaim) -> Growth {
     Growth::Possible
 }
 
-/// What the planner sees of a claim. `node_gone` is for whoever can look at nodes, `labelled` for
-/// whoever knows the labels.
+/// Returns the planner's view of a PVC. The caller fills in `node_gone` and `labelled`, which
+/// depend on the Nodes and on the desired labels.
 pub(super) fn view(claim: &PersistentVolumeClaim) -> VolumeView {
     let meta = &claim.metadata;
     let status = claim.status.as_ref();
@@ -152,7 +152,7 @@ pub(super) fn view(claim: &PersistentVolumeClaim) -> VolumeView {
         never_provided: !bound && !has_volume,
         released,
         capacity_bytes: capacity.and_then(|quantity| quantity::bytes(&quantity.0)),
-        // Until it is bound, nothing of what a claim asks for can be changed.
+        // The requested size cannot be changed until the PVC is bound.
         requested_bytes: requested(claim).filter(|_| bound),
         growth: growth(claim),
         node_gone: false,
@@ -228,7 +228,7 @@ mod tests {
             let (_, mut claim) = stamped();
             claim.status = Some(serde_json::from_value(status).unwrap());
             assert_eq!(view(&claim).growth, expected, "{type_} {stage}");
-            // The default size; before it is bound, nothing of a claim can be changed.
+            // This is the default size. It is reported only for a bound PVC, which can be resized.
             assert_eq!(view(&claim).requested_bytes, Some(8 << 30));
         }
         let (_, unbound) = stamped();

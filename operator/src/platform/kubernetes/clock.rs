@@ -17,13 +17,13 @@ use crate::ids::{Slot, SlotUid, UnixMs};
 use crate::observed::InstanceView;
 use crate::platform::io;
 
-/// From how large a change on a difference is logged, ms.
+/// The smallest change of the clock offset that is logged, in milliseconds.
 const WORTH_SAYING_MS: i64 = 60_000;
 
-/// The API server's clock. Until an answer has contradicted it, it is taken to be ours.
+/// The API server's clock. It equals the local clock until a response shows a difference.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
-    /// How far it is ahead of ours, ms.
+    /// How far the API server is ahead of the local clock, in milliseconds.
     ahead_ms: Arc<AtomicI64>,
 }
 
@@ -32,8 +32,8 @@ impl Clock {
         io::now().plus(self.ahead_ms.load(Ordering::Relaxed))
     }
 
-    /// Takes in the `Date` of an answer that has just come. `asked` is when it was asked for, by
-    /// our own clock. What is no date says nothing.
+    /// Updates the offset from the `Date` header of a response that has just arrived. `asked` is
+    /// the local time at which the request was sent. An invalid date is ignored.
     pub fn learn(&self, date: &[u8], asked: UnixMs) {
         let Ok(dated) = DateTimeParser::new().parse_timestamp(date) else {
             return;
@@ -52,24 +52,25 @@ impl Clock {
     }
 }
 
-/// The difference, changed as far as an answer contradicts it: it was dated, to the second, at some
-/// time between question and answer.
+/// Returns the offset closest to `ahead_ms` that is consistent with a response. The response was
+/// dated, in whole seconds, at some time between `asked` and `answered`.
 fn corrected(ahead_ms: i64, dated: UnixMs, (asked, answered): (UnixMs, UnixMs)) -> i64 {
     let least = dated.0 - answered.0;
     let most = dated.0 + 999 - asked.0;
     ahead_ms.max(least).min(most)
 }
 
-/// Since when pods are ready, as far as this process has seen it.
+/// The time at which this process first saw each pod ready.
 #[derive(Debug, Default)]
 pub(super) struct ReadySince(BTreeMap<(SlotUid, Option<UnixMs>), UnixMs>);
 
 impl ReadySince {
-    /// Puts the time at which each was first seen ready in the place of what its node says.
+    /// Replaces each ready time that a node reported with the time at which it was first observed.
     pub(super) fn correct(&mut self, lives: &mut BTreeMap<Slot, InstanceView>, now: UnixMs) {
         let before = std::mem::take(&mut self.0);
         for life in lives.values_mut().filter(|life| life.ready) {
-            // Another time is another beginning, right or wrong.
+            // A different reported time means that the pod became ready again, even if its node's
+            // clock is wrong.
             let beginning = (life.uid.clone(), life.ready_since);
             let since = before.get(&beginning).copied().unwrap_or(now);
             life.ready_since = Some(since);
@@ -85,21 +86,21 @@ mod tests {
     #[test]
     fn server_date_corrects_the_clock_only_as_far_as_needed() {
         let minutes = |count: i64| count * 60_000;
-        // Ahead so far, dated, asked and answered, ahead now.
+        // Previous offset, response date, request and response times, expected offset.
         let table = [
             (0, 5_000, (5_100, 5_200), 0),
             (0, 5_000, (5_900, 6_000), 0),
             (0, minutes(20), (10, 20), minutes(20) - 20),
             (0, 0, (minutes(20), minutes(20) + 50), 999 - minutes(20)),
             (minutes(20), minutes(20), (0, 40), minutes(20)),
-            // Our own clock was set.
+            // The local clock was corrected.
             (
                 minutes(20),
                 minutes(20),
                 (minutes(20), minutes(20) + 40),
                 999,
             ),
-            // An answer that took long says little.
+            // A slow response hardly constrains the offset.
             (minutes(-1), 0, (0, minutes(2)), minutes(-1)),
         ];
         for (before, dated, (asked, answered), after) in table {

@@ -108,7 +108,8 @@ fn of_member(container: &ContainerStatus) -> (LifeState, Option<String>) {
     }
 }
 
-/// With a very low limit, the runtime is killed before the member starts.
+/// Returns whether the container ran out of memory. With a very low limit, the runtime is killed
+/// before the member starts.
 fn is_out_of_memory(exit: &ContainerStateTerminated) -> bool {
     let message = exit.message.as_deref().unwrap_or_default();
     match exit.reason.as_deref() {
@@ -146,7 +147,7 @@ fn crashed(
     (state, Some(trouble))
 }
 
-/// What the kubelet says of an image, without the words that come and go while it tries again.
+/// Describes an image pull failure, without the prefixes that vary between the kubelet's retries.
 fn image(container: &ContainerStatus, text: Option<String>) -> String {
     let text = text.unwrap_or_default();
     let quoted = format!("Back-off pulling image \"{}\": ", container.image);
@@ -163,7 +164,7 @@ fn image(container: &ContainerStatus, text: Option<String>) -> String {
     )
 }
 
-/// What a process said last: the text of a log line, bounded.
+/// Returns the message of the last log line, truncated to `LAST_WORDS_MAX` characters.
 fn last_log_line(message: &str) -> String {
     let lines = message.lines().map(str::trim);
     let last = lines

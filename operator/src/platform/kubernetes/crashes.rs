@@ -40,7 +40,8 @@ impl Crashes {
                 observed,
             });
             let known = before.get(&life.uid).copied().or(from_start);
-            // A long run can hide in a long gap between two observations.
+            // After a long gap between observations, the container may have had an unobserved long
+            // run.
             let known = known.filter(|series| now < series.observed.plus(STAYED_UP_MS));
             let earlier = containers::restarts_until_long_run(container, now)
                 .or(known.map(|series| series.earlier))

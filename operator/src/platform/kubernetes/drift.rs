@@ -13,13 +13,13 @@ pub(super) fn annotation<'a>(live: &'a Value, key: &str) -> Option<&'a str> {
     live.get("metadata")?.get("annotations")?.get(key)?.as_str()
 }
 
-/// The live object carries this digest, and every field of ours.
+/// Returns whether the live object has this digest and every rendered field.
 pub(super) fn is_as_rendered(live: &Value, rendered: &Value, digest: &str) -> bool {
     annotation(live, RENDERED) == Some(digest) && holds(live, rendered, false)
 }
 
-/// Every field of `ours` is in `live`. `in_quantities`: strings are amounts, which the API server
-/// writes in its own way.
+/// Returns whether every field of `ours` is in `live`. With `in_quantities`, strings are compared
+/// as quantities, because the API server normalizes their notation.
 pub(super) fn holds(live: &Value, ours: &Value, in_quantities: bool) -> bool {
     match (live, ours) {
         (Value::Object(live), Value::Object(ours)) => ours.iter().all(|(key, ours)| {
@@ -42,7 +42,7 @@ pub(super) fn holds(live: &Value, ours: &Value, in_quantities: bool) -> bool {
         (Value::String(live), Value::String(ours)) if in_quantities => {
             live == ours || amount(live).is_some_and(|live| amount(ours) == Some(live))
         }
-        // Amounts may have been numbers.
+        // The API server turns a numeric quantity into a string.
         (Value::String(live), Value::Number(ours)) if in_quantities => {
             amount(live).is_some_and(|live| amount(&ours.to_string()) == Some(live))
         }

@@ -53,7 +53,7 @@ impl Said {
         }
     }
 
-    /// About the pod of a member, as last published.
+    /// Associates the event with the member's pod, according to the last published status.
     fn of(self, member: MemberId, before: &KvClusterStatus) -> Said {
         let mut rows = before.members.iter();
         let row = rows.find(|row| row.member_id == Some(member));
@@ -64,7 +64,7 @@ impl Said {
     }
 }
 
-/// What is said about a step that was taken. `before` is the status as the pass found it.
+/// Returns the event for an applied step, if it has one. `before` is the status before the pass.
 pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
     let said = match step {
         Step::Latch(latch) => of_latch(latch, before)?,
@@ -106,7 +106,7 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
             "ClusterDeleted",
             "The operator no longer manages the cluster.",
         ),
-        // Parts of what is said already, or of what a condition says.
+        // Another event or a condition already covers these steps.
         Step::AddFinalizer
         | Step::NoteRequest { .. }
         | Step::DropRequest { .. }
@@ -210,7 +210,7 @@ fn of_recovery(recovery: &Recovery) -> Said {
     Said::warning("RecoveryStarted", note).about(recovery.slot)
 }
 
-/// Of an update, only its beginning is said; the intent is rewritten on its way.
+/// Reports only the start of an update, although its intent is rewritten as it progresses.
 fn of_intent(kind: &OperationKind, before: &KvClusterStatus) -> Option<Said> {
     match kind {
         OperationKind::Update(update) if before.operation.is_none() => {
@@ -244,7 +244,7 @@ fn of_end(outcome: Outcome, before: &KvClusterStatus) -> Option<Said> {
     Some(Said::normal(reason, note))
 }
 
-/// A slot is stopped to be restarted: one or two voters have nobody who serves meanwhile.
+/// Reports a pod restart. It is a warning if an update makes one or two voters unavailable.
 fn of_stop(slot: Slot, is_asked: bool, before: &KvClusterStatus) -> Said {
     let operation = before.operation.as_ref();
     let kind = operation.map(|status| &status.operation.kind);
@@ -261,7 +261,7 @@ fn is_bootstrapped(before: &KvClusterStatus) -> bool {
     bootstrap.is_some_and(|bootstrap| bootstrap.state == BootstrapState::Done)
 }
 
-/// What is said of certificates: nothing of the first steps of a cluster.
+/// Returns the event for a certificate step. Creating the first CA or a bundle has none.
 fn of_certificates(of: Use, step: &certificates::Step, before: &KvClusterStatus) -> Option<Said> {
     let label = of.label();
     let phase = |note: String| Some(Said::normal("CARotationPhase", note));
@@ -334,7 +334,7 @@ const CONDITIONS: &[(Type, Truth, Reason, bool, &str)] = &[
     (Type::Reconciling, Truth::False, Reason::Paused, false, "Paused"),
 ];
 
-/// What is said about conditions that were not there before.
+/// Returns the events for conditions that have changed since `before`.
 pub fn of_conditions(before: &KvClusterStatus, after: &KvClusterStatus) -> Vec<Said> {
     let mut said = Vec::from_iter(of_timeline(before, after));
     for (type_, status, reason, warning, event) in CONDITIONS {

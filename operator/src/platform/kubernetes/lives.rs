@@ -13,13 +13,13 @@ use super::names::{LABEL_EPOCH, LABEL_ROLE, PORT_CLIENT};
 use crate::ids::{SlotUid, UnixMs, VolumeUid};
 use crate::observed::{InstanceView, LifeState, Pending, Role};
 
-/// The label by which a StatefulSet says what template a pod began with.
+/// The pod label that identifies the StatefulSet revision that the pod was created from.
 const REVISION: &str = "controller-revision-hash";
-/// How much later than its own grace period a pod may go before that is worth saying.
+/// A terminating pod is reported as stuck this many seconds after its grace period has ended.
 const STUCK_S: i64 = 30;
 
-/// What the planner sees of a pod. `claim` is the claim of its slot as it is now, `revision` the
-/// set's newest template, if the set has taken it in.
+/// Returns the planner's view of a pod. `claim` is the current PVC of its slot. `revision` is the
+/// StatefulSet's latest revision, if its controller has observed the latest spec.
 pub(super) fn view(
     pod: &Pod,
     claim: Option<&PersistentVolumeClaim>,
@@ -57,7 +57,7 @@ pub(super) fn view(
     }
 }
 
-/// The pod is to run on this claim.
+/// Returns whether the pod's spec refers to this PVC.
 pub(super) fn holds(pod: &Pod, claim: &str) -> bool {
     let volumes = pod
         .spec
@@ -71,7 +71,7 @@ pub(super) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|(holds, _)| holds)
 }
 
-/// A set owns the pod. One that is being deleted still does, until it has let go of its pods.
+/// Returns whether a controller owns the pod. A terminating StatefulSet does until it orphans it.
 fn is_owned(pod: &Pod) -> bool {
     let owners = pod.metadata.owner_references.iter().flatten();
     owners
@@ -79,7 +79,7 @@ fn is_owned(pod: &Pod) -> bool {
         .any(|owner| owner.controller == Some(true))
 }
 
-/// A condition of the pod: whether it holds, and since when.
+/// Returns whether a condition of the pod is true, and its last transition time.
 fn condition(pod: &Pod, type_: &str) -> Option<(bool, Option<UnixMs>)> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let condition = conditions
@@ -97,10 +97,11 @@ fn condition_text(pod: &Pod, type_: &str) -> Option<String> {
     condition.message.clone()
 }
 
-/// The claim the pod runs on. The pod names it, and a claim in use cannot go; only one that was
-/// forced away can have been followed by another of the same name, which the pod does not hold.
+/// Returns the UID of the PVC that the pod uses. The pod refers to it by name, and a PVC in use
+/// cannot be deleted. After a forced deletion, however, the name may belong to a newer PVC that the
+/// pod does not use.
 fn volume(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> Option<VolumeUid> {
-    // Bound to a machine: from here on the claim is in use.
+    // The PVC is in use from the moment that the pod is scheduled.
     let (scheduled, since) = condition(pod, "PodScheduled")?;
     if !scheduled {
         return None;
@@ -127,7 +128,7 @@ fn state(
     let phase = status
         .and_then(|status| status.phase.as_deref())
         .unwrap_or("");
-    // Ended for good, as after an eviction by the kubelet: the set makes another pod.
+    // The pod has terminated, such as after a kubelet eviction, and the StatefulSet replaces it.
     if matches!(phase, "Failed" | "Succeeded") {
         let message = status.and_then(|status| status.message.clone());
         return (LifeState::Stopping, message);
@@ -144,12 +145,12 @@ fn unscheduled(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> (LifeState, 
     };
     let (pending, trouble) = match claim {
         None => (Pending::VolumeMissing, why),
-        // The scheduler looked before the PVC was created again. It may not look again for five
-        // minutes, so the pod is treated like one that has no PVC.
+        // The scheduler checked before the PVC was recreated. It may not retry for five minutes, so
+        // the pod is treated like one that has no PVC.
         Some(claim) if is_bound(claim) && is_about_a_missing_claim(&why) => {
             (Pending::VolumeMissing, why)
         }
-        // A class may wait for the pod to find a machine: then the claim is not what is in the way.
+        // With `WaitForFirstConsumer`, an unbound PVC may not be the cause, so check the message.
         Some(claim) if !is_bound(claim) && is_about_volumes(&why) => {
             (Pending::VolumeUnbound, unbound(claim, &why))
         }
@@ -174,7 +175,7 @@ fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     phase == Some("Bound")
 }
 
-/// The scheduler speaks of the claim, its class or its volume.
+/// Returns whether the scheduler's message mentions a PVC, a volume or a StorageClass.
 fn is_about_volumes(why: &str) -> bool {
     let why = why.to_lowercase();
     ["persistentvolume", "persistent volume", "storageclass"]
@@ -270,7 +271,8 @@ mod tests {
             (LifeState::Running, true, false)
         );
         assert_eq!(seen.volume, Some(VolumeUid::from("c1")));
-        // The pod, and not its container: only a new pod remounts its volume.
+        // This is the start of the pod, not its container, because only a new pod remounts its
+        // volume.
         assert_eq!(seen.began, Some(UnixMs(1_767_225_620_000)));
         assert_eq!(seen.role_label, Some(Role::Voter));
         assert_eq!(seen.endpoint.as_deref(), Some("10.0.0.7:2379"));

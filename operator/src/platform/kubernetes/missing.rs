@@ -17,7 +17,7 @@ use crate::ids::{Slot, UnixMs};
 use crate::observed::SlotsView;
 
 impl Kubernetes {
-    /// What was last said about the first pod that is missing, if it could not be created.
+    /// Returns why the first missing pod could not be created, according to the latest event.
     pub(super) async fn refused_pod(&self, names: &Names, slots: &SlotsView) -> Option<String> {
         let mut wanted = (0..slots.count?).map(Slot);
         let pod = names.pod(wanted.find(|slot| !slots.lives.contains_key(slot))?);
@@ -25,7 +25,7 @@ impl Kubernetes {
         let set = &names.cluster;
         let of_set = format!("involvedObject.kind=StatefulSet,involvedObject.name={set}");
         let params = ListParams::default().fields(&of_set);
-        // Without the right to read events the pod is missing all the same.
+        // If the events cannot be read, the pod is still reported as missing, but without a cause.
         let events = call("the events cannot be listed", events.list(&params)).await;
         let about = format!(" Pod {pod} in StatefulSet {set} ");
         let said = events.ok()?.into_iter().filter_map(|event| {

@@ -62,19 +62,19 @@ pub use objects::keyspace::LABEL_KEYSPACE;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The world is not as the step assumed; the next pass reads it again.
+    /// The state has changed since the step was planned. The next pass reads it again.
     #[error("{0}")]
     Conflict(String),
-    /// A member or the API server refused, and nothing was changed.
+    /// A member or the API server rejected the request, and nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// A member asks for patience, and nothing was changed: it is asked again.
+    /// A member is not ready for the request, and nothing was changed. The step is retried.
     #[error("{0}")]
     NotYet(String),
-    /// No answer came: the outcome is unknown.
+    /// There was no response, so the outcome is unknown.
     #[error("{0}")]
     Unanswered(String),
-    /// The operator lacks a right.
+    /// The operator lacks an RBAC permission.
     #[error("{0}. Grant the operator the RBAC permissions that the chart defines")]
     Forbidden(String),
     /// The object cannot be read as a `KvCluster`, or its records cannot be understood.
@@ -83,7 +83,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The kind of failure, for metrics: bounded values.
+    /// Returns the kind of failure as a metric label from a fixed set.
     pub fn category(&self) -> &'static str {
         match self {
             Error::Conflict(_) => "conflict",

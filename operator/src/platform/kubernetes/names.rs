@@ -12,20 +12,20 @@ use crate::observed::Role;
 use crate::platform::members::Addresses;
 
 pub const FIELD_MANAGER: &str = "quorate-operator";
-/// On every object of a cluster: the cluster's name.
+/// Label of every object of a cluster: the cluster's name.
 pub const LABEL_CLUSTER: &str = "quorate.dev/cluster";
-/// On a pod: the role of its member.
+/// Pod label: the role of the pod's member.
 pub const LABEL_ROLE: &str = "quorate.dev/role";
-/// On a pod: the epoch it was begun in.
+/// Pod label: the epoch that the pod was started in.
 pub const LABEL_EPOCH: &str = "quorate.dev/epoch";
 
 pub const PORT_CLIENT: u16 = 2379;
 pub const PORT_PEER: u16 = 2380;
 pub const PORT_ADMIN: u16 = 2381;
-/// The port of health and metrics, always in the clear.
+/// The port for health checks and metrics, which never uses TLS.
 pub const PORT_METRICS: u16 = 2382;
 
-/// Who a cluster is in Kubernetes, and what its objects are called.
+/// The identity of a cluster in Kubernetes, from which the names of its objects are derived.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Names {
     pub namespace: String,
@@ -67,7 +67,7 @@ impl Names {
         self.slot_of_pod(claim.strip_prefix("data-")?)
     }
 
-    /// What follows a pod's name in its DNS name.
+    /// Returns the suffix that follows a pod's name in its DNS name.
     pub fn peer_domain(&self) -> String {
         let (peers, namespace) = (self.peers(), &self.namespace);
         match &self.domain {
@@ -86,7 +86,7 @@ impl Names {
         owned(&labels)
     }
 
-    /// The same as text, for lists and for the scale subresource.
+    /// Returns the selector as text, for list requests and for the scale subresource.
     pub fn selector_text(&self) -> String {
         selector_text(&self.selector())
     }
@@ -126,19 +126,20 @@ impl Names {
         self.labels().iter().all(is_there)
     }
 
-    /// An earlier cluster of this name was deleted without this object, and it has no owner since.
+    /// Returns whether the object has this cluster's labels but no owner, which means that an
+    /// earlier cluster of this name orphaned it.
     pub fn are_left_on(&self, metadata: &ObjectMeta) -> bool {
         let owners = metadata.owner_references.as_ref();
         owners.is_none_or(Vec::is_empty) && self.are_on(metadata)
     }
 
-    /// The object is this cluster's: made for it, or left to it.
+    /// Returns whether this cluster owns the object, or inherits it as an orphan.
     pub fn own(&self, metadata: &ObjectMeta) -> bool {
         let mut owners = metadata.owner_references.iter().flatten();
         owners.any(|owner| owner.uid == self.uid.0) || self.are_left_on(metadata)
     }
 
-    /// Of an object that goes with its cluster.
+    /// Returns the metadata for an object that is garbage collected with its cluster.
     pub fn metadata(&self, name: String) -> ObjectMeta {
         ObjectMeta {
             name: Some(name),
@@ -149,7 +150,7 @@ impl Names {
         }
     }
 
-    /// What makes the garbage collector remove an object after its cluster. Claims never have it.
+    /// Returns the owner reference that deletes an object with its cluster. PVCs never have it.
     pub fn owner(&self) -> OwnerReference {
         OwnerReference {
             api_version: API_VERSION.to_owned(),
@@ -174,7 +175,7 @@ fn owned(labels: &[(&str, &str)]) -> BTreeMap<String, String> {
     owned.collect()
 }
 
-/// A slot number as Kubernetes writes it: no sign, no leading zero.
+/// Parses an ordinal as Kubernetes writes it, without a sign or a leading zero.
 fn slot_after(text: &str) -> Option<Slot> {
     let slot = Slot(text.parse().ok()?);
     (slot.to_string() == text).then_some(slot)
@@ -191,7 +192,7 @@ pub fn role_name(role: Role) -> &'static str {
 pub struct PodAddresses {
     pub names: Names,
     pub ips: BTreeMap<Slot, String>,
-    /// Members speak TLS to each other and to us.
+    /// Whether the peer and admin ports use TLS.
     pub secure: bool,
 }
 
@@ -220,7 +221,7 @@ impl Addresses for PodAddresses {
     fn slot_of_peer_url(&self, url: &str) -> Option<Slot> {
         let host = url.split_once("://")?.1;
         let (pod, rest) = host.split_once('.')?;
-        // The domain may have been named after the member was added.
+        // Ignore the domain, because it may have been configured after the member was added.
         let service = format!("{}.{}.svc", self.names.peers(), self.names.namespace);
         let after = rest.strip_prefix(&service)?;
         if !after.starts_with(['.', ':']) {
@@ -229,7 +230,7 @@ impl Addresses for PodAddresses {
         self.names.slot_of_pod(pod)
     }
 
-    /// Pods are dialled by address, and certificates are issued for names.
+    /// Returns the pod's DNS name. Pods are dialed by IP address, but certificates have DNS names.
     fn server_name(&self, slot: Slot) -> Option<String> {
         let (pod, domain) = (self.names.pod(slot), self.names.peer_domain());
         Some(format!("{pod}.{domain}"))

@@ -39,7 +39,7 @@ use crate::record::{Operation, Record};
 
 type Nodes = BTreeMap<Slot, Seen<NodeView>>;
 type Claims = Seen<BTreeMap<Slot, PersistentVolumeClaim>>;
-/// How an object of a slot is called, and the slot of one that is called so.
+/// The functions that map a slot to the name of its object, and a name back to its slot.
 type ByName = (fn(&Names, Slot) -> String, fn(&Names, &str) -> Option<Slot>);
 
 impl Kubernetes {
@@ -179,7 +179,7 @@ impl Kubernetes {
             Ok(pods) => pods,
             Err(error) => return Seen::Unknown(error.to_string()),
         };
-        // A pod without our labels is ours if it holds the claim of its slot.
+        // A pod without the cluster's labels still belongs to it if it uses the PVC of its slot.
         let is_ours = |slot: &Slot, pod: &Pod| {
             names.are_on(&pod.metadata) || lives::holds(pod, &names.claim(*slot))
         };
@@ -199,8 +199,8 @@ impl Kubernetes {
         }
     }
 
-    /// The objects of slots: all that carry our labels, and by its name what a known slot should
-    /// have and the list has not. A label that somebody took off hides nothing (H61).
+    /// Returns the pods or PVCs by slot. It lists them by label, and reads by name those of the
+    /// first `known` slots that the list lacks. A removed label therefore hides no object (H61).
     async fn find<K>(
         &self,
         api: &Api<K>,
@@ -234,8 +234,8 @@ impl Kubernetes {
         Ok(found)
     }
 
-    /// What the node in each running pod says. An answer under another name is silence: the address
-    /// has passed on to somebody else.
+    /// Queries the identity of the node in each running pod. A response with another name counts as
+    /// no response, because the IP address has been reassigned.
     async fn ask(
         &mut self,
         names: &Names,
@@ -307,7 +307,7 @@ impl Kubernetes {
         seen
     }
 
-    /// Renders the objects and names those that differ from the live ones.
+    /// Renders the objects, and returns the IDs of those that differ from the live ones.
     async fn compare(
         &mut self,
         cluster: &KvCluster,
@@ -320,7 +320,7 @@ impl Kubernetes {
         }
         let wanted = cluster.spec.tls.peer.mode != TlsMode::Disabled;
         if wanted != tls::peers_are_secure(cluster, record) {
-            // Half of the members would not understand the other half.
+            // During the rollout, members with TLS could not communicate with those without it.
             return Seen::Unknown(
                 "spec.tls.peer.mode cannot be switched on or off once the cluster exists; set it \
                  back"
@@ -375,8 +375,9 @@ impl Kubernetes {
             Err(error) => return Seen::Unknown(error.to_string()),
         };
         let mut due = self.due(live, &rendered);
-        // The set's template only when nothing else differs: its pods find what it names. What the
-        // pods have now decides which certificates it may name.
+        // Update the template only after all other objects, so that new pods find the objects that
+        // it refers to. The pods must be known, because they determine which certificates it may
+        // use.
         if let (Some(Some(there)), Seen::Known(_)) = (live.set.known(), pods)
             && due.is_empty()
             && (is_left(there, &live.names)
@@ -389,7 +390,7 @@ impl Kubernetes {
         Seen::Known(due)
     }
 
-    /// What differs of the objects around the set, in the order of rendering.
+    /// Returns the IDs of the supporting objects that differ, in the order of rendering.
     pub(super) fn due(&self, live: &LiveObjects, rendered: &[Object]) -> Vec<String> {
         let differs = |object: &&Object| match (&object.body, live.around.get(&object.id)) {
             (None, there) => there.is_some_and(|there| is_ours(there, &live.names)),
@@ -403,8 +404,7 @@ impl Kubernetes {
         due.map(|object| object.id.clone()).collect()
     }
 
-    /// The live object is what the API server made of what we applied, and nobody has written
-    /// since.
+    /// Returns whether the live object is unchanged since the operator applied this digest.
     fn is_applied(&self, id: &str, digest: &str, live: &Value) -> bool {
         let version = live["metadata"]["resourceVersion"].as_str();
         self.applied
@@ -412,8 +412,8 @@ impl Kubernetes {
             .is_some_and(|(applied, at)| applied == digest && version == Some(at.as_str()))
     }
 
-    /// Whether the template is to be replaced. The same spec rendered by another version of the
-    /// operator is no reason, unless the spec says so (H42).
+    /// Returns whether the template must be replaced. A template that another operator version
+    /// rendered from the same spec is kept, unless `adopts` is set (H42).
     fn set_differs(&self, live: &Value, set: &Set, adopts: bool) -> bool {
         let same_spec = drift::annotation(live, INPUTS) == Some(&set.inputs);
         let same_template = drift::annotation(live, objects::RENDERED) == Some(&set.digest);
@@ -457,7 +457,7 @@ pub(super) async fn read_objects(
     Ok(found)
 }
 
-/// The budget is to be there and is not as rendered; what could not be read counts as due.
+/// Returns whether a required PodDisruptionBudget differs from the rendered one or is unknown.
 fn is_budget_due(rendered: &[Object], due: &Seen<Vec<String>>) -> bool {
     let is_budget = |object: &&Object| object.resource.kind == "PodDisruptionBudget";
     let Seen::Known(due) = due else { return true };
@@ -467,8 +467,7 @@ fn is_budget_due(rendered: &[Object], due: &Seen<Vec<String>>) -> bool {
         .any(|object| due.contains(&object.id))
 }
 
-/// One more than the highest slot that could have a pod or a claim, by what is known without
-/// either.
+/// Returns the number of slots that could have a pod or a PVC, according to the spec and records.
 fn known_slots(object: &KvCluster, record: &Record) -> u32 {
     let wanted = u32::try_from(object.spec.replicas).unwrap_or(0);
     let members = record.last_members.keys().copied();
@@ -477,8 +476,8 @@ fn known_slots(object: &KvCluster, record: &Record) -> u32 {
     slots.fold(wanted, u32::max)
 }
 
-/// The certificates as this pass saw them. Slots in which a member lived last count as well: while
-/// it is down, it holds up a change of the authority.
+/// Returns the certificate state that this pass has read. It includes the slots of the last known
+/// members, so that a member that is down delays a CA rotation.
 fn encryption(
     secrets: &Result<Secrets, Error>,
     (object, names, (spec, kept)): (&KvCluster, &Names, &(TlsSpec, Option<Problem>)),
@@ -514,7 +513,7 @@ fn stalled(nodes: &BTreeMap<Slot, Seen<NodeView>>) -> u32 {
     known.map(|node| u32::from(node.is_disk_stalled)).sum()
 }
 
-/// Voters as of now, or as last published.
+/// Returns the current number of voters, or the last published one if the membership is unknown.
 fn voters(membership: &Seen<MembershipView>, stored: &crate::crd::KvClusterStatus) -> u32 {
     match membership {
         Seen::Known(view) => {
@@ -535,7 +534,7 @@ fn object_view(object: &KvCluster, left: bool, keyspaces: Seen<Vec<String>>) -> 
         name: object.name_any(),
         generation: object.metadata.generation.unwrap_or_default(),
         deleting,
-        // The garbage collector takes its finalizer off once it has let go of everything.
+        // The garbage collector removes its finalizer once it has orphaned all dependents.
         orphans: deleting && (orphans || left),
         finalizer: object.finalizers().iter().any(|name| name == FINALIZER),
         keyspaces,

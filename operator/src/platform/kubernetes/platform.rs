@@ -39,35 +39,36 @@ pub struct Kubernetes {
     /// The generation for which no unused cert-manager Certificate exists.
     pub(super) certificates_checked: Option<i64>,
     pub(super) members: Option<Members<PodAddresses>>,
-    /// What the operator shows members.
+    /// The operator's client certificate for the admin service.
     pub(super) credentials: Option<AdminCredentials>,
-    /// The slot whose member led last: it is asked first.
+    /// The slot of the last known leader, which is queried first.
     pub(super) leader: Option<Slot>,
-    /// By object: the digest we applied and the version that came of it. While both stand, the live
-    /// object is what the API server made of ours.
+    /// The last applied digest and the resulting resourceVersion, by object ID. While both match,
+    /// the live object is up to date.
     pub(super) applied: BTreeMap<String, (String, String)>,
 }
 
-/// What a pass saw, as the API server gave it: UIDs and versions that effects are bound to.
+/// The objects that a pass has read. Its steps use their UIDs and resourceVersions as
+/// preconditions.
 pub struct LiveObjects {
     pub(super) names: Names,
-    /// The set, if it is ours.
+    /// The StatefulSet. It is `Unknown` if it cannot be read or belongs to another owner.
     pub(super) set: Seen<Option<Value>>,
     pub(super) claims: BTreeMap<Slot, PersistentVolumeClaim>,
     /// The resource version of each pod that was not ready.
     pub(super) unready_pods: BTreeMap<Slot, String>,
-    /// The objects around the set as they are to be.
+    /// The desired supporting objects.
     pub(super) rendered: Vec<Object>,
     pub(super) rendered_set: Option<Set>,
-    /// The objects around the set as they are, by ID.
+    /// The live supporting objects, by ID.
     pub(super) around: BTreeMap<String, Value>,
-    /// Secrets of certificates, if they could be read.
+    /// The certificate Secrets, if they could be read.
     pub(super) secrets: Option<Secrets>,
     pub(super) now_s: i64,
 }
 
 impl LiveObjects {
-    /// The rendered objects and those around the set are added when they have been compared.
+    /// Leaves `rendered`, `rendered_set` and `around` empty until the objects are compared.
     pub(super) fn new(
         names: Names,
         set: Seen<Option<Value>>,
@@ -124,7 +125,7 @@ impl Kubernetes {
         Kubernetes { clock, ..self }
     }
 
-    /// Tells the members what a pass has found, for their consoles.
+    /// Sends the status to the members, which show it in their consoles.
     pub async fn brief(&mut self, status: &KvClusterStatus) {
         if let Some(members) = &mut self.members {
             members.brief(status).await;

@@ -18,13 +18,13 @@ use crate::crd::{FINALIZER, KvCluster, KvClusterStatus};
 use crate::plan::Step;
 
 impl Kubernetes {
-    /// The cluster's object as the API server has it, whether we understand it or not.
+    /// Returns an untyped API for KvClusters, which can read one that does not deserialize.
     fn untyped(&self) -> Api<DynamicObject> {
         let resource = ApiResource::erase::<KvCluster>(&());
         Api::namespaced_with(self.client.clone(), &self.namespace, &resource)
     }
 
-    /// Reads the object. One that cannot be understood is an error that names the field.
+    /// Reads the KvCluster. If it cannot be deserialized, the error names the invalid field.
     pub(super) async fn read_cluster(&self) -> Result<Option<KvCluster>, Error> {
         let doing = format!("KvCluster {}/{} cannot be read", self.namespace, self.name);
         let Some(object) = call(&doing, self.untyped().get_opt(&self.name)).await? else {
@@ -57,7 +57,7 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// Writes the status, if it says anything new.
+    /// Writes the status if it has changed.
     pub(super) async fn write_status(
         &self,
         observation: &Observation,
@@ -80,7 +80,7 @@ impl Kubernetes {
     ) -> Result<KvCluster, Error> {
         let mut cluster = cluster.clone();
         cluster.status = Some(status);
-        // What others own of the metadata is not sent back.
+        // Do not send the managed fields back.
         cluster.metadata.managed_fields = None;
         let params = post();
         let objects = self.objects();
@@ -109,7 +109,7 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// Takes a request off the object. The version makes sure that it is the one this pass saw.
+    /// Removes a request annotation, unless the KvCluster has changed since this pass read it.
     pub(super) async fn drop_request(
         &self,
         cluster: &mut KvCluster,
@@ -132,7 +132,7 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// Says on the object itself that it cannot be understood; nothing else of it is touched.
+    /// Reports in the conditions that the KvCluster cannot be decoded, and changes nothing else.
     pub async fn report_unreadable(&self, why: &str, now: &str) -> Result<(), Error> {
         let objects = self.untyped();
         let doing = "the status cannot be written";
@@ -177,7 +177,7 @@ impl Kubernetes {
     }
 }
 
-/// The object as it was written, still with the spec in force.
+/// Copies the metadata and status of the written object, but keeps the active spec.
 fn take_over(cluster: &mut KvCluster, written: KvCluster) {
     cluster.metadata = written.metadata;
     cluster.status = written.status;

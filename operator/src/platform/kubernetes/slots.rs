@@ -37,7 +37,7 @@ pub(super) fn view(
     }
     let count = set.as_ref().map(|set| {
         let replicas = set.spec.as_ref().and_then(|spec| spec.replicas);
-        // Left out, the API server makes it one.
+        // The API server defaults `replicas` to 1.
         u32::try_from(replicas.unwrap_or(1)).unwrap_or(0)
     });
     let revision = set.as_ref().and_then(|set| {

@@ -25,7 +25,7 @@ use crate::observed::Seen;
 pub(super) type Pods = Seen<BTreeMap<Slot, Pod>>;
 
 impl Kubernetes {
-    /// The wish that maps which nobody reads are not there.
+    /// Returns the ConfigMaps that no pod uses, marked as absent.
     pub(super) async fn unused_settings(
         &self,
         live: &LiveObjects,
@@ -40,7 +40,7 @@ impl Kubernetes {
         };
         let mut specs: Vec<PodSpec> = pods.values().filter_map(|pod| pod.spec.clone()).collect();
         if let Some(set) = set {
-            // Pods that are about to begin have the template that stands there now.
+            // New pods are created from the live template, so its ConfigMap is in use too.
             let Ok(spec) = super::decode(&set["spec"]["template"]["spec"]) else {
                 return Vec::new();
             };
@@ -70,7 +70,7 @@ impl Kubernetes {
         Some(found)
     }
 
-    /// Our maps by name; `None` when they cannot be listed.
+    /// Returns the names of this cluster's ConfigMaps, or `None` if they cannot be listed.
     async fn settings_of(&self, names: &Names) -> Option<Vec<String>> {
         let maps: Api<ConfigMap> = Api::namespaced(self.client.clone(), &self.namespace);
         let params = ListParams::default().labels(&names.selector_text());

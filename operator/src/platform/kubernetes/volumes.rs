@@ -20,7 +20,7 @@ use crate::observed::{Growth, LifeState, OtherClass, Pending, Seen, SlotsView, V
 use crate::quantity;
 
 impl Kubernetes {
-    /// The volumes, by what their claims say and by what had to be asked besides.
+    /// Returns the view of each volume from its PVC and, where needed, its StorageClass and Node.
     pub(super) async fn volumes(
         &self,
         names: &Names,
@@ -37,7 +37,7 @@ impl Kubernetes {
             let mut view = claims::view(claim);
             view.labelled = claim_metadata::patch(names, storage, &claim.metadata).is_none();
             view.other_class = self.other_class(claim, storage).await;
-            // Asked only for a claim that is to grow and does not yet.
+            // Check for expansion support only if the PVC must grow and is not being resized.
             let small = view
                 .requested_bytes
                 .zip(wanted)
@@ -46,7 +46,7 @@ impl Kubernetes {
                 view.growth = self.permission_to_grow(claim).await;
             }
             let life = slots.known().and_then(|slots| slots.lives.get(slot));
-            // Asked only for a pod that finds no place: everywhere else it has one.
+            // Check the Node only if the pod cannot be scheduled.
             if life.is_some_and(|life| life.state == LifeState::Pending(Pending::Unschedulable)) {
                 view.node_gone = self.is_on_deleted_node(claim).await;
             }

@@ -33,21 +33,21 @@ use crate::platform::backup::member_flags;
 use crate::platform::io::now;
 use crate::platform::members::{Addresses as _, Members};
 
-/// The client port of slot 0 when nothing else is asked for.
+/// The default client port of slot 0.
 pub(super) const BASE_PORT_DEFAULT: u16 = 2379;
 
-/// What to run and where.
+/// The options for running a local cluster.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The manifest file.
     pub manifest: PathBuf,
-    /// Where everything is kept; `None`: `.quorate/NAME` in the working directory.
+    /// The directory for all state and data. The default is `.quorate/NAME`.
     pub data_dir: Option<PathBuf>,
-    /// Client port of slot 0; `None`: as the directory has it, or 2379.
+    /// The client port of slot 0. The default is the port stored in the directory, or else 2379.
     pub base_port: Option<u16>,
-    /// The program whose verb `node` is a member.
+    /// The binary whose `node` subcommand runs a member.
     pub executable: PathBuf,
-    /// How that program judges settings.
+    /// The function that validates settings as that binary does.
     pub settings: SettingsCheck,
 }
 
@@ -61,30 +61,30 @@ pub struct Local {
     pub(super) ports: Ports,
     pub(super) admin: Members<Ports>,
     manifest: Manifest,
-    /// The cluster's object, as an API server would hold it: the last manifest that was admitted.
+    /// The KvCluster from the last accepted manifest.
     pub(super) cluster: KvCluster,
-    /// The present content of the manifest was looked at.
+    /// Whether the current content of the manifest has been checked.
     looked: bool,
-    /// Why the present manifest is not in force, when it is not.
+    /// Why the current manifest was rejected, if it was.
     pub(super) unreadable: Option<String>,
     state_file: StateFile,
     pub(super) state: State,
     pub(super) keepers: BTreeMap<Slot, Keeper>,
-    /// Who led at the last look: asked first at the next.
+    /// The slot of the last known leader, which is queried first.
     pub(super) leader: Option<Slot>,
 }
 
 impl Local {
-    /// Takes over a data directory with everything that runs in it, or begins a new one.
+    /// Opens a data directory and adopts its running processes, or initializes a new one.
     ///
     /// # Errors
-    /// [`Error::Manifest`] without any good manifest; [`Error::InUse`]; [`Error::Foreign`] when the
-    /// directory is of another cluster or port; and whatever cannot be read or written.
+    /// [`Error::Manifest`] if there is no valid manifest, [`Error::InUse`] if the directory is
+    /// locked, [`Error::Foreign`] if it has another cluster or base port, and any I/O error.
     pub fn open(options: Options) -> Result<Local, Error> {
         Local::open_named(options, None)
     }
 
-    /// With a name, the manifest may have other clusters too.
+    /// Like [`Local::open`], but `name` selects one cluster from a manifest that has several.
     pub(super) fn open_named(options: Options, name: Option<&str>) -> Result<Local, Error> {
         let manifest = Manifest::read(&options.manifest, name);
         let dir = match (&options.data_dir, &manifest.content) {
@@ -104,7 +104,7 @@ impl Local {
         if let Some(base_port) = options.base_port
             && !state.status.record().is_bootstrapped()
         {
-            // No member knows another by its port yet.
+            // The port can still change, because no membership refers to it yet.
             state.base_port = base_port;
         }
         let ports = ports(&state, options.base_port, &dir)?;
@@ -162,12 +162,12 @@ impl Local {
         &self.state.name
     }
 
-    /// Why the manifest as it is now is not in force, if it is not.
+    /// Returns why the current manifest was rejected, if it was.
     pub(super) fn unreadable(&self) -> Option<&str> {
         self.unreadable.as_deref()
     }
 
-    /// A cheap look whether a pass is due: another manifest, or a process that ended.
+    /// Checks cheaply whether a pass is due, because the manifest changed or a process exited.
     pub(super) fn has_changed(&mut self) -> Result<bool, Error> {
         let mut has_changed = self.accept()?;
         for keeper in self.keepers.values_mut() {
@@ -176,7 +176,7 @@ impl Local {
         Ok(has_changed)
     }
 
-    /// Tells every process to stop; true once none runs. To be called until then.
+    /// Signals every process to stop. Call it repeatedly until it returns true, when none runs.
     pub(super) fn stop(&mut self) -> Result<bool, Error> {
         let mut all_ended = true;
         for keeper in self.keepers.values_mut() {
@@ -189,7 +189,7 @@ impl Local {
                 keeper.stop(&uid, now())?;
                 all_ended = false;
             } else {
-                // Stopped in order: the next run starts it as if for the first time.
+                // Forget a requested stop, so that the next run treats it as a first start.
                 let asked = keeper
                     .life()
                     .is_some_and(|life| life.stopping_since.is_some());
@@ -219,7 +219,7 @@ impl Local {
         self.dir.join(format!("slot-{slot}"))
     }
 
-    /// What members take while they run.
+    /// Returns the path of the settings that members reload at runtime.
     fn settings_file(&self) -> PathBuf {
         self.dir.join("settings")
     }
@@ -246,7 +246,7 @@ impl Local {
         Ok(())
     }
 
-    /// Looks at the manifest and takes it over if it is new and good. True when anything changed.
+    /// Reloads the manifest, and accepts it if it is new and valid. Returns whether it changed.
     pub(super) fn accept(&mut self) -> Result<bool, Error> {
         let changed = self.manifest.refresh();
         if !changed && self.looked {
@@ -275,8 +275,8 @@ impl Local {
         Ok(true)
     }
 
-    /// Writes what members are to take while they run; they look by themselves. While nothing is
-    /// to be done, a file that is there stays.
+    /// Writes the reloadable settings, which members poll. While the cluster is paused, an existing
+    /// file is left unchanged.
     fn push_settings(&self) -> Result<(), Error> {
         let (path, text) = (self.settings_file(), settings::file(&self.cluster.spec));
         match read(&path, BYTES_MAX as u64) {
@@ -285,13 +285,14 @@ impl Local {
         }
     }
 
-    /// `usable` has reported Secrets that cannot be read. Members then report the missing files.
+    /// Writes the backup Secrets. Read errors are ignored here, because `usable` reports them, and
+    /// members then report the missing files.
     fn push_secrets(&self) -> Result<(), Error> {
         let found = secrets::read(&self.state.manifest, &self.cluster).unwrap_or_default();
         secrets::write(&self.secrets_dir(), &self.cluster, &found)
     }
 
-    /// The manifest as it is now, if it can take the place of the one in force.
+    /// Returns the cluster in the current manifest, or why it cannot replace the active one.
     fn usable(&self) -> Result<KvCluster, String> {
         let cluster = self.manifest.content.clone()?;
         let shown = self.manifest.path().display();
@@ -319,7 +320,7 @@ impl Local {
         Ok(cluster)
     }
 
-    /// Does what is no step of a plan, before each pass; see the head of this file.
+    /// Does the work of the kubelet and the StatefulSet controller. See the module documentation.
     pub(super) fn keep(&mut self) -> Result<(), Error> {
         self.accept()?;
         let now = now();
@@ -369,12 +370,12 @@ impl Local {
         self.keeper(slot)?.start(&program, now)
     }
 
-    /// The epoch that lives started now are to take part in.
+    /// Returns the epoch for newly started processes.
     pub(super) fn epoch_due(&self) -> u64 {
         self.state.status.record().epoch_due()
     }
 
-    /// Names all that members take only when they begin: those of another one are outdated.
+    /// Returns a digest of the startup configuration. A process with another digest is outdated.
     pub(super) fn revision(&self) -> String {
         let mut told = json!({
             "basePort": self.state.base_port,
@@ -417,7 +418,7 @@ fn name_of(cluster: &KvCluster) -> String {
     cluster.metadata.name.clone().unwrap_or_default()
 }
 
-/// The first state of a new directory.
+/// Returns the initial state for a new directory.
 fn begin(
     manifest: &Manifest,
     base_port: Option<u16>,
@@ -427,7 +428,7 @@ fn begin(
         .content
         .as_ref()
         .map_err(|why| Error::Manifest(why.clone()))?;
-    // Without an earlier manifest to go on with, only a valid one may begin.
+    // There is no earlier manifest to fall back on, so this one must be valid.
     validate(cluster, &Record::default(), settings)
         .map_err(|invalid| Error::Manifest(format!("{}: {invalid}", manifest.path().display())))?;
     Ok(State {

@@ -14,17 +14,17 @@ use serde::de::DeserializeOwned;
 
 use super::Error;
 
-/// A state file is never larger; more is another file under its name.
+/// The maximum size of a state file. A larger file was not written by the operator.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Replaces `path` with `value` as JSON, whole or not at all. Durable when this returns.
+/// Atomically replaces `path` with `value` as JSON. It is durable when this returns.
 pub(super) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Error> {
     let mut bytes = serde_json::to_vec_pretty(value).expect("our state types have text keys");
     bytes.push(b'\n');
     write(path, &bytes)
 }
 
-/// Replaces `path` with these bytes, whole or not at all. Durable when this returns.
+/// Atomically replaces `path` with these bytes. They are durable when this returns.
 pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let wrong = |error| Error::io("cannot write", path, error);
     let fresh = fresh_name(path);
@@ -70,7 +70,7 @@ pub(super) fn read(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Removes a file durably; its absence is success.
+/// Removes a file durably. A missing file is not an error.
 pub(super) fn remove(path: &Path) -> Result<(), Error> {
     match fs::remove_file(path) {
         Ok(()) => sync_parent(path),
@@ -79,7 +79,7 @@ pub(super) fn remove(path: &Path) -> Result<(), Error> {
     }
 }
 
-/// Creates a directory with mode 0700 and whatever is missing above it.
+/// Creates a directory and its missing parents, with mode 0700.
 pub(super) fn create_dir(path: &Path) -> Result<(), Error> {
     use std::os::unix::fs::DirBuilderExt as _;
     fs::DirBuilder::new()

@@ -94,7 +94,7 @@ fn check(keyspace: &KvKeyspace, manifest: &Manifest, clusters: &[String]) -> Res
     Ok(())
 }
 
-/// Runs until `until` says so.
+/// Reconciles the keyspaces until a condition of `until` is met.
 pub(super) async fn run(
     (manifest, names): (&mut Manifest, &[String]),
     sightings: &RefCell<BTreeMap<String, Sighting>>,

@@ -21,21 +21,21 @@ use crate::observed::Death;
 use super::process::Process;
 use super::{Error, files};
 
-/// A process that ran this long has stayed up: its end is not one of a row.
+/// An exit after a run of this length does not count as a consecutive failure.
 const STAYED_UP_MS: i64 = 10_000;
 
-/// What a process that was told to stop gets before it is killed: it hands leadership over (up to
-/// 7 s) and closes its files.
+/// The time between SIGTERM and SIGKILL. The process needs it to transfer leadership (up to 7 s)
+/// and to close its files.
 const STOP_GRACE_MS: i64 = 15_000;
 
-/// Processes are looked at several times a second. Of a longer gap no more than this counts: we
-/// were stopped, and so, most likely, was the process, together with the machine.
+/// The most that one gap between checks counts toward the grace period. Checks run several times a
+/// second, so a longer gap most likely means that the whole machine was suspended.
 const LOOK_MS_MAX: i64 = 1_000;
 
-/// A log that has grown beyond this is put aside when a process starts.
+/// A log that exceeds this size is rotated when a process starts.
 const LOG_BYTES_MAX: u64 = 32 << 20;
 
-/// The exit code of a node that refuses its data directory.
+/// The exit code of a node that rejects its data directory.
 const EXIT_DATA_REFUSED: i32 = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,11 +44,11 @@ pub(super) struct Program {
     pub args: Vec<OsString>,
     pub volume: VolumeUid,
     pub epoch: u64,
-    /// Names what it is told besides.
+    /// The digest of the rest of the startup configuration.
     pub revision: String,
 }
 
-/// One life of a slot, as `life.json` keeps it.
+/// One run of a slot's process, as stored in `life.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Life {
@@ -56,13 +56,13 @@ pub(super) struct Life {
     pub process: Process,
     pub started_at: UnixMs,
     pub volume: VolumeUid,
-    /// The epoch it was told to take part in; 0 for none.
+    /// The epoch that the process was started with, or 0 for none.
     #[serde(default)]
     pub epoch: u64,
-    /// What it was told besides; empty when that is not known.
+    /// The digest of its startup configuration, or empty if that is unknown.
     #[serde(default)]
     pub revision: String,
-    /// How often in a row the lives before it ended without having stayed up.
+    /// The number of consecutive earlier runs that failed within `STAYED_UP_MS`.
     pub failures_before: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopping_since: Option<UnixMs>,
@@ -105,15 +105,16 @@ impl Life {
 pub(super) struct Keeper {
     dir: PathBuf,
     life: Option<Life>,
-    /// The process as our child, when this operator started it: only then its exit is known.
+    /// The child handle, if this operator started the process. Without it, the exit status is
+    /// unknown.
     child: Option<Child>,
-    /// The last look at a process that is stopping, and how much of its grace it has had by then.
+    /// For a stopping process: the time of the last check, and the grace time used by then, in ms.
     grace: Option<(UnixMs, i64)>,
 }
 
 impl Keeper {
-    /// Takes over what the last operator left in the slot of this directory. Where its record
-    /// cannot be read, it is not known whether something runs there, and nothing may start.
+    /// Adopts the process that the last operator left in this slot directory. An unreadable record
+    /// is an error, because a process may still be running and no second one may start.
     pub fn resume(
         dir: PathBuf,
         data_dir: &Path,
@@ -129,10 +130,10 @@ impl Keeper {
         if keeper.life.as_ref().is_some_and(|life| life.process.runs()) {
             return Ok(keeper);
         }
-        // Killed between starting a process and writing it down: the process is there all the same.
+        // The last operator may have been killed after it started a process but before it saved it.
         if let (Some(process), Some(volume)) = (of_data_dir(data_dir), volume) {
             let failures_before = keeper.life.as_ref().map_or(0, |life| life.failures_before);
-            // What it was told is not known.
+            // The epoch that the process was started with is unknown.
             let volume = (volume, 0);
             keeper.note(Life::begun(process, volume, failures_before, now));
         }
@@ -147,8 +148,8 @@ impl Keeper {
         self.dir.join("log")
     }
 
-    /// Starts a process and writes it down; when that fails, it does not run. Only to be called
-    /// when none runs.
+    /// Starts a process and records it. After an error, no process runs. Call it only while none
+    /// runs.
     pub fn start(&mut self, program: &Program, now: UnixMs) -> Result<(), Error> {
         assert!(
             !self.life.as_ref().is_some_and(Life::runs),
@@ -159,7 +160,7 @@ impl Keeper {
         let mut child = self.spawn(program)?;
         let process = Process::of_child(&mut child)
             .inspect_err(|_| {
-                // Nobody could watch it.
+                // A process that cannot be identified cannot be monitored, so kill it.
                 let _ = child.kill();
                 let _ = child.wait();
             })
@@ -173,8 +174,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Notices that the process has ended, and kills one that does not stop in time. True when
-    /// something changed.
+    /// Detects an exit, and kills a process that exceeds its grace period. Returns whether the
+    /// process has just exited.
     pub fn watch(&mut self, now: UnixMs) -> Result<bool, Error> {
         let Some(life) = self.life.as_ref().filter(|life| life.runs()) else {
             return Ok(false);
@@ -201,7 +202,7 @@ impl Keeper {
         Ok(false)
     }
 
-    /// Tells the process to stop, if it is the life of that UID and has not been told.
+    /// Sends SIGTERM to the process if it has this UID and is not already stopping.
     pub fn stop(&mut self, uid: &SlotUid, now: UnixMs) -> Result<(), Error> {
         let Some(life) = self.life.as_ref() else {
             return Ok(());
@@ -209,7 +210,8 @@ impl Keeper {
         if !life.runs() || life.uid != *uid || life.stopping_since.is_some() {
             return Ok(());
         }
-        // Written first: whoever comes next continues to wait and to kill in the end.
+        // Record the stop first, so that the next operator continues to wait and eventually kills
+        // it.
         self.note(Life {
             stopping_since: Some(now),
             ..life.clone()
@@ -218,7 +220,7 @@ impl Keeper {
         self.signal(Signal::TERM)
     }
 
-    /// Forgets a life that has ended, so that the slot is as if nothing had run in it.
+    /// Removes the record of an exited process, as if the slot had never run one.
     pub fn forget(&mut self) -> Result<(), Error> {
         if self.life.as_ref().is_some_and(|life| !life.runs()) {
             files::remove(&self.record_path())?;
@@ -255,8 +257,8 @@ impl Keeper {
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(errors)
-            // A group of its own: Ctrl-C in the terminal is for the operator, which stops its
-            // children in order.
+            // Use a separate process group, so that Ctrl-C reaches only the operator, which stops
+            // its children gracefully.
             .process_group(0);
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
@@ -295,8 +297,8 @@ impl Keeper {
         }
     }
 
-    /// Remembers a life, on disk as well if that has room. Whoever comes next finds a process by
-    /// its data directory too, so a full disk keeps nobody from starting or stopping it.
+    /// Records a run in memory and, if possible, on disk. The next operator can also find a process
+    /// by its data directory, so a full disk does not prevent starting or stopping one.
     fn note(&mut self, life: Life) {
         if let Err(error) = files::write_json(&self.record_path(), &life) {
             tracing::warn!(%error, "cannot save the state of a member's process");
@@ -332,7 +334,8 @@ impl Life {
     }
 }
 
-/// The node that runs on a data directory. Other programs may have the path on their command line.
+/// Finds the node that uses a data directory. The flag must match too, because other programs may
+/// have the path on their command line.
 fn of_data_dir(data_dir: &Path) -> Option<Process> {
     Process::with_arguments(&["--data-dir".as_ref(), data_dir.as_os_str()])
 }
@@ -345,7 +348,7 @@ fn exit_text(status: ExitStatus) -> String {
     }
 }
 
-/// The last line of a log, cut to what fits into a message.
+/// Returns the last line of a log, truncated to fit into a message.
 fn last_line(path: &Path) -> Option<String> {
     use std::io::{Read as _, Seek as _, SeekFrom};
     const SHOWN_MAX: usize = 300;
@@ -396,7 +399,7 @@ mod tests {
             Keeper::resume(self.dir.path().join("slot"), &self.data_dir(), volume, NOW).unwrap()
         }
 
-        /// A shell as the program; `--data-dir` is its `$0`.
+        /// Returns a program that runs a shell script, with `--data-dir` as its `$0`.
         fn program(&self, script: &str) -> Program {
             let args = [
                 "-c".into(),
@@ -453,7 +456,7 @@ mod tests {
         let mut second = fixture.keeper();
         assert_eq!(second.life(), Some(&life));
         second.stop(&life.uid, NOW).unwrap();
-        // The first keeper is still the parent and collects it.
+        // The first keeper is still the parent, so it reaps the process.
         ended(&mut first, NOW);
         assert!(!life.process.runs());
     }
@@ -475,7 +478,7 @@ mod tests {
     fn full_disk_keeps_no_process_from_starting_and_stopping() {
         let fixture = Fixture::new();
         let mut keeper = fixture.keeper();
-        // Where the record would be written, nothing can be.
+        // A directory in place of the temporary file makes every write of the record fail.
         let slot = fixture.dir.path().join("slot");
         std::fs::create_dir_all(slot.join("life.json.new")).unwrap();
         let program = fixture.program("while :; do sleep 1; done");

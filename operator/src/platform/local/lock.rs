@@ -18,7 +18,7 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// Takes the lock of a data directory, creating the directory if need be.
+    /// Locks a data directory, and creates the directory if it is missing.
     pub fn take(dir: &Path) -> Result<Lock, Error> {
         files::create_dir(dir)?;
         let path: PathBuf = dir.join("lock");

@@ -13,7 +13,7 @@ use crate::crd::KvCluster;
 
 use super::files;
 
-/// No manifest is larger; more is another file.
+/// The maximum size of a manifest. A larger file cannot be one.
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Debug)]
@@ -23,11 +23,11 @@ pub(super) struct Manifest {
     name: Option<String>,
     stamp: Option<Stamp>,
     pub text: String,
-    /// What it says, or why it cannot be used: file, line, field, remedy.
+    /// The parsed cluster, or an error with the file, line, field and remedy.
     pub content: Result<KvCluster, String>,
 }
 
-/// What changes when a file is written, whatever the editor does.
+/// File metadata that changes on every save, whether an editor overwrites or replaces the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stamp {
     modified: Option<SystemTime>,
@@ -53,9 +53,9 @@ impl Manifest {
         &self.path
     }
 
-    /// Reads it again if the file is another one than before. True when the text changed.
+    /// Reloads the file if its metadata has changed. Returns whether the text or the error changed.
     pub fn refresh(&mut self) -> bool {
-        // Without a stamp (the file could not be looked at) it is read each time.
+        // If the metadata could not be read, the file is reloaded every time.
         if self.stamp.is_some() && self.stamp == stamp(&self.path) {
             return false;
         }

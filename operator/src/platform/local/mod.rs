@@ -52,10 +52,10 @@ pub use pool::Pool;
 pub(crate) use ports::Ports;
 pub use run::{Ended, Progress, Report, Until, run};
 
-/// Why something could not be read or done.
+/// An error of the local platform.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Another operator works on the directory.
+    /// Another operator is using the directory.
     #[error(
         "data directory {} is in use by process {pid}.\nStop it with Ctrl-C or `kill {pid}`, or \
          choose another directory with --data-dir and another --base-port.",
@@ -64,13 +64,13 @@ pub enum Error {
     InUse {
         /// The directory.
         dir: PathBuf,
-        /// The holder, as it wrote itself down.
+        /// The PID in the lock file.
         pid: String,
     },
-    /// The directory belongs to something else, or was made with other settings.
+    /// The directory belongs to another cluster, or was created with other settings.
     #[error("{0}")]
     Foreign(String),
-    /// A file of ours is not as it was written.
+    /// A file that the operator wrote is damaged.
     #[error(
         "{} is damaged: {why}.\nNothing was changed, and running members keep running. Restore \
          the file. To start an empty cluster instead, stop the members and choose another \
@@ -80,32 +80,32 @@ pub enum Error {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// In which way.
+        /// A description of the damage.
         why: String,
     },
-    /// The manifest cannot be used, and there is no earlier one to go on with.
+    /// The manifest is invalid, and there is no earlier one to fall back on.
     #[error("{0}")]
     Manifest(String),
-    /// The system refused.
+    /// An operating system call failed.
     #[error("{doing} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The start of the message, such as "cannot read".
         doing: &'static str,
-        /// With what.
+        /// The path that the call was for.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The world is not as the step assumed; the next pass reads it again.
+    /// The state has changed since the step was planned. The next pass reads it again.
     #[error("{0}")]
     Conflict(String),
-    /// A member or the platform refused, and nothing was changed.
+    /// A member or the platform rejected the step, and nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// A member asks for patience, and nothing was changed: it is asked again.
+    /// A member is not ready for the request, and nothing was changed. The step is retried.
     #[error("{0}")]
     NotYet(String),
-    /// A member did not answer: the outcome is unknown.
+    /// A member did not respond, so the outcome is unknown.
     #[error("{0}")]
     Unanswered(String),
 }

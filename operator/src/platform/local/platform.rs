@@ -39,7 +39,7 @@ use super::state::State;
 use super::volume::Volume;
 use super::{Error, files};
 
-/// A process that has not answered yet is starting for this long, and then silent.
+/// A new process that does not respond counts as starting for this long, and then as running.
 const STARTING_MS: i64 = 10_000;
 
 impl Local {
@@ -80,7 +80,7 @@ impl Local {
                     self.life_view(*slot, life, nodes.get(slot), &revision),
                 );
             } else if self.state.slots.is_some_and(|count| slot.0 < count) {
-                // Wanted, and `keep` did not start it: it has nothing to run on.
+                // `keep` did not start this slot although it should run, so it has no volume.
                 let name = self.node_name(*slot);
                 lives.insert(*slot, waiting_for_volume(*slot, name, epoch));
             }
@@ -98,7 +98,8 @@ impl Local {
         Ok(volumes)
     }
 
-    /// What the node in each running slot says; an answer of a process that is not ours is silence.
+    /// Queries the identity of each running node. A response with another PID counts as no
+    /// response.
     async fn nodes(&mut self) -> BTreeMap<Slot, Seen<NodeView>> {
         let running = self.keepers.iter().filter_map(|(slot, keeper)| {
             keeper
@@ -129,7 +130,7 @@ impl Local {
         answers.into_iter().map(ours).collect()
     }
 
-    /// The joined nodes that pass their readiness check, all asked at once.
+    /// Returns the joined nodes that pass their readiness check. The checks run concurrently.
     async fn ready(&self, answers: &BTreeMap<Slot, Seen<Answer>>) -> BTreeSet<Slot> {
         let mut asked = tokio::task::JoinSet::new();
         for (slot, answer) in answers {
@@ -225,7 +226,8 @@ impl Local {
         let keeper = self.keeper(slot)?;
         match keeper.life() {
             Some(life) if life.uid == *uid && !life.runs() => self.start(slot, now()),
-            // It was done already, or the world has moved on.
+            // The process was already restarted, or the state has changed since the step was
+            // planned.
             _ => Ok(()),
         }
     }
@@ -308,13 +310,13 @@ impl Platform for Local {
 
     async fn apply(&mut self, seen: &mut Observation<()>, step: &Step) -> Result<(), Error> {
         match step {
-            // A file has no finalizer, no labels and no other objects around it.
+            // A manifest file has no finalizer, labels or supporting objects.
             Step::AddFinalizer
             | Step::DropFinalizer
             | Step::EnsureObject { .. }
             | Step::Certify { .. }
             | Step::LabelSlot { .. } => Ok(()),
-            // The manifest is the user's own.
+            // The operator never edits the user's manifest.
             Step::DropRequest { .. } => Ok(()),
             Step::Latch(_)
             | Step::WriteIntent(_)
@@ -334,7 +336,7 @@ impl Platform for Local {
                 Volume::of(&self.slot_dir(*slot)).mark_deleting(uid)
             }
             Step::ReleaseVolume { slot, uid } => Volume::of(&self.slot_dir(*slot)).release(uid),
-            // Directories have no size and processes no set that could be recreated.
+            // A directory has no size to change, and there is no StatefulSet to recreate.
             Step::ResizeVolume { .. } | Step::OrphanSlots => Err(Error::Refused(format!(
                 "step {} does not apply to a local cluster",
                 step.name()
@@ -371,8 +373,8 @@ impl Platform for Local {
         status: &KvClusterStatus,
     ) -> Result<(), Error> {
         let mut status = status.clone();
-        // The records are written by steps alone. A status made from an earlier look must not take
-        // back what a step of the same pass has written.
+        // Only steps write the records. This status comes from an earlier observation, so it must
+        // not undo what a step of the same pass has written.
         status.set_record(&self.state.status.record());
         if status == self.state.status {
             return Ok(());
@@ -388,7 +390,7 @@ fn with_secret_hint(why: String) -> String {
     why + " For a local cluster, add the Secret to the manifest as another YAML document."
 }
 
-/// What stands for a slot in which nothing has begun. `epoch` is the one that is due then.
+/// Returns the view of a slot that has no process yet. `epoch` is the one it will start with.
 fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
     InstanceView {
         epoch: Some(epoch),
@@ -410,7 +412,7 @@ fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
     }
 }
 
-/// Whether the node passes its readiness check: one plain HTTP request on the client port.
+/// Returns whether the node passes its readiness check, a plain HTTP request to the client port.
 async fn serves(address: SocketAddr) -> bool {
     let ask = async {
         let mut stream = TcpStream::connect(address).await?;

@@ -7,10 +7,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use crate::ids::Slot;
 use crate::platform::members::Addresses;
 
-/// Ports from one slot to the next.
+/// The distance between the ports of consecutive slots.
 const STRIDE: u16 = 10;
 
-/// More slots than any cluster has members.
+/// The maximum number of slots, which exceeds the size of any cluster.
 pub const SLOTS_MAX: u32 = 16;
 
 /// The addresses of all slots, all of them on loopback.
@@ -20,29 +20,29 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Slots from this client port on; `None` when the last slot's ports would not fit.
+    /// Uses `base` as the client port of slot 0. Returns `None` if any port would be out of range.
     pub fn from_base(base: u16) -> Option<Ports> {
         let last = u32::from(base) + SLOTS_MAX * u32::from(STRIDE);
         (base > 0 && last <= u32::from(u16::MAX)).then_some(Ports { base })
     }
 
-    /// Where clients reach the slot.
+    /// Returns the slot's client address.
     pub fn client(self, slot: Slot) -> SocketAddr {
         self.at(slot, 0)
     }
 
-    /// Where the other members reach the slot.
+    /// Returns the slot's peer address.
     pub fn peer(self, slot: Slot) -> SocketAddr {
         self.at(slot, 1)
     }
 
-    /// Where the slot's admin service is.
+    /// Returns the slot's admin address.
     pub fn admin(self, slot: Slot) -> SocketAddr {
         self.at(slot, 2)
     }
 
     fn at(self, slot: Slot, offset: u16) -> SocketAddr {
-        // Slots above the maximum are refused before anything is started in them.
+        // Slots above the maximum are rejected before a process is started in them.
         let slot = u16::try_from(slot.0.min(SLOTS_MAX)).expect("the maximum fits");
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.base + slot * STRIDE + offset))
     }

@@ -13,40 +13,40 @@ use crate::reconcile::{Memory, Pass, reconcile};
 
 use super::{Error, Local};
 
-/// Between passes while something is awaited: members elect and join within tens of milliseconds.
+/// The delay between passes while waiting. Elections and joins take tens of milliseconds.
 const SOON: Duration = Duration::from_millis(30);
 
-/// Between passes when nothing is to be done.
+/// The delay between passes when there is nothing to do.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// After a pass that failed as a whole.
+/// The delay after a failed pass.
 const FAILED: Duration = Duration::from_millis(500);
 
-/// Between looks at the manifest and the processes.
+/// The interval for polling the manifest and the processes.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Between looks while processes stop.
+/// The interval for polling processes that are stopping.
 const STOPPING: Duration = Duration::from_millis(20);
 
-/// When to leave off.
+/// The conditions that end a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Until {
-    /// Leave off once the cluster is as the manifest wants it.
+    /// Whether to stop once the cluster matches the manifest.
     pub converged: bool,
-    /// Leave off after this time.
+    /// The time after which to stop, if any.
     pub limit: Option<Duration>,
 }
 
 /// How a run ended. In every case the members have been stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// The cluster was as the manifest wants it.
+    /// The cluster matched the manifest.
     Converged,
-    /// It was asked to stop.
+    /// A stop was requested.
     Stopped,
-    /// The time was over before the cluster was as the manifest wants it.
+    /// The time limit expired before the cluster matched the manifest.
     TimedOut {
-        /// What was awaited last.
+        /// What the last pass was waiting for.
         waiting_for: String,
     },
 }
@@ -56,35 +56,35 @@ pub enum Ended {
 pub struct Progress<'a> {
     /// The cluster's name.
     pub name: &'a str,
-    /// Its state.
+    /// The cluster's status after the pass.
     pub status: &'a KvClusterStatus,
-    /// What is being done or awaited now, and why; empty when there is nothing to do.
+    /// The current step or wait, with its reason. It is empty when there is nothing to do.
     pub doing: String,
     /// What went wrong in this pass.
     pub error: Option<String>,
-    /// Why the manifest as it is now is not in force.
+    /// Why the current manifest was rejected, if it was.
     pub manifest_error: Option<&'a str>,
-    /// The cluster is as the manifest in force wants it.
+    /// Whether the cluster matches the manifest.
     pub converged: bool,
     /// The URL of the archive, if the manifest schedules its verification. No CronJob runs locally.
     pub unverified: Option<&'a str>,
 }
 
-/// Who is told about each pass.
+/// Receives the progress of a run.
 pub trait Report {
-    /// A pass is over.
+    /// Reports a completed pass.
     fn progress(&mut self, progress: &Progress<'_>);
 
-    /// A pass could not be made; it is tried again.
+    /// Reports an error. The failed work is retried.
     fn trouble(&mut self, why: &str);
 
-    /// The members are being stopped.
+    /// Reports that the members are being stopped.
     fn stopping(&mut self);
 }
 
-/// Runs the cluster until it is told to stop or `until` says so, then stops the members in order.
+/// Runs the cluster until `stop` completes or `until` is met, then stops the members gracefully.
 ///
-/// What goes wrong is reported and tried again.
+/// Errors are reported, and the failed work is retried.
 pub async fn run(
     local: &mut Local,
     until: Until,
@@ -101,7 +101,7 @@ pub async fn run(
         match local.stop() {
             Ok(true) => return ended,
             Ok(false) => sleep(STOPPING).await,
-            // Members that run on would be nobody's.
+            // Keep trying, because returning would leave members running without an operator.
             Err(error) => {
                 report.trouble(&error.to_string());
                 sleep(FAILED).await;
@@ -145,7 +145,7 @@ async fn passes(local: &mut Local, until: Until, report: &mut impl Report) -> En
             return Ended::TimedOut { waiting_for };
         }
         if let Err(error) = rest(local, pause).await {
-            // The disk may be full: with the members lost as well, nobody could make room.
+            // Keep the members running. If the disk is full, clients need them to free space.
             report.trouble(&error.to_string());
             sleep(FAILED).await;
         }
@@ -190,8 +190,7 @@ fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
     }
 }
 
-/// What is being done, and what went wrong. A step that came too early is no problem: it is what is
-/// being waited for.
+/// Returns the activity and the error to show. `NotYet` is shown as a wait, not as an error.
 fn told(doing: String, failure: Option<&Error>) -> (String, Option<String>) {
     match failure {
         Some(Error::NotYet(why)) => (format!("{doing} ({why})"), None),
@@ -199,14 +198,14 @@ fn told(doing: String, failure: Option<&Error>) -> (String, Option<String>) {
     }
 }
 
-/// The note to show: why a process keeps ending says more than that another step waits for it.
+/// Returns the note to show. A crash loop comes first, because it explains why other steps wait.
 fn foremost(plan: &Plan) -> Option<&Note> {
     let ending = |note: &&Note| note.reason == Reason::CrashLooping;
     plan.notes.iter().find(ending).or(plan.notes.first())
 }
 
-/// Whether nothing is left to do. A cluster that is paused, asleep or a standby as asked is where
-/// it should be as well.
+/// Returns whether nothing is left to do. A cluster that is paused, hibernated or a standby on
+/// request also counts as converged.
 fn converged(pass: &Pass<Error>) -> bool {
     let Some(plan) = pass.plan.as_ref().filter(|plan| plan.step.is_none()) else {
         return false;

@@ -21,15 +21,15 @@ pub(super) struct State {
     pub format: u32,
     /// The cluster's name; the directory belongs to it.
     pub name: String,
-    /// Chosen when the manifest was first seen.
+    /// Generated when the data directory is initialized.
     pub uid: ObjectUid,
-    /// Client port of slot 0: members know each other by ports, so that it can never change.
+    /// The client port of slot 0. Members address each other by port, so it is fixed at bootstrap.
     pub base_port: u16,
     /// Counts the accepted versions of the spec.
     pub generation: i64,
     /// The last manifest that was accepted, as text.
     pub manifest: String,
-    /// Slots `0..count` run; `None` when there is no set.
+    /// The number of slots that should run, or `None` for the equivalent of a missing StatefulSet.
     pub slots: Option<u32>,
     /// The status, with the operator's records in it.
     pub status: KvClusterStatus,
@@ -49,7 +49,7 @@ impl StateFile {
         }
     }
 
-    /// What was last written; `None` for a new directory.
+    /// Returns the stored state, or `None` for a new directory.
     pub fn load(&self) -> Result<Option<State>, Error> {
         let state: Option<State> = files::read_json(&self.path)?;
         match state {
@@ -65,7 +65,7 @@ impl StateFile {
         }
     }
 
-    /// Writes it. Durable when this returns.
+    /// Writes the state. It is durable when this returns.
     pub fn save(&self, state: &State) -> Result<(), Error> {
         files::write_json(&self.path, state)
     }

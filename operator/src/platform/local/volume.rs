@@ -24,7 +24,7 @@ struct StampFile {
     stamp: Stamp,
 }
 
-/// The place of a slot's volume; there may be none.
+/// The location of a slot's volume, which may not exist.
 #[derive(Clone, Debug)]
 pub(super) struct Volume {
     path: PathBuf,
@@ -41,8 +41,8 @@ impl Volume {
         self.path.join("data")
     }
 
-    /// What is there. A stamp that was damaged or taken away is no error: the volume is there and
-    /// nobody's. After an error nothing may be concluded.
+    /// Returns the volume, or `None` if it does not exist. A damaged or missing stamp is not an
+    /// error: the volume then has no owner. After an error, the state of the volume is unknown.
     pub fn view(&self) -> Result<Option<VolumeView>, Error> {
         let metadata = match fs::metadata(&self.path) {
             Ok(metadata) => metadata,
@@ -74,8 +74,8 @@ impl Volume {
         }))
     }
 
-    /// Makes the volume exist with this stamp, as one effect. Another volume that is there is a
-    /// conflict, and is left as it is.
+    /// Atomically creates the volume with this stamp, unless it exists. A different volume in its
+    /// place is a conflict, and is left unchanged.
     pub fn ensure(&self, stamp: &Stamp) -> Result<(), Error> {
         if let Some(view) = self.view()? {
             if view.stamp.as_ref() == Some(stamp) && !view.deleting {
@@ -107,7 +107,7 @@ impl Volume {
         match self.view()? {
             Some(view) if view.stamp.as_ref() == Some(stamp) => Ok(()),
             Some(view) if view.uid == *wanted => {
-                // The UID stays, so that what was decided about this volume stays true.
+                // Keep the UID, so that steps that were planned for this volume remain valid.
                 let file = StampFile {
                     uid: view.uid,
                     stamp: stamp.clone(),
@@ -122,7 +122,7 @@ impl Volume {
         }
     }
 
-    /// Asks for the deletion of the volume of that UID; another one is left alone.
+    /// Marks the volume for deletion if it has this UID.
     pub fn mark_deleting(&self, wanted: &VolumeUid) -> Result<(), Error> {
         match self.view()? {
             Some(view) if view.uid == *wanted => files::write_json(&self.deleting_path(), wanted),
@@ -130,7 +130,7 @@ impl Volume {
         }
     }
 
-    /// Marks the volume of that UID as kept after its cluster.
+    /// Marks the volume as retained from a deleted cluster if it has this UID.
     pub fn release(&self, wanted: &VolumeUid) -> Result<(), Error> {
         match self.view()? {
             Some(view) if view.uid == *wanted => files::write_json(&self.released_path(), wanted),
@@ -138,7 +138,8 @@ impl Volume {
         }
     }
 
-    /// Removes the volume if that was asked for. Only to be called while nothing runs on it.
+    /// Removes the volume if it is marked for deletion. Call it only while no process uses the
+    /// volume.
     pub fn collect(&self) -> Result<(), Error> {
         let trash = self.path.with_file_name("volume.deleted");
         if self.deleting_path().exists() {

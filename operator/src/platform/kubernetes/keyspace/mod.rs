@@ -45,7 +45,7 @@ pub struct Keyspaces {
     pub turns: Turns,
 }
 
-/// What a pass has read, for its steps.
+/// The state that a pass has read, which its steps use.
 struct Reading<'a> {
     keyspaces: &'a Keyspaces,
     contacts: BTreeMap<String, Contact<PodAddresses>>,
@@ -121,7 +121,7 @@ impl Host for Reading<'_> {
 
 impl Reading<'_> {
     async fn call(&mut self, keyspace: &KvKeyspace, call: &Call) -> Result<Applied, Error> {
-        // A partition that is down, and a cancellation, do not wait for a turn.
+        // Moving a partition that is down, or canceling a move, bypasses the limit on moves.
         if let Call::Move { from, order, .. } = call
             && order.is_wanted
             && matches!(self.observed.stored(from), Ok(Some(it)) if it.stage() == Stage::Active)
@@ -155,7 +155,8 @@ impl Keyspaces {
         keyspace_pass::reconcile(&mut reading, keyspace).await
     }
 
-    /// Before a partition is created, every cluster of the pool must show that it lacks it.
+    /// Returns the clusters to read. Before a partition is created, these include the whole pool,
+    /// to confirm that no cluster has it already.
     async fn clusters_to_read(&self, keyspace: &KvKeyspace) -> Result<BTreeSet<String>, Error> {
         let mut names = clusters_named(keyspace);
         let recorded = keyspace.status.iter().flat_map(|it| &it.partitions);
@@ -186,7 +187,7 @@ impl Keyspaces {
             "resourceVersion": keyspace.metadata.resource_version,
             "finalizers": finalizers,
         }});
-        // The response is not decoded, because the last finalizer takes the resource with it.
+        // Only the metadata is decoded, because removing the last finalizer deletes the resource.
         let api: Api<kube::core::PartialObjectMeta<KvKeyspace>> =
             Api::namespaced(self.client.clone(), &self.namespace);
         let doing = "the finalizer cannot be written";

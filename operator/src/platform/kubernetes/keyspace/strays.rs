@@ -16,7 +16,7 @@ use crate::plan::Requeue;
 use crate::platform::mover::Side as _;
 
 impl Keyspaces {
-    /// Returns the keyspaces that were changed, and when to look again. Returns `None` unless the
+    /// Returns the keyspaces that were changed, and when to check again. Returns `None` unless the
     /// cluster is in a pool.
     pub async fn revoke_strays(
         &self,

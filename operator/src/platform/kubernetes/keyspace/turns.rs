@@ -1,4 +1,4 @@
-//! Lets only a few moves copy at once, so that draining a cluster does not lengthen their pauses.
+//! Limits concurrent moves, so that draining a cluster does not lengthen their pauses.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,22 +6,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::ids::UnixMs;
 
 const MOVES_MAX: usize = 2;
-/// After this long, a move goes to the end of the line, so that it cannot block the others forever.
+/// A move is requeued after running for this long, so that it cannot block the others forever.
 const TURN_MS: i64 = 30 * 60_000;
 
 /// The namespace and the name of a keyspace.
 type Name = (String, String);
 
-/// The moves that have a turn or wait for one. All passes share it.
+/// The moves that are running or queued. All passes share it.
 #[derive(Clone, Default)]
 pub struct Turns(Arc<Mutex<Line>>);
 
 #[derive(Default)]
 struct Line {
-    /// The start of each turn.
+    /// The time at which each running move was admitted.
     running: BTreeMap<Name, UnixMs>,
     waiting: VecDeque<Name>,
-    /// The moves that got a turn while they waited, and have not been told.
+    /// The moves that were admitted from the queue since the last `take_woken`.
     woken: Vec<Name>,
 }
 
@@ -43,7 +43,7 @@ impl Turns {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether a move has its turn. Otherwise, it waits in line.
+    /// Returns whether a move may run. Otherwise, it is queued.
     pub(super) fn take(&self, keyspace: &Name, now: UnixMs) -> bool {
         let mut line = self.line();
         line.advance(now);
@@ -54,7 +54,7 @@ impl Turns {
         line.running.contains_key(keyspace)
     }
 
-    /// Ends the turn or the wait of a keyspace.
+    /// Removes the move of a keyspace, whether it is running or queued.
     pub fn end(&self, keyspace: &Name, now: UnixMs) {
         let mut line = self.line();
         line.running.remove(keyspace);
@@ -62,7 +62,7 @@ impl Turns {
         line.advance(now);
     }
 
-    /// Returns the keyspaces that need a pass, because their turn has come.
+    /// Returns the keyspaces that need a pass, because their move has been admitted.
     pub fn take_woken(&self) -> Vec<Name> {
         std::mem::take(&mut self.line().woken)
     }

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 
 use super::{Inputs, Object, present};
 
-/// The account, unless the spec names one.
+/// Renders the ServiceAccount, which is used unless the spec names another.
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
     let account = ServiceAccount {

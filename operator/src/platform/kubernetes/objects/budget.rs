@@ -12,7 +12,7 @@ use super::super::names::LABEL_ROLE;
 use super::{Inputs, Object, absent, present};
 use crate::crd::EvictionPolicy;
 
-/// The budget, or its absence where the spec disables it.
+/// Renders the PodDisruptionBudget, or marks it as absent if the spec disables it.
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
     let wanted = &inputs.spec.pod_disruption_budget;

@@ -33,8 +33,8 @@ pub(super) fn name(inputs: &Inputs) -> String {
     )
 }
 
-/// Those of our maps by name that are neither wanted nor named by a pod or by the live template.
-/// A pod that is started again reads its map again, so that one in use must stay (H43).
+/// Returns the ConfigMaps to delete: those in `ours` that are neither `wanted` nor `used` by a pod
+/// or the live template. A restarted container reads its ConfigMap again, so it must stay (H43).
 pub fn unused(cluster: &str, ours: &[String], wanted: &[Object], used: &[String]) -> Vec<Object> {
     let prefix = format!("{cluster}-config-");
     let is_wanted = |name: &String| {

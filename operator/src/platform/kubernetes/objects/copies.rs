@@ -10,17 +10,17 @@ use super::{Object, absent, present};
 use crate::crd::{ClientSecretFormat, ClientSecretSpec, NO_KAMAJI};
 use crate::platform::kubernetes::names::Names;
 
-/// Annotation of the Secret that is copied: the names of its copies. Secrets are never listed, so
-/// this is how one is found that the spec no longer has.
+/// Annotation of the original Secret: the names of its copies. Secrets are never listed, so this is
+/// the only way to find a copy that was removed from the spec.
 pub const COPIES: &str = "quorate.dev/copies";
 const CLUSTER_API_LABEL: &str = "cluster.x-k8s.io/cluster-name";
 
-/// Everything in PEM form.
+/// The credentials to copy, all in PEM form.
 pub struct Credentials<'a> {
     pub bundle: &'a [u8],
     pub leaf: &'a [u8],
     pub key: &'a [u8],
-    /// The bundle with the authority that signs in first place, and its key. A tenant has none.
+    /// The CA bundle with the signing CA first, and that CA's key. It is `None` for a tenant.
     pub signer: Option<(&'a [u8], &'a [u8])>,
 }
 
@@ -63,7 +63,8 @@ pub fn copies(
         .collect()
 }
 
-/// The note on the original, which comes before the copies, and the wish that the surplus is gone.
+/// Renders the `COPIES` annotation of the original, which must be written before the copies, and
+/// marks the `surplus` copies as absent.
 pub fn ledger(
     names: &Names,
     original: String,

@@ -100,7 +100,7 @@ pub(in super::super) fn credentials(
     present(&secret, name)
 }
 
-/// The Secrets of `spec.clientSecrets`, and the absence of those that are no longer listed there.
+/// Renders the Secrets of `spec.clientSecrets`, and marks the `surplus` ones as absent.
 pub(in super::super) fn copies(
     keyspace: &KvKeyspace,
     content: &TenantCredentials,

@@ -35,7 +35,7 @@ pub use issuer::{GROUP as ISSUER_GROUP, unwanted as unwanted_certificates};
 pub use set::{INPUTS, Set, set};
 pub use verify::render as verification;
 
-/// Annotation: the digest of what we rendered.
+/// Annotation: the digest of the rendered object.
 pub const RENDERED: &str = "quorate.dev/rendered";
 
 #[derive(Clone, Debug)]
@@ -43,30 +43,30 @@ pub struct Inputs<'a> {
     pub names: &'a Names,
     pub spec: &'a KvClusterSpec,
     pub epoch: u64,
-    /// Voters as last seen; for the disruption budget.
+    /// The last observed number of voters, for the PodDisruptionBudget.
     pub voters: u32,
     /// Members whose disks are stalled. Their pods can be ready, but they make no write durable.
     pub stalled: u32,
-    /// When a human last asked for all pods to be restarted.
+    /// The time of the last manual request to restart all pods.
     pub restarted_at: Option<&'a str>,
     /// The cluster has been created, so it needs no access to the source of a restore.
     pub exists: bool,
 }
 
-/// One object around the set, or the wish that there is none.
+/// The desired state of one supporting object, which may be that it does not exist.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Object {
-    /// What it is called in plans: kind and name.
+    /// The ID that plans use for the object, as `kind/name`.
     pub id: String,
     pub resource: ApiResource,
     pub name: String,
-    /// Its content with the digest in it; `None` when it must not exist.
+    /// The content, including the digest annotation, or `None` if the object must not exist.
     pub body: Option<Value>,
     pub digest: String,
 }
 
-/// Every object but the set, in the order in which they are applied: what a pod needs, and what
-/// guards it, comes before the first pod.
+/// Renders every object except the StatefulSet, in the order in which they are applied. The objects
+/// that a pod needs or that protect it are applied before the first pod is created.
 pub fn render(inputs: &Inputs) -> Result<Vec<Object>, String> {
     let mut objects = vec![
         policy::render(inputs)?,
@@ -100,7 +100,7 @@ where
     })
 }
 
-/// An object that is there and has no owner: ours from now on.
+/// Renders only the metadata that makes this cluster the owner of an orphaned object.
 pub fn taken_over<K: Resource>(names: &Names, name: String) -> Object {
     let resource = resource::<K>();
     let body = serde_json::json!({
@@ -149,8 +149,8 @@ fn annotate(body: &mut Value, key: &str, value: &str) {
     body["metadata"]["annotations"][key] = Value::String(value.to_owned());
 }
 
-/// Takes out what is null or empty: the API server does not store it, and leaving it out says that
-/// we do not own it.
+/// Removes null and empty fields. The API server does not store them, and omitting them means that
+/// the operator does not manage them.
 pub(super) fn prune(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -162,7 +162,7 @@ pub(super) fn prune(value: &mut Value) {
     }
 }
 
-/// Fields in which an empty object says "all".
+/// Fields in which an empty object has a meaning, such as "select all".
 const MEANT_EMPTY: [&str; 3] = ["namespaceSelector", "podSelector", "emptyDir"];
 
 fn is_empty(value: &Value) -> bool {
@@ -174,7 +174,7 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// A digest of content. Maps of ours are ordered, so that the same content gives the same digest.
+/// Returns a digest of the content. Maps are ordered, so equal content has the same digest.
 pub(super) fn digest(value: &Value) -> String {
     let bytes = Sha256::digest(value.to_string().as_bytes());
     let hex: Vec<String> = bytes

@@ -26,10 +26,10 @@ use crate::platform::backup::member_flags;
 
 /// The user and group of the process and of its files.
 const USER: i64 = 65_532;
-/// Where the volume is mounted; the node's directory is in it, because the root of a volume may
-/// hold what is not ours (`lost+found`).
+/// The mount path of the volume. The data directory is a subdirectory, because the root of a volume
+/// may contain other entries, such as `lost+found`.
 pub(super) const MOUNT: &str = "/var/lib/quorate";
-/// Seconds between the pod leaving the Services and the node being told to stop.
+/// Seconds between the pod's removal from the Services and the SIGTERM to the node.
 const LEAVE_S: i64 = 2;
 /// Selects the container that `kubectl logs` and `kubectl exec` use.
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
@@ -90,7 +90,7 @@ pub(super) fn common_spec(inputs: &Inputs) -> PodSpec {
     }
 }
 
-/// The image by digest, or else by tag. It is never taken apart (H58).
+/// Returns the image reference by digest, or else by tag. The repository is never parsed (H58).
 fn image(image: &ImageSpec, version: &str) -> String {
     match (&image.digest, &image.tag) {
         (Some(digest), _) => format!("{}@{digest}", image.repository),
@@ -167,7 +167,8 @@ pub(super) fn common_container(spec: &KvClusterSpec) -> Container {
     Container {
         image: Some(image(&spec.image, &spec.version)),
         image_pull_policy: Some(pull.to_owned()),
-        // What it said last stands in the pod's status, and so in the condition: without logs.
+        // This puts the last log lines in the pod's status, so a condition can quote them without
+        // access to the logs.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         resources: Some(spec.resources.clone()),
         security_context: Some(container_security(spec.container_security_context.clone())),
@@ -197,12 +198,12 @@ fn container(inputs: &Inputs) -> Container {
         volume_mounts: Some(mounts(inputs)),
         // The port opens when the log has been replayed, which may take a while.
         startup_probe: Some(probe("/livez", 1, 5, 900)),
-        // The process only: a lost quorum is no reason to restart a member (H40).
+        // Liveness checks only the process, because a lost quorum must not restart a member (H40).
         liveness_probe: Some(probe("/livez", 10, 5, 6)),
-        // A linearizable read.
+        // Readiness performs a linearizable read.
         readiness_probe: Some(probe("/readyz", 2, 3, 2)),
-        // Clients are led elsewhere first; then the node hands leadership over on SIGTERM. The
-        // membership is never touched by a pod that stops (H31).
+        // The sleep lets clients move to other pods, and the node then transfers leadership on
+        // SIGTERM. A stopping pod never changes the membership (H31).
         lifecycle: Some(Lifecycle {
             pre_stop: Some(LifecycleHandler {
                 sleep: Some(SleepAction { seconds: LEAVE_S }),
@@ -225,9 +226,9 @@ fn arguments(inputs: &Inputs) -> Vec<String> {
     let (client, peer) = (scheme(tls.client.mode), scheme(tls.peer.mode));
     let mut arguments = vec![
         "node".to_owned(),
-        // It waits for Bootstrap or Join: no node forms a cluster by itself (H1, H2).
+        // The node waits for `Bootstrap` or `Join`, and never forms a cluster alone (H1, H2).
         "--managed".to_owned(),
-        // Data of an earlier epoch stays out by itself.
+        // A node whose data is from an earlier epoch fences itself.
         format!("--epoch={}", inputs.epoch),
         format!("--data-dir={MOUNT}/data"),
         "--name=$(POD_NAME)".to_owned(),
@@ -236,7 +237,8 @@ fn arguments(inputs: &Inputs) -> Vec<String> {
         format!("--listen-peer-urls={peer}://0.0.0.0:{PORT_PEER}"),
         format!("--initial-advertise-peer-urls={peer}://{me}:{PORT_PEER}"),
         format!("--listen-admin=0.0.0.0:{PORT_ADMIN}"),
-        // A kubelet has no certificate: probes and metrics have a port that knows no keys.
+        // The kubelet has no client certificate, so probes and metrics use a separate plaintext
+        // port that does not serve the keys.
         format!("--listen-metrics-urls=http://0.0.0.0:{PORT_METRICS}"),
         "--log-format=json".to_owned(),
         settings::argument(),
@@ -269,7 +271,7 @@ fn probe(path: &str, period_s: i32, timeout_s: i32, failures: i32) -> Probe {
     }
 }
 
-/// The restricted profile, with the spec's fields over it.
+/// Returns the security context of the restricted profile, overridden by the spec's fields.
 fn pod_security(spec: &KvClusterSpec) -> PodSecurityContext {
     // A platform can assign another user ID with the same group, and the new user can only open the
     // existing files after the kubelet has made them group-accessible.
@@ -320,7 +322,7 @@ fn members(inputs: &Inputs) -> LabelSelector {
     }
 }
 
-/// Not two members on one machine, where that is possible.
+/// Returns an anti-affinity that prefers a separate node for each member.
 fn apart(inputs: &Inputs) -> Affinity {
     Affinity {
         pod_anti_affinity: Some(PodAntiAffinity {
@@ -340,7 +342,8 @@ fn apart(inputs: &Inputs) -> Affinity {
     }
 }
 
-/// Over zones, where that is possible; constraints of the spec without a selector get ours.
+/// Returns the topology spread constraints, which by default prefer separate zones. A constraint in
+/// the spec that has no selector gets the members' selector.
 fn spread(inputs: &Inputs) -> Vec<TopologySpreadConstraint> {
     let wanted = &inputs.spec.scheduling.topology_spread_constraints;
     if wanted.is_empty() {

@@ -17,7 +17,7 @@ use crate::crd::RestoreSpec;
 /// Policies apply to the port of the DNS pod, which is 5353 on OpenShift.
 const DNS_PORTS: [u16; 2] = [53, 5353];
 
-/// The policy, or its absence where the spec disables it.
+/// Renders the NetworkPolicy, or marks it as absent if the spec disables it.
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
     let wanted = &inputs.spec.network_policy;

@@ -18,8 +18,8 @@ pub(super) fn port(name: &str, number: u16) -> ServicePort {
     }
 }
 
-/// The headless Service. It publishes pods before they are ready: a member that does not serve yet
-/// must find the others, and they it (H46).
+/// Renders the headless Service. It publishes pods before they are ready, because a starting member
+/// and its peers must be able to find each other (H46).
 pub(super) fn peers(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
     let service = Service {
@@ -40,8 +40,8 @@ pub(super) fn peers(inputs: &Inputs) -> Result<Object, String> {
     present(&service, names.peers())
 }
 
-/// The Service for clients: voters of the current epoch only. A pod without a role label, new or
-/// removed, gets no client.
+/// Renders the client Service, which selects only the voters of the current epoch. The pod of a new
+/// or removed member has no role label, and so receives no clients.
 pub(super) fn client(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
     let wanted = &inputs.spec.service;
@@ -54,7 +54,7 @@ pub(super) fn client(inputs: &Inputs) -> Result<Object, String> {
         TrafficPolicy::Cluster => "Cluster",
         TrafficPolicy::Local => "Local",
     };
-    // Services that nobody outside can reach take none.
+    // A ClusterIP Service does not accept an external traffic policy.
     let policy = (wanted.type_ != ServiceType::ClusterIP).then(|| policy.to_owned());
     let families = wanted.ip_family_policy.map(|policy| match policy {
         IpFamilyPolicy::SingleStack => "SingleStack",

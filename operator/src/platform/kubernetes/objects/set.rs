@@ -16,16 +16,16 @@ use super::super::{claim_metadata, claims};
 use super::{Inputs, RENDERED, annotate, digest, pod, prune};
 use crate::settings::cold;
 
-/// Annotation: the digest of what the template was rendered from. While it stays, another
-/// operator version does not roll the cluster (H42).
+/// Annotation: the digest of the template's inputs. While it is unchanged, a new operator version
+/// does not restart the cluster (H42).
 pub const INPUTS: &str = "quorate.dev/inputs";
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Set {
-    /// The whole object, without a size.
+    /// The complete StatefulSet, except for its replica count.
     pub body: Value,
     pub digest: String,
-    /// The digest of what the template was rendered from.
+    /// The digest of the template's inputs.
     pub inputs: String,
 }
 
@@ -36,9 +36,9 @@ pub fn set(inputs: &Inputs) -> Result<Set, String> {
         metadata: names.metadata(names.cluster.clone()),
         spec: Some(StatefulSetSpec {
             service_name: Some(names.peers()),
-            // After an outage all start together: none waits for another (H41).
+            // After an outage, all pods must start without waiting for each other (H41).
             pod_management_policy: Some("Parallel".to_owned()),
-            // Only we stop pods, each behind its gate (H36).
+            // Only the operator restarts pods, each after its own safety check (H36).
             update_strategy: Some(StatefulSetUpdateStrategy {
                 type_: Some("OnDelete".to_owned()),
                 rolling_update: None,
@@ -85,12 +85,12 @@ fn claim_template(inputs: &Inputs) -> PersistentVolumeClaim {
     }
 }
 
-/// The parts of the spec that a template is made of, and nothing of how it is made.
+/// Returns a digest of the inputs that affect the pod template, regardless of how it is rendered.
 fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
     let mut spec =
         serde_json::to_value(inputs.spec).map_err(|error| format!("the spec: {error}"))?;
     if let Value::Object(fields) = &mut spec {
-        // These change no pod.
+        // These fields do not affect the pod template.
         for field in [
             "quotaBackendBytes",
             "replicas",
@@ -118,7 +118,8 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
         client.remove("extraNames");
         client.remove("authoritySecretName");
     }
-    // These change no pod either. The first release stored all but the first in its objects.
+    // These do not affect the template either. The first release stored `suspend`, `destination`
+    // and an object as `retention` in its KvClusters.
     if let Some(Value::Object(backup)) = spec.get_mut("backup") {
         backup.retain(|field, value| match field.as_str() {
             "verifySchedule" | "suspend" | "destination" => false,

@@ -13,17 +13,17 @@ use super::Inputs;
 use crate::certificates::{Holder, Use};
 use crate::crd::{ClientAuth, TlsMode};
 
-/// Where the files of all ports are.
+/// The directory that contains the certificate files of all ports.
 const FOLDER: &str = "/etc/quorate/tls";
 /// Readable by the process's group alone.
 const FILE_MODE: i32 = 0o440;
 
-/// The ports that have files, with the Secrets they come from.
+/// Returns the ports that use TLS, each with the use and the mode of its certificate.
 fn ports(inputs: &Inputs) -> Vec<(&'static str, Use, TlsMode)> {
     let tls = &inputs.spec.tls;
     let mut ports = Vec::new();
     if tls.peer.mode != TlsMode::Disabled {
-        // The operator's port never depends on what somebody else provides.
+        // The admin port never depends on user-provided certificates.
         ports.push(("admin", Use::Peer, TlsMode::OperatorManaged));
         ports.push(("peer", Use::Peer, tls.peer.mode));
     }
@@ -94,7 +94,7 @@ pub(super) fn mounts(inputs: &Inputs) -> Vec<VolumeMount> {
     ports(inputs).into_iter().map(mount).collect()
 }
 
-/// The flags that name the files, and who may call.
+/// Returns the flags for the certificate files and for client authentication.
 pub(super) fn arguments(inputs: &Inputs) -> Vec<String> {
     let names = cluster_names(inputs.names);
     let mut flags = Vec::new();
@@ -116,7 +116,8 @@ pub(super) fn arguments(inputs: &Inputs) -> Vec<String> {
                 let caller = names.common_name(Holder::Operator);
                 flags.push(format!("--admin-cert-allowed-cn={caller}"));
             }
-            // Whom another authority has certified is its own affair.
+            // The common name is checked only in operator-managed certificates, because an external
+            // CA chooses its own names.
             ("peer", _) if from == TlsMode::OperatorManaged => {
                 let member = names.common_name(Holder::Member);
                 flags.push(format!("--peer-cert-allowed-cn={member}"));

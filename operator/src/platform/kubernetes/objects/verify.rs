@@ -19,9 +19,9 @@ use crate::platform::backup::access_flags;
 /// A run that hangs must end before the next daily one, which it would otherwise block.
 const DEADLINE_S: i64 = 12 * 3_600;
 
-/// Returns the objects in the order in which they are applied, or their absence.
-/// `timeline` is the cluster's own, so that another cluster's is never verified in its place. It is
-/// `None` until the first base is complete, and the CronJob is suspended until then.
+/// Renders the objects in the order in which they are applied, or marks them as absent. `timeline`
+/// is the cluster's own, so that another cluster's is never verified in its place. It is `None`
+/// until the first base is complete, and the CronJob is suspended until then.
 pub fn render(inputs: &Inputs, timeline: Option<&str>) -> Result<[Object; 2], String> {
     let (name, spec) = (inputs.names.verify(), inputs.spec);
     let Some((archive, schedule)) = spec.archive().zip(spec.verify_schedule()) else {
@@ -127,7 +127,7 @@ fn pod_spec(inputs: &Inputs, archive: Archive, timeline: Option<&str>) -> PodSpe
 fn container(inputs: &Inputs, archive: Archive, scratch: &str) -> Container {
     let spec = inputs.spec;
     let command = ["backup", "verify", archive.url].map(str::to_owned);
-    // No extra volume can be mounted where the members keep their data.
+    // The members' data path is free for scratch space, because no extra volume can use it.
     let scratch = VolumeMount {
         name: scratch.to_owned(),
         mount_path: pod::MOUNT.to_owned(),

@@ -16,7 +16,7 @@ use crate::certificates::{Use, sec1_pem};
 use crate::crd::{ClientSecretFormat, ClientSecretSpec};
 
 impl Kubernetes {
-    /// Nothing until the credentials are there and are this cluster's.
+    /// Renders the copies. Returns none until the credentials exist and this cluster owns them.
     pub(in super::super) async fn client_secrets(
         &self,
         names: &Names,
@@ -43,7 +43,7 @@ impl Kubernetes {
             .filter(|it| !wanted.contains(*it))
         {
             let there = self.read_secret(name).await.map_err(|it| it.to_string())?;
-            // A copy is an object that was rendered; authorities and leaves are not.
+            // Only copies have the `RENDERED` annotation, so a CA or leaf Secret is never deleted.
             let is_copy =
                 annotation(there.as_ref(), RENDERED).is_some() && name != credentials_name(names);
             if is_copy && there.is_some_and(|it| names.own(&it.metadata)) {

@@ -15,20 +15,20 @@ use crate::certificates::{Holder, Use, renew_at_s};
 use crate::platform::kubernetes::names::Names;
 use crate::platform::members::Security;
 
-/// Life of the certificate, s. A new one costs nothing.
+/// The certificate's lifetime in seconds. It can be short, because reissuing is cheap.
 const LIFE_S: i64 = 7 * 86_400;
 
 #[derive(Debug)]
 pub(in super::super) struct AdminCredentials {
-    /// Digests of signer and bundle: another mark needs another certificate.
+    /// The digests of the signing CA and the bundle. The certificate is reissued when they change.
     mark: String,
     renew_at_s: i64,
     material: Material,
 }
 
 impl AdminCredentials {
-    /// How members are called now. Without an authority they are not called at all: a member that
-    /// encrypts is never asked in the clear (H47).
+    /// Returns the TLS settings for member calls, and reissues the certificate if needed. Without a
+    /// CA, no call is possible, because the operator never falls back to plaintext (H47).
     pub(in super::super) fn security(
         kept: &mut Option<AdminCredentials>,
         secrets: &Secrets,

@@ -26,10 +26,10 @@ use crate::observed::AuthView;
 use crate::quantity::duration_ms;
 use kube::ResourceExt as _;
 
-/// An authority lives as long as this many leaves.
+/// The lifetime of a CA, as a multiple of the lifetime of a leaf certificate.
 const AUTHORITY_LEAVES: i64 = 40;
 
-/// A change of one Secret: entries and annotations; `None` takes one out.
+/// A change to the entries and annotations of one Secret. An entry of `None` is removed.
 #[derive(Default)]
 struct Change {
     entries: Vec<(&'static str, Option<String>)>,
@@ -236,7 +236,8 @@ fn refused(error: IssueError) -> Error {
     Error::Refused(error.to_string())
 }
 
-/// Remembers the request by hand beside what was made, so that no crash makes it twice.
+/// Records the token of a manual rotation request in the same write as its result, so that a crash
+/// cannot cause a second rotation.
 fn with_request(change: Change, asked: Option<&Asked>) -> Change {
     match asked {
         Some(asked) => change.annotation(TOKEN, asked.token.clone()),
@@ -252,7 +253,7 @@ pub(super) fn life_s(spec: &TlsSpec, of: Use) -> i64 {
     duration_ms(duration).unwrap_or(0) / 1000
 }
 
-/// Remembers when an authority took the place of one that members had used and that is gone.
+/// Records the time at which a new CA replaces a lost one that members have used.
 fn in_place_of_another(change: Change, cluster: &KvCluster, of: Use, now_s: i64) -> Change {
     let status = cluster.status.as_ref();
     let used = status.and_then(|status| status.certificates.as_ref());
@@ -266,7 +267,7 @@ fn in_place_of_another(change: Change, cluster: &KvCluster, of: Use, now_s: i64)
     }
 }
 
-/// What a request by hand says, while it is not carried out yet.
+/// Returns the grace period of a pending manual request in seconds, or else the default.
 fn grace_s(kept: &Managed, asked: Option<&Asked>) -> i64 {
     let done = annotation(kept.authority_secret.as_ref(), TOKEN);
     let asked = asked.filter(|asked| done != Some(asked.token.as_str()));

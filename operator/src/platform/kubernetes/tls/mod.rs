@@ -38,14 +38,14 @@ use crate::record::Record;
 
 use super::names::Names;
 
-/// Key of a Secret: certificates to trust.
+/// Secret key: the trusted CA certificates.
 pub(super) const BUNDLE: &str = "ca.crt";
-/// Key of a Secret: the leaf, with what lies between it and its authority.
+/// Secret key: the leaf certificate, followed by any intermediate certificates.
 pub(super) const LEAF: &str = "tls.crt";
-/// Key of a Secret: the private key of the leaf.
+/// Secret key: the private key of the leaf certificate.
 pub(super) const KEY: &str = "tls.key";
 
-/// Where certificates of one use come from.
+/// Returns the TLS mode for peer or client certificates.
 pub(super) fn mode(spec: &TlsSpec, of: Use) -> TlsMode {
     match of {
         Use::Peer => spec.peer.mode,
@@ -75,8 +75,8 @@ pub(super) fn cluster_names(names: &Names) -> ClusterNames {
     }
 }
 
-/// Whether members encrypt what they say to each other and to us. Once the cluster exists, its spec
-/// cannot change that: then the status has the answer.
+/// Returns whether the peer and admin ports use TLS. The spec cannot change this once the cluster
+/// exists, so the result then comes from the status.
 pub(super) fn peers_are_secure(object: &KvCluster, record: &Record) -> bool {
     if record.is_bootstrapped() {
         let status = object.status.as_ref();

@@ -35,7 +35,7 @@ pub(super) fn check(
     }
 }
 
-/// The leaf and its problem; the leaf may be told also where there is one.
+/// The leaf certificate, or a problem along with the leaf if it could be parsed.
 type Found = Result<ProvidedLeaf, (Option<ProvidedLeaf>, Problem)>;
 
 fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s: i64) -> Found {
@@ -96,7 +96,7 @@ fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s
         Use::Peer => trust
             .accepts_server(&chain, &host, now_s)
             .and_then(|()| trust.accepts_client(&chain, now_s)),
-        // The bundle is of the clients, who may have another authority than the server.
+        // The bundle verifies clients, whose CA may differ from that of the server certificate.
         Use::Client => in_time(&found, now_s).and_then(|()| named(&leaf, &host)),
     };
     match checked {
@@ -124,12 +124,12 @@ fn absent(name: &str, of: Use, spec: &TlsSpec) -> Problem {
     })
 }
 
-/// Whether the port asks for certificates, and so must know whom to trust.
+/// Returns whether the port requests client certificates, and so needs a CA to verify them.
 fn needs_authority(of: Use, spec: &TlsSpec) -> bool {
     of == Use::Peer || spec.client.client_auth != ClientAuth::None
 }
 
-/// A name by which the port is dialled.
+/// Returns a host name that callers use to reach the port.
 pub(super) fn host(names: &Names, of: Use) -> String {
     match of {
         Use::Peer => format!("{}.{}", names.pod(Slot(0)), names.peer_domain()),

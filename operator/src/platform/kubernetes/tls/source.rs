@@ -28,13 +28,13 @@ use crate::observed::{NodeView, Seen};
 /// The Secrets that one port of a pod takes its files from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in super::super) struct Source {
-    /// With the leaf and its key.
+    /// The Secret with the leaf certificate and its key.
     pub secret: String,
-    /// With the authority, where that is another.
+    /// The Secret with the CA bundle, if that is a separate one.
     pub ca: Option<String>,
 }
 
-/// The set, its pods, and what their nodes say.
+/// The StatefulSet, its pods, and the reports of their nodes.
 type There<'a> = (
     Option<&'a Option<Value>>,
     &'a Pods,
@@ -111,8 +111,8 @@ pub(in super::super) fn volume_name(port: &str) -> String {
 }
 
 impl Kubernetes {
-    /// The spec that members may have in force, and why it is not the one they are to have. What
-    /// the members keep takes its place among the Secrets.
+    /// Returns the TLS spec that members can safely use now, and the reason if it differs from
+    /// `wanted`. If they must keep their current peer Secret, it replaces the one in `secrets`.
     pub(in super::super) async fn tls_in_force(
         &self,
         (names, wanted): (&Names, &TlsSpec),
@@ -136,8 +136,8 @@ impl Kubernetes {
         (tls, Some(why))
     }
 
-    /// The Secret that members keep, and why; `None` when they may have the one that the spec
-    /// names.
+    /// Returns the peer Secret that members must keep and the reason, or `None` if they can use the
+    /// one that the spec names.
     async fn kept_source(
         &self,
         names: &Names,
@@ -156,7 +156,7 @@ impl Kubernetes {
             .filter_map(|(slot, pod)| Some((*slot, pod.spec.as_ref()?)));
         sources.extend(specs.filter_map(|(slot, pod)| Some((slot, Source::of_pod(pod, "peer")?))));
         let have_it = sources.values().filter(|source| **source == wanted).count();
-        // The few join the many: a change that went wrong can be taken back.
+        // If most members have the wanted Secret, the rest follow, so a bad change can be reverted.
         if have_it * 2 > sources.len() {
             return None;
         }
@@ -164,10 +164,10 @@ impl Kubernetes {
         let (_, old) = others.clone().next()?;
         let why = match self.difference(names, spec, (old, &wanted), now_s).await {
             Err(why) => why,
-            // Decided before: members that are restarting now are no reason to go back.
+            // The switch has already started, and restarting members must not reverse it.
             Ok(_) if template.as_ref() == Some(&wanted) => return None,
             Ok(bundle) => {
-                // A pod that does not run takes the files as they are when it starts.
+                // A pod that is not running loads the latest files when it starts.
                 let (slot, _) = others.find(|(slot, _)| match nodes.get(slot) {
                     None => false,
                     Some(Seen::Unknown(_)) => true,
@@ -189,9 +189,8 @@ impl Kubernetes {
         Some((old.clone(), why))
     }
 
-    /// The digest of the authorities that members with the old files are to trust before one of
-    /// them gets the new ones; in error, why members with the one would not accept those with the
-    /// other.
+    /// Returns the digest of the CA bundle that members on the `old` Secret must load before any
+    /// member switches to `new`. The error explains why the two groups would reject each other.
     async fn difference(
         &self,
         names: &Names,
@@ -231,7 +230,7 @@ impl Kubernetes {
     }
 }
 
-/// How many pods the set is to have, and what those that it makes begin with.
+/// Returns the StatefulSet's replica count, and the peer Secret in its template.
 fn coming(set: Option<&Value>) -> (u32, Option<Source>) {
     let set = set.and_then(|set| decode::<StatefulSet>(set).ok());
     let Some(set) = set.and_then(|set| set.spec) else {
@@ -242,8 +241,7 @@ fn coming(set: Option<&Value>) -> (u32, Option<Source>) {
     (count, pod.and_then(|pod| Source::of_pod(&pod, "peer")))
 }
 
-/// Whoever trusts the authorities of `one` accepts the certificate of `other`, as far as its
-/// authority goes.
+/// Returns whether the CA bundle of `one` accepts the certificate of `other`, ignoring expiry.
 fn is_trusted(one: &Delivered, other: &Delivered, host: &str, now_s: i64) -> bool {
     let trusted = one
         .authority()
@@ -258,6 +256,6 @@ fn is_trusted(one: &Delivered, other: &Delivered, host: &str, now_s: i64) -> boo
     let accepted = trust
         .accepts_server(&chain, host, now_s)
         .and_then(|()| trust.accepts_client(&chain, now_s));
-    // An expired one is refused by everybody, whatever the others are given.
+    // Every member rejects an expired certificate anyway, so it must not block the switch.
     accepted.map_or_else(|failure| failure.reason == Reason::Expired, |()| true)
 }

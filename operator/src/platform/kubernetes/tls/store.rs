@@ -22,19 +22,19 @@ use super::{BUNDLE, authority_name, credentials_name, leaf_name, mode};
 use crate::certificates::{Authority, Issued, Phase, Use};
 use crate::crd::{TlsMode, TlsSpec};
 
-/// Key of the authority's Secret: the authority there is.
+/// The keys of the CA Secret that hold the current CA's certificate and private key.
 pub(super) const CURRENT: (&str, &str) = ("ca.crt", "ca.key");
-/// Keys of the authority's Secret: the one that replaces it.
+/// The keys of the CA Secret that hold the next CA during a rotation.
 pub(super) const NEXT: (&str, &str) = ("next-ca.crt", "next-ca.key");
-/// Annotation of the authority's Secret: how far its change has come.
+/// Annotation of the CA Secret: the phase of the rotation.
 pub(super) const PHASE: &str = "quorate.dev/ca-phase";
-/// Annotation of the authority's Secret: when that phase began, s since 1970.
+/// Annotation of the CA Secret: the start of the phase, in Unix seconds.
 pub(super) const SINCE: &str = "quorate.dev/ca-phase-since";
-/// Annotation of the authority's Secret: how long those are given who cannot be asked, s.
+/// Annotation of the CA Secret: the seconds that applications get to follow each rotation phase.
 pub(super) const GRACE: &str = "quorate.dev/ca-grace";
-/// Annotation of the authority's Secret: when it took the place of one that was gone, s since 1970.
+/// Annotation of the CA Secret: when this CA replaced a lost one, in Unix seconds.
 pub(super) const REPLACED: &str = "quorate.dev/ca-replaced";
-/// Annotation: the request by hand that this was made for.
+/// Annotation: the token of the manual rotation request that the content was issued for.
 pub(super) const TOKEN: &str = "quorate.dev/rotated-for";
 
 #[derive(Debug, Default)]
@@ -45,10 +45,10 @@ pub(in super::super) struct Secrets {
 
 #[derive(Debug, Default)]
 pub(super) struct Managed {
-    /// The Secrets, for their versions.
+    /// The live Secrets are kept because a write needs their resourceVersions.
     pub(super) authority_secret: Option<Secret>,
     pub(super) leaf_secret: Option<Secret>,
-    /// For applications; of clients only.
+    /// The credentials for applications. Only `Use::Client` has them.
     pub(super) credentials_secret: Option<Secret>,
     pub(super) current: Option<Authority>,
     pub(super) next: Option<Authority>,
@@ -60,7 +60,7 @@ pub(super) struct Managed {
 }
 
 impl Secrets {
-    /// Secrets of an earlier cluster of this name that have no owner since.
+    /// Returns the names of the Secrets that an earlier cluster of this name has orphaned.
     pub(in super::super) fn left(&self, names: &Names) -> Vec<String> {
         let secrets = self.managed.values().flat_map(|kept| {
             let authority = kept.authority_secret.iter().chain(&kept.leaf_secret);
@@ -71,12 +71,12 @@ impl Secrets {
     }
 }
 
-/// What somebody else keeps for one use.
+/// The peer or client certificates that the user or cert-manager provides.
 #[derive(Debug)]
 pub(in super::super) struct Delivered {
     pub(super) name: String,
     pub(super) secret: Option<Secret>,
-    /// Where the authority has a Secret of its own.
+    /// The name and content of the CA's Secret, if that is a separate one.
     pub(super) ca: Option<(String, Option<Secret>)>,
 }
 
@@ -90,7 +90,7 @@ impl Delivered {
     }
 }
 
-/// One entry of a Secret; `None` when it is not there or empty.
+/// Returns one entry of a Secret, or `None` if it is missing or empty.
 pub(super) fn entry<'a>(secret: Option<&'a Secret>, key: &str) -> Option<&'a [u8]> {
     let bytes = &secret?.data.as_ref()?.get(key)?.0;
     (!bytes.is_empty()).then_some(bytes)
@@ -244,7 +244,7 @@ impl Managed {
         })
     }
 
-    /// Certificates of the authorities that are to be trusted, in PEM form.
+    /// Returns the certificates of the selected CAs, in PEM form.
     pub(super) fn bundle(&self, current: bool, next: bool) -> String {
         let wanted = [(&self.current, current), (&self.next, next)];
         let authorities = wanted.into_iter().filter(|(_, wanted)| *wanted);
@@ -253,7 +253,7 @@ impl Managed {
         pems.collect::<Vec<_>>().concat()
     }
 
-    /// The authority whose leaves everybody trusts in this phase.
+    /// Returns the CA that signs in this phase, which is one that all members trust.
     pub(super) fn signer(&self) -> Option<&Authority> {
         match self.phase {
             Phase::Stable | Phase::TrustBoth => self.current.as_ref(),
@@ -262,7 +262,7 @@ impl Managed {
     }
 }
 
-/// Digest of certificates in PEM form, as members report it; empty when there are none.
+/// Returns the digest of PEM certificates as members report it, or an empty string without any.
 pub(super) fn digest(pem: &[u8]) -> String {
     let found = files::certificates(super::BUNDLE, pem);
     found.map_or_else(

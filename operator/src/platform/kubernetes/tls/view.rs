@@ -22,28 +22,28 @@ use crate::ids::Slot;
 use crate::observed::{NodeView, PortCertificate, Seen};
 use crate::platform::kubernetes::names::Names;
 
-/// How long applications are given in each phase of a change of their authority, s.
+/// The default time that applications get in each phase of a client CA rotation, in seconds.
 pub(super) const CLIENT_GRACE_S: i64 = 86_400;
 
 pub(in super::super) struct Around<'a> {
     pub names: &'a Names,
-    /// What members may have in force.
+    /// The TLS spec that members can safely use now.
     pub spec: &'a TlsSpec,
-    /// Why that is not what is asked for.
+    /// Why `spec` differs from the desired TLS spec, if it does.
     pub kept: Option<&'a Problem>,
     pub asked: Option<&'a Asked>,
-    /// Slots in which a member lives or should live.
+    /// The slots that have a pod or a last known member.
     pub slots: BTreeSet<Slot>,
     pub nodes: &'a BTreeMap<Slot, Seen<NodeView>>,
     pub pods: &'a BTreeMap<Slot, Pod>,
     pub now_s: i64,
 }
 
-/// Every use that is to be encrypted.
+/// Returns the planner's view of each use that has TLS enabled.
 pub(in super::super) fn view(secrets: &Secrets, around: &Around) -> BTreeMap<Use, UseView> {
     let mut uses: BTreeMap<Use, UseView> = BTreeMap::new();
     for (of, kept) in &secrets.managed {
-        // The operator's own certificates reach peers only where nobody provides others.
+        // The peer port uses the operator's certificates only if no others are provided.
         let ports: &[&str] = match of {
             Use::Peer if around.spec.peer.mode == TlsMode::OperatorManaged => &["peer", "admin"],
             Use::Peer => &["admin"],
@@ -68,7 +68,7 @@ pub(in super::super) fn view(secrets: &Secrets, around: &Around) -> BTreeMap<Use
         let port = of.label();
         let in_the_clear = |slot: &&Slot| match around.nodes.get(slot).and_then(Seen::known) {
             Some(node) => !node.certificates.contains_key(port),
-            // Slow to answer us, it may serve others: as its pod was told.
+            // A node that does not respond may still serve others, so rely on its pod's spec.
             None => {
                 let pod = around.pods.get(slot).and_then(|pod| pod.spec.as_ref());
                 pod.is_some_and(|pod| Source::of_pod(pod, port).is_none())
@@ -106,7 +106,7 @@ fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
     let mut bundle = entry(secret, BUNDLE).map(digest).unwrap_or_default();
     let mut leaf = leaf(kept, holder(of), around);
     if of == Use::Client {
-        // What applications are given belongs to it: written first, and again until it fits.
+        // The applications' Secret must match too. Otherwise, the step is due again.
         let credentials = kept.credentials_secret.as_ref();
         if entry(credentials, BUNDLE).map(digest).unwrap_or_default() != bundle {
             bundle = String::new();
@@ -164,7 +164,8 @@ fn request(kept: &Managed, asked: Option<&Asked>) -> Option<Request> {
     asked?.pending(annotation(leaf, TOKEN), annotation(authority, TOKEN))
 }
 
-/// Applications go on with what an authority gave them that is gone, and are refused.
+/// Returns a warning, for a limited time, that the client CA was lost and replaced. Applications
+/// that still use certificates from the old CA are rejected.
 fn replaced(kept: &Managed, of: Use, around: &Around) -> Option<String> {
     let text = annotation(kept.authority_secret.as_ref(), REPLACED)?;
     let since_s = text.parse::<i64>().ok()?;
@@ -180,7 +181,7 @@ fn replaced(kept: &Managed, of: Use, around: &Around) -> Option<String> {
     })
 }
 
-/// Who holds the leaf that members are given.
+/// Returns the holder of the leaf certificate that members get for this use.
 pub(super) const fn holder(of: Use) -> Holder {
     match of {
         Use::Peer => Holder::Member,
@@ -188,8 +189,7 @@ pub(super) const fn holder(of: Use) -> Holder {
     }
 }
 
-/// The leaf in the Secret of the members; one that cannot be read, or whose key is not there, is
-/// none.
+/// Describes the members' leaf certificate. Returns `None` if it is unreadable or lacks its key.
 fn leaf(kept: &Managed, holder: Holder, around: &Around) -> Option<LeafFacts> {
     let leaf = parse(kept.leaf_secret.as_ref())?;
     let named = |name: &String| {
@@ -209,7 +209,7 @@ fn leaf(kept: &Managed, holder: Holder, around: &Around) -> Option<LeafFacts> {
     })
 }
 
-/// What the leaf of a Secret says, if its key is its own.
+/// Parses the leaf certificate of a Secret. Returns `None` unless the private key matches it.
 pub(super) fn parse(secret: Option<&k8s_openapi::api::core::v1::Secret>) -> Option<Certificate> {
     let chain = files::certificates(LEAF, entry(secret, LEAF)?).ok()?;
     let key = files::private_key(KEY, entry(secret, KEY)?).ok()?;
@@ -218,8 +218,8 @@ pub(super) fn parse(secret: Option<&k8s_openapi::api::core::v1::Secret>) -> Opti
     Some(leaf)
 }
 
-/// What members report of these ports. `bundle` stands in for what a port that asks nobody for
-/// certificates cannot report.
+/// Returns the certificates that members report for these ports. A port without client
+/// authentication reports no CA bundle, so `bundle` is assumed for it.
 fn reports(ports: &[&str], (of, bundle): (Use, &str), around: &Around) -> Vec<MemberFacts> {
     let blind = of == Use::Client && around.spec.client.client_auth == ClientAuth::None;
     let report = |slot: &Slot| {
@@ -228,7 +228,7 @@ fn reports(ports: &[&str], (of, bundle): (Use, &str), around: &Around) -> Vec<Me
             .iter()
             .filter_map(|port| node.certificates.get(*port))
             .collect();
-        // A port in the clear, and two that differ, report nothing that could be awaited.
+        // The value is empty if a port is plaintext or two ports differ, so it confirms nothing.
         let one = |of: fn(&PortCertificate) -> &String| {
             let first = seen
                 .first()

@@ -19,7 +19,7 @@ use std::process::Child;
 use rustix::process::{Pid, Signal};
 use serde::{Deserialize, Serialize};
 
-/// One process for all time: its number, when it began, and in which boot of the machine.
+/// The unique identity of a process: its PID, its start time and the machine's boot ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Process {
@@ -30,7 +30,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// The process that has this number now; `None` when there is none or it has ended already.
+    /// Returns the process that currently has this PID, or `None` if none is running.
     pub fn of_pid(pid: u32) -> Option<Process> {
         table::start_time(pid).map(|start_ticks| Process {
             pid,
@@ -39,7 +39,7 @@ impl Process {
         })
     }
 
-    /// Identifies a child. If it has already exited, the result never runs.
+    /// Identifies a child. If it has already exited, `runs` is always false for the result.
     pub fn of_child(child: &mut Child) -> io::Result<Process> {
         match Process::of_pid(child.id()) {
             Some(process) => Ok(process),
@@ -52,13 +52,13 @@ impl Process {
         }
     }
 
-    /// Whether it still runs. A process that waits to be collected by its parent does not.
+    /// Returns whether the process is still running. A zombie is not.
     pub fn runs(&self) -> bool {
         Process::of_pid(self.pid).as_ref() == Some(self)
     }
 
-    /// Sends a signal to this process and to no other, even if its number is in use again. That it
-    /// has ended is success.
+    /// Sends a signal to this process, but never to another that has reused its PID. It is not an
+    /// error if the process has exited.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else {
             return Ok(());
@@ -69,8 +69,7 @@ impl Process {
         }
     }
 
-    /// The running process, other than ourselves, that has these words in a row on its command
-    /// line.
+    /// Finds a running process, other than this one, that has these consecutive arguments.
     pub fn with_arguments(words: &[&OsStr]) -> Option<Process> {
         let mut lines = table::command_lines();
         lines.retain(|(pid, line)| {
@@ -87,7 +86,7 @@ mod tests {
     use std::os::unix::process::ExitStatusExt as _;
     use std::process::{Command, Stdio};
 
-    /// A process that ends with the test, whatever becomes of the test.
+    /// Kills the process when the test ends, even after a panic.
     struct Guard(Child);
 
     impl Drop for Guard {
@@ -130,7 +129,7 @@ mod tests {
         assert!(portable::start_time(id).is_some_and(|start| start > 0));
         portable::signal(pid, Signal::TERM, || false).unwrap();
         portable::signal(pid, Signal::KILL, || true).unwrap();
-        // The child is not collected yet, so this loop ends only if a zombie counts as exited.
+        // The child is not reaped yet, so this loop ends only if a zombie counts as exited.
         while portable::start_time(id).is_some() {
             std::thread::yield_now();
         }

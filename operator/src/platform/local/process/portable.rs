@@ -14,7 +14,7 @@ pub fn start_time(pid: u32) -> Option<u64> {
     (process.status() != ProcessStatus::Zombie).then(|| process.start_time())
 }
 
-/// The start time is absolute, so it already differs between boots.
+/// Returns an empty ID, because the start time is absolute and so already differs between boots.
 pub fn boot_id() -> String {
     String::new()
 }
