@@ -10,10 +10,10 @@ use prometheus::IntCounterVec;
 use crate::platform::io::now;
 use crate::platform::kubernetes::Clock;
 
-/// What stands for the status when no answer came.
+/// The `code` label of a request that got no response.
 const NO_ANSWER: &str = "none";
 
-/// The same client, whose calls are counted by verb and status and set the clock.
+/// Wraps a client so that it counts requests by verb and status code, and updates `clock`.
 pub(super) fn counted(client: Client, calls: IntCounterVec, clock: Clock) -> Client {
     let namespace = client.default_namespace().to_owned();
     let service = tower::service_fn(move |request: Request<Body>| {
@@ -39,7 +39,7 @@ pub(super) fn counted(client: Client, calls: IntCounterVec, clock: Clock) -> Cli
     Client::new(service, namespace)
 }
 
-/// The verb as rights name it.
+/// Returns the RBAC verb of a request.
 fn verb(method: &Method, path: &str, query: Option<&str>) -> &'static str {
     let watches = query
         .unwrap_or_default()

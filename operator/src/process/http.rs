@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::metrics::Metrics;
 
-/// A loop that has not gone round for this long hangs.
+/// The main loop counts as hung if it has not iterated for this long.
 const HUNG: Duration = Duration::from_secs(90);
 const BACKLOG: i32 = 128;
 
@@ -31,10 +31,10 @@ pub struct Shared {
     pub waiting_for: Option<String>,
 }
 
-/// Shared between the loop and the pages. It is never held while anything is awaited.
+/// State shared by the main loop and the HTTP handlers. The lock is never held across an `await`.
 pub type Board = Arc<Mutex<Shared>>;
 
-/// Looks at the board, or writes to it.
+/// Runs `act` on the shared state while holding its lock.
 pub fn on<T>(board: &Board, act: impl FnOnce(&mut Shared) -> T) -> T {
     act(&mut board.lock().unwrap_or_else(PoisonError::into_inner))
 }

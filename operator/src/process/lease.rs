@@ -17,9 +17,9 @@ use crate::platform::io::now;
 /// A holder that has not renewed for this long has lost the lease.
 const DURATION: Duration = Duration::from_secs(15);
 const RENEW: Duration = Duration::from_secs(4);
-/// A holder that could not renew for this long stops, well before another may begin.
+/// A holder that cannot renew for this long stops, well before another can acquire the Lease.
 const GIVE_UP: Duration = Duration::from_secs(10);
-/// Between attempts.
+/// The delay between attempts.
 const RETRY: Duration = Duration::from_secs(2);
 const ATTEMPT: Duration = Duration::from_secs(5);
 
@@ -29,12 +29,12 @@ pub struct Elector {
     namespace: String,
     name: String,
     identity: String,
-    /// What another holder last wrote, and when we first saw it.
+    /// The Lease spec that another holder last wrote, and when this process first saw it.
     seen: Option<(LeaseSpec, Instant)>,
 }
 
 impl Elector {
-    /// For the Lease of that name; `identity` is this process and no other.
+    /// Creates an elector for the named Lease. `identity` must be unique to this process.
     pub fn new(client: Client, namespace: &str, name: &str, identity: String) -> Elector {
         Elector {
             leases: Api::namespaced(client, namespace),
@@ -45,7 +45,7 @@ impl Elector {
         }
     }
 
-    /// Waits until the Lease is ours, and returns how often it has changed hands.
+    /// Waits until this process holds the Lease, and returns its number of transitions.
     pub async fn acquire(&mut self) -> i32 {
         loop {
             match self.attempt().await {
@@ -59,7 +59,7 @@ impl Elector {
         }
     }
 
-    /// Keeps the Lease; returns when it is lost, and says why.
+    /// Renews the Lease until it is lost, and then returns the reason.
     pub async fn keep(&mut self) -> String {
         let mut renewed = Instant::now();
         loop {
@@ -81,7 +81,7 @@ impl Elector {
         }
     }
 
-    /// Gives the Lease back, so that the next operator need not wait.
+    /// Releases the Lease, so that the next operator need not wait.
     pub async fn release(&mut self) {
         let give = async {
             let lease = self.leases.get_opt(&self.name).await.ok().flatten()?;
@@ -98,7 +98,7 @@ impl Elector {
         let _ = timeout(ATTEMPT, give).await;
     }
 
-    /// Takes or renews the Lease if that may be; `None` while it is another's.
+    /// Tries to acquire or renew the Lease. Returns `None` if another operator holds it.
     async fn attempt(&mut self) -> Result<Option<i32>, String> {
         match timeout(ATTEMPT, self.once()).await {
             Ok(outcome) => outcome.map_err(|error| error.to_string()),
@@ -125,7 +125,7 @@ impl Elector {
         self.replace(lease, spec).await
     }
 
-    /// The same record was seen for a whole duration, by our own clock.
+    /// Returns whether the Lease has been unchanged for `DURATION`, by the local clock.
     fn has_expired(&mut self, spec: &LeaseSpec) -> bool {
         match &self.seen {
             Some((seen, since)) if seen == spec => since.elapsed() >= DURATION,
@@ -170,7 +170,7 @@ impl Elector {
     }
 }
 
-/// A write that lost against another is no fault: it is another's Lease now.
+/// Interprets a Lease write. A conflict is not an error: it means that another operator won.
 fn settled(written: Result<Lease, kube::Error>) -> Result<Option<i32>, kube::Error> {
     match written {
         Ok(lease) => Ok(Some(

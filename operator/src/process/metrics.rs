@@ -19,7 +19,7 @@ use crate::ids::{MemberId, UnixMs};
 use crate::plan::Plan;
 use crate::record::Operation;
 
-/// Bounds of the duration of a pass, in seconds.
+/// The histogram buckets for the duration of a pass, in seconds.
 const BUCKETS: [f64; 9] = [0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 15.0];
 
 pub struct Metrics {
@@ -36,7 +36,7 @@ pub struct Metrics {
     pub watch_errors: IntCounter,
     clusters: BTreeMap<&'static str, GaugeVec>,
     leader_changes: IntCounterVec,
-    /// What a cluster was last shown with, so that it can be taken back.
+    /// The series last exported for each cluster, so that stale ones can be removed.
     shown: BTreeMap<Key, Shown>,
     keyspace_status: GaugeVec,
     /// The reason that each keyspace has a series for.
@@ -45,12 +45,12 @@ pub struct Metrics {
 
 #[derive(Default)]
 struct Shown {
-    /// Family and labels beside the cluster's name.
+    /// The family of each series, and its labels other than the namespace and the cluster.
     series: Vec<(&'static str, Vec<String>)>,
     leader: Option<MemberId>,
 }
 
-/// A family: its name without the prefix, its labels, what it says.
+/// A metric family: its name without the prefix, its labels and its help text.
 type Family = (&'static str, &'static [&'static str], &'static str);
 
 const RECONCILES: Family = (
@@ -109,7 +109,7 @@ const KEYSPACE_STATUS: Family = (
     &["namespace", "keyspace", "reason"],
     "1 for the current reason of the condition Ready of each KvKeyspace.",
 );
-/// Families that every cluster has exactly one series of; the label is its name.
+/// Families that have exactly one series for each cluster.
 const PLAIN: [Family; 5] = [
     ("members_desired", &[], "Desired number of voting members."),
     ("members", &[], "Voting members."),
@@ -123,8 +123,8 @@ const PLAIN: [Family; 5] = [
 ];
 /// The only family about a cluster whose name lacks `cluster_`.
 const BACKUP_VERIFIED: &str = "backup_verified_timestamp_seconds";
-/// Families that a cluster has series of when there is something to say. What could not be looked
-/// at is neither well nor ill, and has none (H66).
+/// Families whose series exist only while their value is known. A state that could not be observed
+/// has no series, so that it appears neither healthy nor unhealthy (H66).
 const MORE: [Family; 8] = [
     (
         BACKUP_VERIFIED,
@@ -184,7 +184,7 @@ fn gauge(registry: &Registry, family: &Family) -> Result<IntGauge, prometheus::E
     Ok(gauge)
 }
 
-/// Labels and help of a family about a cluster.
+/// Returns the full name, labels and help text of a per-cluster family.
 fn of_cluster((name, labels, help): &Family) -> (String, Vec<&'static str>, &'static str) {
     let labels = [&["namespace", "cluster"][..], labels].concat();
     let scope = if *name == BACKUP_VERIFIED {
@@ -241,7 +241,7 @@ impl Metrics {
         self.errors.with_label_values(&[category]).inc();
     }
 
-    /// What was decided, and whether its step succeeded.
+    /// Counts the step of a plan with its outcome, and the plan's refusals.
     pub fn plan(&self, plan: &Plan, failed: bool) {
         if let Some(step) = &plan.step {
             self.step(step.name(), failed);
@@ -283,12 +283,12 @@ impl Metrics {
                 .into_iter()
                 .chain(more)
                 .collect();
-            // It may never have been shown.
+            // The series may not exist.
             let _ = family.remove_label_values(&labels);
         }
     }
 
-    /// A cluster as its status says.
+    /// Updates the series of a cluster from its status.
     pub fn cluster(&mut self, key: &Key, desired: i32, status: &KvClusterStatus, now: UnixMs) {
         for ((name, _, _), value) in PLAIN.iter().zip(plain_values(desired, status)) {
             self.set(name, key, &[], value);
@@ -353,7 +353,7 @@ fn plain_values(desired: i32, status: &KvClusterStatus) -> [f64; 5] {
     ]
 }
 
-/// What is 1 or 0 when it is known, and otherwise nothing.
+/// Returns the boolean gauges, with `None` for those whose value is unknown.
 fn answers(status: &KvClusterStatus) -> [(&'static str, Option<bool>); 4] {
     let told = |text: &str| match text {
         "True" => Some(true),
@@ -371,7 +371,7 @@ fn answers(status: &KvClusterStatus) -> [(&'static str, Option<bool>); 4] {
     ]
 }
 
-/// The series of [`MORE`]: family, labels beside the cluster's name, value.
+/// Returns the series of [`MORE`], each with its family, its additional labels and its value.
 fn more_series(status: &KvClusterStatus, now: UnixMs) -> Vec<(&'static str, Vec<String>, f64)> {
     let conditions = status.conditions.iter().map(|condition| {
         let labels = [&condition.type_, &condition.status, &condition.reason];

@@ -42,33 +42,33 @@ use self::worker::{Tools, Worker};
 use crate::platform::kubernetes::{Clock, FIELD_MANAGER, connect};
 use crate::validate::SettingsCheck;
 
-/// How long running passes may take to end when the operator is to stop.
+/// How long a shutdown waits for running passes.
 const STOP_GRACE: Duration = Duration::from_secs(20);
-/// How often the loop goes round when nothing happens.
+/// The maximum interval between iterations of the main loop.
 const BEAT: Duration = Duration::from_secs(5);
 
-/// How an operator runs.
+/// The configuration of an operator process.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Namespaces whose clusters are looked after; none: all.
+    /// The namespaces to manage. An empty list means all namespaces.
     pub namespaces: Vec<String>,
-    /// Which clusters, by labels.
+    /// A label selector that limits the managed resources.
     pub selector: Option<String>,
-    /// Where the pages are.
+    /// The address of the health and metrics endpoints.
     pub listen: SocketAddr,
-    /// The Lease to hold while working; `None`: none.
+    /// The Lease for leader election, or `None` to run without one.
     pub lease: Option<LeaseName>,
-    /// Who this process is, in the Lease and in events.
+    /// The name of this process in the Lease and in events.
     pub identity: String,
-    /// The most passes at the same time.
+    /// The maximum number of concurrent passes.
     pub concurrency: usize,
     /// The DNS domain for clusters that name none.
     pub cluster_domain: Option<String>,
-    /// How the members' program judges settings.
+    /// The function that validates settings as the members' binary does.
     pub check: SettingsCheck,
 }
 
-/// Where the Lease is.
+/// The location of the leader election Lease.
 #[derive(Clone, Debug)]
 pub struct LeaseName {
     /// Its namespace.
@@ -77,12 +77,12 @@ pub struct LeaseName {
     pub name: String,
 }
 
-/// Runs the operator on Kubernetes until `stop`, with the access of the pod's service account, or
-/// of KUBECONFIG.
+/// Runs the operator on Kubernetes until `stop` completes. It authenticates with the pod's service
+/// account or with `KUBECONFIG`.
 ///
 /// # Errors
-/// What makes it impossible to work, in words: no access to an API server, the address is taken, or
-/// the Lease was lost.
+/// Returns a message if no API server is accessible, the listen address is in use, or the Lease is
+/// lost.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), String> {
     let client = connect().await?;
     let metrics =
@@ -110,7 +110,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(
     served.map_err(|error| format!("the HTTP server on {} failed: {error}", settings.listen))
 }
 
-/// Waits for the Lease, works while it is held, gives it back.
+/// Acquires the Lease, runs the main loop while holding it, and then releases it.
 async fn lead(
     (client, clock): (Client, Clock),
     settings: &Settings,
@@ -144,7 +144,7 @@ async fn lead(
     ended
 }
 
-/// While waiting for the Lease: the loop goes round, and the operator is ready to take over.
+/// Reports the operator as healthy and ready while it waits for the Lease.
 async fn beat(board: &Board) {
     loop {
         on(board, |shared| {
@@ -155,7 +155,7 @@ async fn beat(board: &Board) {
     }
 }
 
-/// The loop: signs in, passes out.
+/// Runs the main loop, which queues watch events and starts the passes that are due.
 async fn work(
     (client, clock): (Client, Clock),
     settings: &Settings,
@@ -234,10 +234,10 @@ fn take_in(
     let now = Instant::now();
     match sign {
         Sign::Changed(key) => queue.touch(key, now),
-        // What belongs to a cluster that is not ours wakes nobody.
+        // Objects of a cluster that this operator does not manage trigger no pass.
         Sign::Part(key) if queue.contains(&key) => queue.touch(key, now),
         Sign::Part(_) | Sign::Owned(_) | Sign::Cluster(_) => {}
-        // It may only have lost the label: then it must not be looked at again.
+        // The cluster may still exist and only no longer match the selector, so run no more passes.
         Sign::Left(key) if settings.selector.is_some() => {
             queue.drop_key(&key);
             idle.remove(&key);
@@ -252,7 +252,7 @@ fn take_in(
     }
 }
 
-/// Spreads what would otherwise come at the same moment.
+/// Returns a random number that spreads out passes that would otherwise be due together.
 fn jitter() -> u8 {
     uuid::Uuid::new_v4().into_bytes()[15]
 }

@@ -13,19 +13,19 @@ use tokio::time::Instant;
 
 use crate::plan::Requeue;
 
-/// Between the first sign of a change and the pass, so that signs that come together cost one pass.
+/// The delay from the first watch event to the pass, so that a burst of events causes one pass.
 const SETTLE: Duration = Duration::from_millis(50);
-/// After a first look that found something to wait for; doubles while nothing else happens.
+/// The first delay after a pass that has to wait. It doubles with each consecutive such pass.
 const SOON: Duration = Duration::from_millis(250);
-/// The longest such pause.
+/// The upper limit of the `SOON` delay.
 const SOON_MAX: Duration = Duration::from_secs(5);
-/// While a refusal stands.
+/// The delay while a change is being rejected.
 const REFUSED: Duration = Duration::from_secs(15);
-/// When nothing is to be done.
+/// The delay when there is nothing to do.
 const IDLE: Duration = Duration::from_secs(60);
-/// After a pass that failed; doubles with each in a row.
+/// The first delay after a failed pass. It doubles with each consecutive failure.
 const FAILED: Duration = Duration::from_secs(1);
-/// The longest such pause.
+/// The upper limit of the `FAILED` delay.
 const FAILED_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,7 +43,7 @@ impl fmt::Display for Key {
 /// How a pass ended, as far as the queue is concerned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ended {
-    /// When the plan wants another look.
+    /// The pass completed, and specifies when the next one is due.
     Again(Requeue),
     Failed,
     Gone,
@@ -55,9 +55,9 @@ struct Entry {
     running: bool,
     /// A change was seen while a pass ran.
     touched: bool,
-    /// It is to be dropped when its pass ends.
+    /// The entry must be removed when its running pass ends.
     dropped: bool,
-    /// Looks in a row that found something to wait for, or passes in a row that failed.
+    /// The number of consecutive passes that repeated the previous outcome. It drives the backoff.
     streak: u32,
     last: Option<Ended>,
 }
@@ -78,7 +78,7 @@ impl Queue {
         }
     }
 
-    /// A cluster, or something of it, has changed.
+    /// Schedules a pass, because a cluster or one of its objects has changed.
     pub fn touch(&mut self, key: Key, now: Instant) {
         let due = now + SETTLE;
         let entry = self.entries.entry(key).or_insert(Entry {
@@ -93,7 +93,7 @@ impl Queue {
         if entry.running {
             entry.touched = true;
         } else if entry.last != Some(Ended::Failed) {
-            // Who fails is not hurried by the traces of its own failures.
+            // Events do not shorten the backoff, because the failed pass may have caused them.
             entry.due = entry.due.min(due);
         }
     }
@@ -111,7 +111,7 @@ impl Queue {
         self.entries.get(key).is_some_and(|entry| !entry.dropped)
     }
 
-    /// The cluster is nobody's business of ours any more.
+    /// Removes a cluster that this operator no longer manages, after any running pass has ended.
     pub fn drop_key(&mut self, key: &Key) {
         match self.entries.get_mut(key) {
             Some(entry) if entry.running => entry.dropped = true,
@@ -119,8 +119,8 @@ impl Queue {
         }
     }
 
-    /// The cluster that has been due longest, if a pass may begin. Its pass is to be ended by
-    /// [`Queue::end`].
+    /// Returns the cluster that has been due longest, if a pass can start. The caller must call
+    /// [`Queue::end`] after that pass.
     pub fn take(&mut self, now: Instant) -> Option<Key> {
         if self.running >= self.running_max {
             return None;
@@ -136,7 +136,7 @@ impl Queue {
         Some(key.clone())
     }
 
-    /// A pass has ended. `jitter` is a number from 0 to 255 that spreads pauses.
+    /// Ends a pass and schedules the next. `jitter` lengthens the delay by up to a quarter.
     pub fn end(&mut self, key: &Key, ended: Ended, jitter: u8, now: Instant) {
         let Some(entry) = self.entries.get_mut(key).filter(|entry| entry.running) else {
             return;
@@ -169,7 +169,8 @@ impl Queue {
         }
     }
 
-    /// When the next pass may begin; `None` while none may, or there is no cluster.
+    /// Returns when the next pass is due, or `None` if none waits or the concurrency limit is
+    /// reached.
     pub fn next(&self) -> Option<Instant> {
         if self.running >= self.running_max {
             return None;
@@ -178,7 +179,7 @@ impl Queue {
         waiting.map(|entry| entry.due).min()
     }
 
-    /// Clusters that are due and wait for their turn.
+    /// Returns the number of clusters whose pass is due but has not started.
     pub fn depth(&self, now: Instant) -> usize {
         let due = |entry: &&Entry| !entry.running && entry.due <= now;
         self.entries.values().filter(due).count()
@@ -200,7 +201,7 @@ mod tests {
         }
     }
 
-    /// Any moment: the tests count from it.
+    /// Returns an arbitrary instant for the tests to count from.
     fn start() -> Instant {
         #[expect(
             clippy::disallowed_methods,
@@ -258,7 +259,7 @@ mod tests {
         assert_eq!(queue.next(), Some(now + SETTLE));
         assert!(queue.take(now + SETTLE).is_some());
         queue.touch(key("a"), now);
-        // It was deleted and made again while the pass found nothing.
+        // The cluster was recreated while the pass found it missing.
         queue.end(&key("a"), Ended::Gone, 0, now);
         assert!(queue.next().is_some());
     }

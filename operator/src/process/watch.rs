@@ -24,24 +24,25 @@ use crate::platform::kubernetes::{LABEL_CLUSTER, LABEL_KEYSPACE};
 pub enum Sign {
     /// A resource exists, or has changed.
     Changed(Key),
-    /// Something of a cluster has changed.
+    /// An object of a cluster has changed.
     Part(Key),
     /// An object of a keyspace has changed.
     Owned(Key),
     /// A cluster has changed, in the watches for keyspaces.
     Cluster(Key),
-    /// A cluster is gone, or is not selected any more.
+    /// A resource was deleted, or no longer matches the selector.
     Left(Key),
-    /// All clusters of one watch have been named: the API server answers and knows the resource.
+    /// A watch has completed its initial list, so the API server responds and serves the resource.
     Listed,
-    /// A watch failed; it is begun again.
+    /// A watch has failed and is being restarted.
     Failed(String),
 }
 
 /// All watches of one namespace, or of all.
 pub type Signs = SelectAll<BoxStream<'static, Sign>>;
 
-/// The watches. `selector` limits the clusters; what belongs to others is for the caller to ignore.
+/// Starts the watches for clusters. `selector` filters only the KvClusters, so the caller must
+/// ignore the objects of other clusters.
 pub fn signs(client: &Client, namespaces: &[String], selector: Option<&str>) -> Signs {
     let mut signs = SelectAll::new();
     for scope in scopes(namespaces) {
@@ -150,7 +151,7 @@ where
     signs.boxed()
 }
 
-/// What of an object's metadata is for us to act on.
+/// Returns a string of the metadata fields whose change triggers a pass.
 fn fingerprint(meta: &ObjectMeta) -> String {
     format!(
         "{:?} {:?} {:?} {:?} {:?} {:?}",
@@ -163,7 +164,7 @@ fn fingerprint(meta: &ObjectMeta) -> String {
     )
 }
 
-/// The objects of a cluster or of a keyspace carry its name in a label.
+/// Watches the objects of clusters or keyspaces, which have their owner's name in `label`.
 fn parts<K>(
     api: Api<PartialObjectMeta<K>>,
     label: &'static str,
@@ -213,7 +214,7 @@ mod tests {
 
     use super::*;
 
-    /// An API server with two clusters, one of which nobody can decode.
+    /// Returns a client of a mock API server with two clusters, one of which cannot be decoded.
     fn client() -> Client {
         let service = tower::service_fn(|request: http::Request<kube::client::Body>| async move {
             let cluster = |name: &str, replicas| {

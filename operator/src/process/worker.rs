@@ -21,11 +21,11 @@ use crate::platform::kubernetes::{Clock, Error, Kubernetes};
 use crate::reconcile::{Memory, Pass, reconcile};
 use crate::validate::SettingsCheck;
 
-/// The longest a pass may take. What it was doing has an unknown outcome then, as after a crash.
+/// The timeout of a pass. If it expires, the outcome of the step is unknown, as after a crash.
 pub(super) const PASS_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest an event may take.
+/// The timeout for publishing an event.
 pub(super) const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest note of an event, in bytes: the API allows no more, and refuses the event otherwise.
+/// The maximum length of an event's note, in bytes. The API server rejects a longer one.
 const NOTE_BYTES_MAX: usize = 1_024;
 
 /// What the workers of a process share.
@@ -43,10 +43,10 @@ pub(super) struct Worker {
     key: Key,
     platform: Kubernetes,
     memory: Memory,
-    /// What was logged last as awaited, so that it is logged once.
+    /// The last logged reason for waiting, which is kept so that it is logged only once.
     awaited: String,
-    /// By reason and slot: the note that was said last, and who counts how often. Events are merged
-    /// whatever their notes say, so that another note needs another recorder.
+    /// The last note and its recorder, by reason and slot. A recorder merges repeated events even
+    /// if their notes differ, so a new note needs a new recorder.
     said: BTreeMap<(&'static str, Option<Slot>), (String, Recorder)>,
 }
 
@@ -78,7 +78,7 @@ impl Worker {
             }
             Ok(Some(pass)) => ("ok", Ended::Again(pass.requeue())),
             Ok(None) => ("gone", Ended::Gone),
-            // Somebody else has written: look again at once, not as after a failure.
+            // Another client has written the object, so retry soon without the failure backoff.
             Err(Error::Conflict(_)) => ("conflict", Ended::Again(crate::plan::Requeue::Soon)),
             Err(_) => ("failed", Ended::Failed),
         };
@@ -161,7 +161,7 @@ impl Worker {
         self.platform.brief(&pass.status).await;
     }
 
-    /// An event that cannot be written is logged: it is for people, and nothing depends on it.
+    /// Publishes an event. A failure is only logged, because events are informational.
     async fn say(&mut self, tools: &Tools, cluster: &KvCluster, said: Said) {
         let secondary = said.slot.map(|slot| ObjectReference {
             api_version: Some("v1".to_owned()),
@@ -204,13 +204,13 @@ impl Worker {
     }
 }
 
-/// A note as the API takes it. It may quote a user's words, in any alphabet.
+/// Truncates a note to the API's limit. It may quote user input, so it cuts between characters.
 pub(super) fn noted(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(NOTE_BYTES_MAX));
     text
 }
 
-/// A step as a log line shows it; an intent in one word.
+/// Formats a step for the log. An intent is shortened to its kind and ordinal.
 fn brief(step: &Step) -> String {
     match step {
         Step::WriteIntent(operation) => {
