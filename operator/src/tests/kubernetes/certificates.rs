@@ -52,7 +52,7 @@ fn no(reason: &str) -> (String, String) {
     ("False".to_owned(), reason.to_owned())
 }
 
-/// The operator of a cluster that has come to serve with this encryption.
+/// Creates a cluster with this TLS spec, and returns its operator once it has converged.
 async fn serving_with<'a>(around: &'a Around, replicas: u32, tls: &Value) -> Operator<'a> {
     apply_cluster_with(around, replicas, tls);
     let mut operator = Operator::new(around);
@@ -60,7 +60,7 @@ async fn serving_with<'a>(around: &'a Around, replicas: u32, tls: &Value) -> Ope
     operator
 }
 
-/// Passes until the condition says so.
+/// Runs passes until `TLSReady` has the wanted status and reason.
 async fn until(operator: &mut Operator<'_>, around: &Around, wanted: (String, String)) {
     for _ in 0..100 {
         operator.pass().await;
@@ -164,7 +164,7 @@ async fn client_secrets_follow_the_credentials_and_go_with_their_entry() {
     are_copies();
     operator.rests(3).await;
 
-    // It would replace the authority of peers by that of clients.
+    // This copy would overwrite the peer CA with the client CA.
     let clash = json!([{"name": "orders-peer-ca", "format": "Kamaji"}]);
     edit(&around, &json!({"spec": {"clientSecrets": clash}}));
     operator.pass().await;
@@ -250,7 +250,7 @@ async fn mistyped_rotation_request_is_reported_in_the_conditions() {
     assert_eq!(leaf(&around, "orders-peer-tls"), before);
 }
 
-/// A change of both authorities, to the end; the panics of the world say the rest.
+/// Runs a complete rotation of both CAs. The model panics if members ever reject each other.
 async fn change_authorities(operator: &mut Operator<'_>, around: &Around, token: u32) {
     let old = leaf(around, "orders-peer-tls").issuer;
     request(around, &format!("ca,token={token},grace=0s"));
@@ -273,7 +273,7 @@ async fn ca_rotation_has_three_phases_that_every_member_confirms() {
     let mut operator = serving_with(&around, 3, &managed()).await;
     let clients = leaf(&around, "orders-client-tls").issuer;
     change_authorities(&mut operator, &around, 1).await;
-    // The authority of clients follows by itself.
+    // The client CA is rotated by the same request.
     until(&mut operator, &around, yes("Ready")).await;
     let (port, theirs) = (
         leaf(&around, "orders-client-tls"),
@@ -324,7 +324,7 @@ async fn applications_get_a_grace_period_in_a_ca_rotation() {
     let before = leaf(&around, "orders-client-credentials").issuer;
     request(&around, "ca,token=1");
     operator.passes(60).await;
-    // Both are trusted, and nothing of the new one is shown yet.
+    // Both CAs are trusted, but the server certificate is still from the old one.
     let bundle = entry(&around.api.store(), "orders-client-credentials", "ca.crt");
     assert_eq!(
         files::certificates("ca.crt", &bundle).expect("PEM").len(),
@@ -403,14 +403,14 @@ fn client_tls(mode: &str, plaintext: &str) -> Value {
     json!({"spec": {"tls": {"client": {"mode": mode, "plaintext": plaintext}}}})
 }
 
-/// Whether some condition says so.
+/// Returns whether the message of any condition contains `text`.
 fn is_said(around: &Around, text: &str) -> bool {
     let conditions = status(around).conditions;
     conditions.iter().any(|row| row.message.contains(text))
 }
 
-/// Passes until nothing is to be done. Meanwhile every member serves clients without TLS, and from
-/// the moment on in which `TLSReady` says so, clients with TLS.
+/// Runs passes until the operator is idle. Asserts that every member serves plaintext clients
+/// throughout, and also TLS clients once `TLSReady` reports `Ready`.
 async fn changed_over(operator: &mut Operator<'_>, around: &Around) {
     for _ in 0..400 {
         let idle = operator.pass().await == Some(Requeue::Idle);
@@ -552,7 +552,7 @@ async fn lost_client_authority_is_reported_for_as_long_as_applications_may_need(
     until(&mut operator, &around, yes("Ready")).await;
 }
 
-/// A Secret as somebody else provides it, signed by an authority of theirs.
+/// Returns a user-provided Secret that is signed by an external CA.
 fn provided(name: &str, cluster: &str, life_s: i64, with_authority: bool) -> Value {
     let mut secret = signed(name, &their_authority(cluster), cluster, life_s);
     if !with_authority {
@@ -603,7 +603,7 @@ fn from_secret(name: &str) -> Value {
     json!({"peer": {"mode": "Secret", "secretName": name}, "client": {"mode": "Disabled"}})
 }
 
-/// The Secret that each pod has its certificates for peers from.
+/// Returns the name of each pod's peer certificate Secret.
 fn sources(around: &Around) -> Vec<String> {
     let pods = around.api.store().all("pods").into_values();
     let source = |pod: Value| {
@@ -615,7 +615,7 @@ fn sources(around: &Around) -> Vec<String> {
     pods.map(source).collect()
 }
 
-/// Members that refuse each other make the world panic (`wire::check`).
+/// The model panics if members reject each other (`wire::check`).
 #[tokio::test]
 async fn members_take_the_certificates_of_another_authority_once_all_trust_both() {
     let around = Around::new().await;
@@ -637,7 +637,7 @@ async fn members_take_the_certificates_of_another_authority_once_all_trust_both(
         said.contains("into ca.crt of Secret old and of Secret new"),
         "{said}"
     );
-    // Nothing else waits for it, and what begins meanwhile is one of them.
+    // The blocked switch delays no other work, and new pods use the old Secret.
     edit(
         &around,
         &json!({"spec": {"replicas": 4, "config": {"election-timeout": "2000"}}}),
@@ -680,7 +680,7 @@ async fn peers_change_between_issued_and_provided_certificates_only_asleep() {
         (from_secret("mine"), "orders-peer-tls", "mine"),
         (peers_only(), "mine", "orders-peer-tls"),
     ] {
-        // As a merge: what is not named stays.
+        // This is a merge patch, so `secretName` must be removed explicitly.
         let mut change = json!({"spec": {"tls": tls}});
         if after != "mine" {
             change["spec"]["tls"]["peer"]["secretName"] = Value::Null;
@@ -769,13 +769,13 @@ async fn provided_certificates_are_checked_before_members_use_them() {
     );
     operator.converged().await;
     until(&mut operator, &around, yes("Ready")).await;
-    // The admin port does not depend on it: its certificates are the operator's own.
+    // The admin port uses the operator's certificates, not the provided ones.
     let set = around.api.store().all("statefulsets")["orders"].to_string();
     assert!(
         set.contains("--admin-cert-allowed-cn=orders.data.operator"),
         "{set}"
     );
-    // What becomes unusable later is told, and nothing is stopped for it.
+    // A Secret that becomes unusable later is reported, but no pod is stopped.
     around.api.store().objects.remove(&path);
     operator.pass().await;
     assert_eq!(ready(&around), no("WaitingForIssuer"));
@@ -800,7 +800,7 @@ async fn cert_manager_is_asked_and_its_certificates_are_checked() {
     );
     assert_eq!(ready(&around), no("WaitingForIssuer"));
     assert_eq!(names(&around, "pods"), Vec::<String>::new());
-    // What cert-manager does.
+    // Simulate cert-manager issuing the certificate.
     let secret = certificate["spec"]["secretName"]
         .as_str()
         .expect("a Secret")
@@ -856,7 +856,7 @@ async fn cert_manager_gets_the_extra_names_and_its_unused_certificate_is_deleted
     assert_eq!(names(&around, "certificates"), Vec::<String>::new());
 }
 
-/// A cluster's life with encryption: bootstrapped, and its authority changed, with one fault.
+/// Bootstraps a TLS cluster and rotates its CAs, with one fault. Returns the number of writes.
 async fn life(fault: Option<(usize, Fault)>) -> usize {
     let around = Around::new().await;
     apply_cluster_with(&around, 1, &managed());
@@ -878,7 +878,7 @@ async fn rotation_survives_a_fault_at_any_write() {
         writes > 40,
         "only {writes} writes: the faults below reach nothing"
     );
-    // Each rotation takes seconds, so only `cargo xtask nightly` fails every write.
+    // Each rotation takes seconds, so only `cargo xtask nightly` injects a fault at every write.
     let stride = std::env::var_os("QUORATE_ALL_FAULTS")
         .map_or(quorate_support::effort::choose(21, 3), |_| 1);
     for number in (0..writes).step_by(stride) {

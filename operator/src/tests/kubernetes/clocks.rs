@@ -10,14 +10,14 @@ use serde_json::json;
 use super::passes::{Operator, lose, serving, status};
 use super::sets::{Around, edit, now_s};
 
-/// By how much clocks differ here, s.
+/// The clock skew in these tests, in seconds.
 const APART_S: i64 = 1_200;
 
 fn time(at_s: i64) -> Timestamp {
     Timestamp::from_second(at_s).expect("a time")
 }
 
-/// The clock of an API server that is so many seconds ahead of ours.
+/// Returns the clock of an API server that is `seconds` ahead of the local one.
 pub(super) fn clock_ahead(seconds: i64) -> Clock {
     let clock = Clock::default();
     let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&time(now_s() + seconds));
@@ -29,7 +29,7 @@ pub(super) fn clock_ahead(seconds: i64) -> Clock {
 async fn update_does_not_depend_on_the_clock_of_a_node() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
-    // Pods are ready from a time on that is yet to come.
+    // Pods report a ready time that is in the future.
     around.api.store().clock = now_s() + APART_S;
     edit(
         &around,
@@ -53,7 +53,7 @@ async fn outage_is_measured_by_the_clock_of_the_api_server() {
     let mut operator = serving(&around, 3).await;
     lose(&around, &[0, 2]);
     operator.passes(10).await;
-    // It has only just begun, by a clock that is behind that of the next operator.
+    // The outage has just started by the API server's clock, which lags the next operator's.
     let since = time(now_s() - APART_S).to_string();
     edit(&around, &json!({"status": {"quorum": {"since": since}}}));
     let request = json!({"quorate.dev/recover-quorum": "from=auto,epoch=1"});
@@ -63,7 +63,7 @@ async fn outage_is_measured_by_the_clock_of_the_api_server() {
     next.passes(10).await;
     let begun = || status(&around).recovery.is_some() || around.group().recoveries > 0;
     assert!(!begun(), "the outage is seconds old");
-    // One that went by its own clock would have begun.
+    // An operator that uses its own clock does start the recovery.
     let mut hasty = Operator::new(&around);
     hasty.pass().await;
     assert!(begun());

@@ -17,7 +17,7 @@ fn late(around: &Around) -> Kubernetes {
     Kubernetes::new(around.api.client(), "data", "orders", None, member_settings)
 }
 
-/// Passes until the next step has that name, which another operator has then decided on.
+/// Runs passes until the next step is `step`. Returns a second operator that has planned it.
 async fn until(around: &Around, step: &str) -> (Kubernetes, Seen, Plan) {
     let mut operator = Operator::new(around);
     for _ in 0..200 {
@@ -86,7 +86,8 @@ async fn lost_status_is_restored_from_the_volumes() {
             let kept = around.group().voters();
             assert!(before.1.iter().all(|id| kept.contains(id)), "{why}");
         }
-        // In between, nobody can know whether the first member has had a cluster and lost it.
+        // If the status is lost during the bootstrap, the operator cannot rule out that the first
+        // member had a cluster and lost it, so it may stop.
         let is_stopped = !is_bootstrapped && has_reason(&around, "BootstrapLost");
         assert!(is_stopped || around.group().voters().len() == 2, "{why}");
     }
@@ -230,7 +231,7 @@ async fn deleted_pods_leave_the_membership_unchanged() {
         {
             let mut store = around.api.store();
             let path = format!("{}/{pod}", collection("pods"));
-            // Gone at once, as after a drain: a pass sees the slot without a pod.
+            // Remove the pod immediately, as after a drain, so that a pass sees an empty slot.
             store.objects.remove(&path);
         }
         let (_, decided) = decide(&mut late(&around)).await.expect("there");
@@ -262,7 +263,7 @@ async fn late_deletion_does_not_touch_the_next_cluster_of_that_name() {
         around.settle();
         assert_eq!(names(&around, "kvclusters"), Vec::<String>::new());
         apply_cluster(&around, 1);
-        // Another cluster: the world around it begins anew as well.
+        // This is a new cluster, so reset the model members too.
         around.forget_group();
         Operator::new(&around).converged().await;
         let before = around.api.store().objects.clone();
@@ -312,7 +313,7 @@ async fn new_operator_version_restarts_no_cluster() {
         "spec": {"template": {"metadata": {"labels": {"older": "yes"}}}},
     });
     change(&around, "statefulsets", "orders", &older);
-    // Its pods were begun with that template.
+    // Recreate the pods from the older template.
     let pods = format!("{}/", collection("pods"));
     around
         .api
@@ -358,7 +359,7 @@ async fn failed_read_is_neither_an_absence_nor_a_success() {
         let mut operator = Operator::new(&around);
         operator.passes(10).await;
         assert_eq!(world(&around), before, "H50: {resource} could not be read");
-        // Nothing stays true that these reads were the evidence for.
+        // Conditions that depend on the failed reads must become `Unknown`.
         let rests: &[&str] = match resource {
             "persistentvolumeclaims" => &["StorageReady"],
             "statefulsets" | "pods" => &["QuorumHealthy", "Ready", "Available"],
@@ -388,7 +389,7 @@ async fn silent_nodes_delay_a_pass_only_briefly() {
     around.group().deaf.extend([0, 1, 2]);
     let mut operator = Operator::new(&around);
     for _ in 0..3 {
-        // Slower than the operator waits for an identity, faster than a pass may take.
+        // This limit is longer than the identity timeout, and shorter than the pass timeout.
         let pass = tokio::time::timeout(std::time::Duration::from_secs(10), operator.pass());
         assert!(pass.await.is_ok(), "H54: a pass of more than 10 s");
     }
@@ -410,7 +411,7 @@ async fn unreadable_object_reports_its_field_and_hides_no_other() {
     let broken = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "KvCluster",
         "metadata": {"name": "broken", "namespace": "data"}, "spec": {"replicas": "many"}});
     super::api::make(&mut around.api.store(), "kvclusters", broken);
-    // Its pass fails, and it is told why where people look.
+    // The pass of the broken cluster fails, and its status reports why.
     let platform = Kubernetes::new(around.api.client(), "data", "broken", None, member_settings);
     let Err(Error::Unreadable(why)) = platform.read().await else {
         panic!("it was read");

@@ -16,7 +16,7 @@ use super::sets::{Around, CALL_FAULTS, apply_cluster, edit};
 use super::storage::{add_class, request_class};
 use crate::tests::rng::Rng;
 
-/// What a run has to say when it fails.
+/// The result of a run, with a message if it failed.
 type Told = Result<(), String>;
 
 struct History {
@@ -37,7 +37,7 @@ impl History {
         u8::try_from(self.rng.below(4)).expect("small")
     }
 
-    /// Something that people, machines or networks do.
+    /// Injects a random user action, machine failure or network failure.
     fn event(&mut self, pass: usize) {
         match self.rng.below(10) {
             0 | 1 => {
@@ -85,7 +85,7 @@ impl History {
         }
     }
 
-    /// A pod goes; with its claim only while the others are a quorum with their data.
+    /// Deletes a random pod. With its PVC, it does so only if the others keep a quorum with data.
     fn delete(&mut self, pass: usize, with_claim: bool) {
         let slot = self.slot();
         if with_claim && !self.around.group().can_lose(slot) {
@@ -162,7 +162,7 @@ impl History {
                     pass,
                     &format!("another operator comes late with {}", step.name()),
                 );
-                // Refused, or harmless: the world asserts what may never happen.
+                // The step must be rejected or harmless. The model asserts the invariants.
                 let _ = other.apply(&mut seen, &step).await;
             }
         }
@@ -188,7 +188,7 @@ impl History {
         operator.converge().await?;
         let voters = self.around.group().voters().len();
         let pods = names(&self.around, "pods").len();
-        // A claim that the set made by itself, and nobody has stamped, is left to a human.
+        // An unstamped PVC that the StatefulSet created is left to the user, so it is not counted.
         let claims = self.around.api.store().all("persistentvolumeclaims");
         let has_moved = |pvc: &serde_json::Value| pvc["spec"]["storageClassName"] == "fast";
         let mut in_use = claims.values().take(voters);

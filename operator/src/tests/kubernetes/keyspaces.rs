@@ -347,7 +347,7 @@ async fn h86_a_rotation_keeps_the_old_ca_while_a_tenant_depends_on_it() {
     settle(&around).await;
     let annotations = json!({"quorate.dev/rotate-certificates": "ca,token=1,grace=0s"});
     edit(&around, &json!({"metadata": {"annotations": annotations}}));
-    // The keyspace gets one turn for each phase.
+    // The keyspace is reconciled once for each phase.
     for _ in 0..2 {
         operator.passes(80).await;
         assert!(message(&around, "TLSReady").contains("such as shop"));

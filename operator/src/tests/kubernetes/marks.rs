@@ -8,7 +8,7 @@ use super::clocks::clock_ahead;
 use super::passes::{Operator, condition, delete, lose, message, names, replicas, serving, status};
 use super::sets::{Around, apply_cluster, edit};
 
-/// Changes an object as somebody with kubectl does.
+/// Edits an object, as a user does with kubectl.
 fn meddle(around: &Around, resource: &str, name: &str, change: &Value) {
     around.api.store().edit(resource, name, change);
 }
@@ -138,7 +138,7 @@ async fn h63_volumes_of_a_deleted_cluster_are_adopted_with_one_change_of_the_spe
     apply_cluster(&around, 3);
     let mut operator = Operator::new(&around);
     operator.passes(10).await;
-    // What the message says, done as it says.
+    // Apply the patch that the message recommends.
     let message = message(&around, "Ready");
     let (_, patch) = message.split_once("--type=merge -p '").expect("a command");
     let (patch, _) = patch.split_once('\'').expect("its end");
@@ -155,7 +155,7 @@ async fn h63_volumes_of_a_deleted_cluster_are_adopted_with_one_change_of_the_spe
         assert_eq!(marks["quorate.dev/owner-uid"], owner, "{name}");
         assert_eq!(marks["quorate.dev/retained-from"], Value::Null, "{name}");
     }
-    // From here on it is a cluster like any other, up to its end.
+    // The adopted cluster behaves like any other, including when it is deleted.
     edit(
         &around,
         &json!({"spec": {"storage": {"whenDeleted": "Delete"}}}),
@@ -239,7 +239,7 @@ async fn h65_no_voter_is_added_while_its_budget_is_refused() {
 async fn h66_unreadable_pods_are_not_reported_as_a_lost_quorum() {
     let around = Around::new().await;
     serving(&around, 3).await;
-    // As an operator that may not read the Secrets by which members know it.
+    // No member responds, as if the operator could not read the Secrets for its credentials.
     around.group().mute.extend([0, 1, 2]);
     Operator::new(&around).passes(5).await;
     let seen = status(&around);

@@ -176,7 +176,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
 #[test]
 fn budget_is_the_quorum_of_the_larger_of_current_and_wanted_size() {
     let names = names();
-    // Voters, wanted, what must stay available (section 6.5 of the reference).
+    // Current voters, desired voters, `minAvailable` (section 6.5 of the reference).
     let table = [
         (1, 1, 1),
         (3, 3, 2),
@@ -255,7 +255,7 @@ fn the_pod_keeps_to_the_restricted_profile() {
     );
 }
 
-/// The set and the objects around it, by id.
+/// Returns the StatefulSet, and the supporting objects by ID.
 fn rendered(spec: &serde_json::Value, names: &Names) -> (Value, BTreeMap<String, Value>) {
     let cluster = cluster(spec);
     let inputs = Inputs {
@@ -284,7 +284,7 @@ fn pods_start_in_parallel_and_liveness_needs_no_quorum() {
     assert_eq!(set["spec"]["podManagementPolicy"], "Parallel", "H41");
     let peers = &objects["service/orders-peers"]["spec"];
     assert_eq!(peers["publishNotReadyAddresses"], true, "H46");
-    // A pod that stops sleeps and hands over; it calls nobody (H31).
+    // The `preStop` hook only sleeps before the leader transfer, and calls no member (H31).
     let hook = &container["lifecycle"]["preStop"];
     assert_eq!(hook, &json!({"sleep": {"seconds": 2}}));
 }
@@ -322,13 +322,14 @@ fn evictions_depend_on_voters_size_and_health() {
     for (size, ready, allowed) in table {
         let (_, objects) = rendered(&json!({"replicas": size}), &names());
         let budget = &objects["poddisruptionbudget/orders"]["spec"];
-        // `rendered` has three voters: never more than the budget was raised for.
+        // `rendered` reports three voters, so the budget is for a size of at least three.
         let needed = i64::max(size, 3) / 2 + 1;
         assert_eq!(budget["minAvailable"], needed, "{size}");
         if size >= 3 {
             assert_eq!(i64::max(ready - needed, 0), allowed, "{ready} of {size}");
         }
-        // A broken pod may go while the others meet the budget, a ready one then may not (H39).
+        // An unready pod can be evicted while the others meet the budget, even if a ready pod
+        // cannot (H39).
         assert_eq!(budget["unhealthyPodEvictionPolicy"], "IfHealthyBudget");
         assert_eq!(
             budget["selector"]["matchLabels"]["quorate.dev/role"], "voter",

@@ -13,7 +13,7 @@ fn managed() -> Value {
     json!({"peer": {"mode": "OperatorManaged"}, "client": {"mode": "OperatorManaged"}})
 }
 
-/// Every pod and claim, by name.
+/// Returns the UID of every pod and PVC, by name.
 fn uids(around: &Around) -> BTreeMap<String, Value> {
     let store = around.api.store();
     let all = [store.all("pods"), store.all("persistentvolumeclaims")];
@@ -22,7 +22,7 @@ fn uids(around: &Around) -> BTreeMap<String, Value> {
     objects.map(uid).collect()
 }
 
-/// As the API server marks it.
+/// Marks the KvCluster as the API server does for `--cascade=orphan`.
 fn delete_alone(around: &Around) {
     let mut store = around.api.store();
     let path = format!("{}/orders", collection("kvclusters"));
@@ -34,7 +34,7 @@ fn delete_alone(around: &Around) {
 
 #[tokio::test]
 async fn members_of_a_cluster_that_is_deleted_alone_run_on_for_the_next_of_its_name() {
-    // The operator comes first, or the garbage collector does.
+    // Test both orders: the operator acts before the garbage collector, or after it.
     for collector_waits in [true, false] {
         let around = Around::new().await;
         apply_cluster_with(&around, 3, &managed());
@@ -55,7 +55,7 @@ async fn members_of_a_cluster_that_is_deleted_alone_run_on_for_the_next_of_its_n
         assert_eq!(uids(&around), before, "{collector_waits}");
         assert_eq!(status(&around).cluster_uuid, uuid);
         assert_eq!(condition(&around, "Ready").0, "True");
-        // From now on everything goes with the new object.
+        // The new KvCluster now owns all objects except the pods and PVCs.
         let store = around.api.store();
         let owner = &store.all("kvclusters")["orders"]["metadata"]["uid"];
         for (path, object) in &store.objects {

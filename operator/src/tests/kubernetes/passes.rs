@@ -17,7 +17,7 @@ use super::sets::{Around, CALL_FAULTS, CallFault, apply_cluster, edit};
 /// What a pass saw.
 pub(super) type Seen = Observation<LiveObjects>;
 
-/// What a pass sees and decides, without the effect; `None` when the object is gone or not valid.
+/// Observes and plans without applying. Returns `None` if the KvCluster is missing or invalid.
 pub(super) async fn decide(platform: &mut Kubernetes) -> Option<(Seen, Plan)> {
     let cluster = platform.read().await.ok()??;
     let record = cluster.status.as_ref().map(KvClusterStatus::record);
@@ -27,7 +27,7 @@ pub(super) async fn decide(platform: &mut Kubernetes) -> Option<(Seen, Plan)> {
     Some((seen, decided))
 }
 
-/// An operator's process; it dies at every fault, and the next one begins with nothing.
+/// An operator process. It crashes at every fault, and restarts without any in-memory state.
 pub(super) struct Operator<'a> {
     around: &'a Around,
     pub(super) platform: Kubernetes,
@@ -43,7 +43,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// The same operator, going by this clock.
+    /// Returns the same operator with this clock.
     pub(super) fn by_clock(mut self, clock: Clock) -> Self {
         self.platform = self.platform.with_clock(clock);
         self
@@ -62,26 +62,26 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// One pass of an operator that outlives what fails in it.
+    /// Runs one pass, but does not restart the operator if it fails.
     pub(super) async fn try_pass(&mut self) {
         self.around.settle();
         self.reconcile().await;
     }
 
-    /// The same without running the controllers and the kubelet first.
+    /// Like `try_pass`, but without running the controllers and the kubelet first.
     pub(super) async fn reconcile(&mut self) {
-        // What it came to is in the status.
+        // Tests read the outcome from the status.
         let _ = reconcile(&mut self.platform, &mut self.memory).await;
     }
 
-    /// So many passes, whatever they come to.
+    /// Runs `count` passes and ignores their outcomes.
     pub(super) async fn passes(&mut self, count: u32) {
         for _ in 0..count {
             self.pass().await;
         }
     }
 
-    /// So many passes, which must write nothing.
+    /// Runs `count` passes and asserts that they write nothing.
     pub(super) async fn rests(&mut self, count: u32) {
         let before = self.around.api.store().writes;
         self.passes(count).await;
@@ -89,7 +89,7 @@ impl<'a> Operator<'a> {
         assert_eq!(after, before, "a quiet cluster is written to");
     }
 
-    /// Passes until nothing is to be done; what is awaited at the end otherwise.
+    /// Runs passes until the operator is idle. If it never is, the error lists the conditions.
     pub(super) async fn converge(&mut self) -> Result<(), String> {
         for _ in 0..400 {
             match self.pass().await {
@@ -110,7 +110,7 @@ impl<'a> Operator<'a> {
     }
 }
 
-/// The operator of a cluster in the clear that has come to serve with so many members.
+/// Creates a cluster without TLS, and returns its operator once it has converged.
 pub(super) async fn serving(around: &Around, replicas: u32) -> Operator<'_> {
     apply_cluster(around, replicas);
     let mut operator = Operator::new(around);
@@ -123,7 +123,7 @@ pub(super) fn status(around: &Around) -> KvClusterStatus {
     serde_json::from_value(objects["orders"]["status"].clone()).expect("a status")
 }
 
-/// The claims of these slots and their pods are deleted by somebody.
+/// Deletes the PVCs and pods of these slots.
 pub(super) fn lose(around: &Around, slots: &[u8]) {
     let mut store = around.api.store();
     for slot in slots {
@@ -178,7 +178,7 @@ async fn new_cluster_reaches_three_voters_and_is_then_left_alone() {
             "{name}"
         );
     }
-    // The member ID is not the slot, and every claim says whose it is.
+    // Every PVC is stamped with a member ID, which is not the ordinal.
     for (name, claim) in around.api.store().all("persistentvolumeclaims") {
         let stamp = &claim["metadata"]["annotations"]["quorate.dev/member-id"];
         assert!(
@@ -230,7 +230,7 @@ async fn cluster_scales_to_any_size() {
     }
 }
 
-/// The calls the operator may make: the table of its role.
+/// The API requests that the operator's RBAC role allows.
 pub(super) const ALLOWED: &[(&str, &[&str])] = &[
     ("kvclusters", &["get", "list", "watch", "patch"]),
     ("kvclusters/status", &["get", "update", "patch"]),
@@ -376,7 +376,7 @@ async fn h03_two_lost_disks_of_three_are_reported_and_nothing_is_done() {
     ] {
         assert!(message.contains(evidence), "no `{evidence}` in: {message}");
     }
-    // Another operator sees the same, and nobody does anything.
+    // A new operator reaches the same conclusion and writes nothing.
     let writes = around.api.store().writes;
     let mut operator = Operator::new(&around);
     operator.passes(20).await;
@@ -402,7 +402,7 @@ async fn silent_quorum_is_not_reported_as_lost() {
 async fn unused_config_maps_are_deleted_and_used_ones_stay() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
-    // Those for the beginning of a pod; those for its whole life are one and stay.
+    // Count only the startup ConfigMaps. The one with reloadable settings always stays.
     let maps = || {
         let mut maps = names(&around, "configmaps");
         maps.retain(|name| name != "orders-settings");
@@ -410,14 +410,14 @@ async fn unused_config_maps_are_deleted_and_used_ones_stay() {
     };
     let first = maps();
     assert_eq!(first.len(), 1);
-    // Pods are stopped by a human: until then they read the settings they began with.
+    // With manual updates, the pods keep using their old ConfigMap until a user restarts them.
     edit(
         &around,
         &json!({"spec": {"update": {"strategy": "Manual"}, "config": {"election-timeout": "2000"}}}),
     );
     operator.passes(30).await;
     assert_eq!(maps().len(), 2, "{:?}", maps());
-    // What only looks like one of ours is nobody's to delete.
+    // A ConfigMap with a matching name and selector labels but no owner must not be deleted.
     let foreign = json!({"metadata": {"name": "orders-config-mine", "namespace": "data",
         "labels": {"app.kubernetes.io/name": "quorate", "app.kubernetes.io/instance": "orders",
                    "app.kubernetes.io/component": "node"}}});
@@ -483,7 +483,7 @@ fn size(of: &str) -> Value {
     json!({"spec": {"storage": {"size": of}}})
 }
 
-/// Uids of pods, the set's uid, and the sizes of all claims and of the set's template.
+/// Returns the pod UIDs, the StatefulSet's UID, and the sizes of all PVCs and the PVC template.
 fn grown(around: &Around) -> (Vec<Value>, Value, Vec<String>) {
     let store = around.api.store();
     let uid = |object: &Value| object["metadata"]["uid"].clone();
@@ -535,14 +535,14 @@ async fn volumes_that_cannot_grow_are_reported_and_block_nothing() {
     let failed = ("False".to_owned(), "ResizeFailed".to_owned());
     assert_eq!(condition(&around, "StorageReady"), failed);
     assert_eq!(condition(&around, "Available").0, "True");
-    // Other work goes on, and a wish that was too large can be taken back.
+    // Other work continues, and the excessive size can be reverted.
     edit(&around, &replicas(2));
     operator.passes(60).await;
     assert_eq!(around.group().voters().len(), 2);
     edit(&around, &size("8Gi"));
     operator.converged().await;
     assert_eq!(condition(&around, "StorageReady").0, "True");
-    // A class that does not let them grow is asked before anything is written.
+    // The operator checks that the StorageClass allows expansion before it writes anything.
     around.api.store().full = false;
     let class = "/apis/storage.k8s.io/v1/storageclasses/standard";
     around.api.store().objects.remove(class);
@@ -556,7 +556,7 @@ async fn volumes_that_cannot_grow_are_reported_and_block_nothing() {
     assert_eq!(condition(&around, "StorageReady"), refused);
 }
 
-/// The growth of a cluster's volumes, with one fault at the writing call of that number.
+/// Expands a cluster's volumes, with a fault at the given write. Returns the number of writes.
 async fn growth(fault: Option<(usize, Fault)>) -> usize {
     let around = Around::new().await;
     let mut operator = serving(&around, 1).await;
@@ -644,7 +644,7 @@ async fn slow_members_are_neither_replaced_nor_reported_as_a_lost_quorum() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let before = (around.group().config_index, names(&around, "pods"));
-    // One alone, while the others are a quorum that could replace it; then two.
+    // First one member is silent while the others could replace it, and then two are.
     for slot in [1, 2] {
         around.group().mute.insert(slot);
         operator.passes(10).await;
@@ -686,7 +686,7 @@ async fn deleted_cluster_with_policy_delete_leaves_nothing_behind() {
     assert_eq!(left, Vec::<String>::new());
 }
 
-/// A whole life with one fault: 1 voter, 2, and 1 again.
+/// Scales a new cluster to 2 voters and then 1, with one fault. Returns the write and call counts.
 async fn life(fault: Option<(usize, Fault)>, call: Option<(usize, CallFault)>) -> (usize, usize) {
     let around = Around::new().await;
     apply_cluster(&around, 2);
@@ -768,14 +768,14 @@ async fn two_concurrent_operators_create_one_cluster() {
     apply_cluster(&around, 3);
     let mut other = Operator::new(&around);
     for _ in 0..60 {
-        // One decides and sleeps before its effect; meanwhile the other goes on.
+        // One operator plans a step but applies it only after the other has run more passes.
         let mut late =
             Kubernetes::new(around.api.client(), "data", "orders", None, member_settings);
         around.settle();
         let (mut seen, decided) = decide(&mut late).await.expect("there");
         other.passes(3).await;
         if let Some(step) = decided.step {
-            // Whether it is refused or does no harm: the group asserts the rest.
+            // The step must be rejected or harmless. The model asserts the invariants.
             let _ = late.apply(&mut seen, &step).await;
         }
     }

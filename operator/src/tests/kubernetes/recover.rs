@@ -15,7 +15,7 @@ fn ask(around: &Around, words: &str) {
     );
 }
 
-/// The quorum has been missing for a while.
+/// Backdates the loss of the quorum, so that a recovery need not wait.
 fn wait(around: &Around) {
     edit(
         around,
@@ -28,7 +28,7 @@ fn annotation(around: &Around) -> Value {
     object["metadata"]["annotations"][ANNOTATION].clone()
 }
 
-/// Three voters of which two have lost their claims, and an operator that has seen it.
+/// Returns a cluster of three voters, of which two have lost their PVCs and the status shows it.
 async fn lost() -> Around {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
@@ -38,7 +38,7 @@ async fn lost() -> Around {
     around
 }
 
-/// The whole recovery with one fault; the writes and calls it took.
+/// Runs a complete recovery with one fault. Returns the numbers of writes and of calls.
 async fn recovered(
     fault: Option<(usize, Fault)>,
     call: Option<(usize, CallFault)>,
@@ -173,7 +173,7 @@ async fn returning_quorum_cancels_the_recovery() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let before = around.group().members.clone();
-    // Two machines are away, and their pods do not end.
+    // Two machines are unreachable, and their pods do not terminate.
     around.group().unscheduled.extend([0, 2]);
     around.group().mute.extend([0, 2]);
     around.group().parted.extend([0, 2]);
@@ -189,7 +189,7 @@ async fn returning_quorum_cancels_the_recovery() {
         "it waits for the pods that may still serve"
     );
     assert_eq!(around.group().recoveries, 0);
-    // The machines are heard of again before their pods have ended.
+    // The machines return before their pods have terminated.
     around.group().mute.clear();
     around.group().parted.clear();
     operator.pass().await;

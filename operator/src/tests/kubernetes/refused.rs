@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::passes::{Operator, condition, delete, message, names, serving, status};
 use super::sets::{Around, apply_cluster, edit};
 
-/// What the API server has of everything that the spec is rendered into.
+/// Returns the live `spec` of the objects that are rendered from the KvCluster.
 fn rendered(around: &Around) -> Vec<Value> {
     let kinds = [
         "configmaps",
@@ -52,7 +52,7 @@ async fn h43_invalid_spec_reaches_no_object() {
     let maps = names(&around, "configmaps");
     assert_eq!(maps.len(), 2, "{maps:?}");
 
-    // An operator that begins while the spec is refused knows no better one, and does nothing.
+    // An operator that starts with an invalid spec has no earlier valid one, and does nothing.
     let mut next = Operator::new(&around);
     next.passes(20).await;
     assert_eq!(rendered(&around), before, "the next operator rendered it");

@@ -21,18 +21,18 @@ use super::api::{Api, CLUSTER, Store, collection, create_cluster};
 use super::wire::{self, Files};
 use crate::sim::controllers::{self, settings_of, slot_of};
 
-/// Slots that have an address.
+/// The number of slots that have an address.
 const SLOTS: u8 = 6;
 
-/// What goes wrong with the call to a member of a certain number: a change of the membership, a
-/// bootstrap, a join, a transfer, a question before a stop.
+/// A fault to inject into one member call, such as a membership change, a bootstrap, a join, a
+/// leader transfer or the check before a stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallFault {
-    /// The member cannot be reached, or the operator dies before the call: nothing is done.
+    /// The member is unreachable, or the operator crashes before the call. It has no effect.
     Unreachable,
-    /// It takes longer than the operator waits, and nothing is done.
+    /// The call times out and has no effect.
     Slow,
-    /// It is done, and the answer is lost or the operator dies.
+    /// The call takes effect, but the response is lost or the operator crashes.
     AnswerLost,
 }
 
@@ -42,67 +42,67 @@ pub const CALL_FAULTS: [CallFault; 3] = [
     CallFault::AnswerLost,
 ];
 
-/// The file system on the volume of a claim.
+/// The file system on the volume of a PVC.
 #[derive(Clone, Default)]
 struct Directory {
     id: String,
     joined: Option<(String, u64)>,
-    /// Of the member's data; 0 while unjoined.
+    /// The epoch of the member's data, or 0 before it has joined.
     epoch: u64,
 }
 
-/// The members' own world.
+/// The shared state of the model members.
 #[derive(Default)]
 pub struct Group {
     pub uuid: String,
     pub config_index: u64,
     pub term: u64,
     pub leader: u64,
-    /// By ID: slot and whether it is a voter.
+    /// By member ID: the member's slot, and whether it is a voter.
     pub members: BTreeMap<u64, (u8, bool)>,
     removed: BTreeSet<u64>,
     directories: BTreeMap<String, Directory>,
-    /// By slot: name of the pod that runs, and the uid of its claim.
+    /// By slot: the name of the running pod, and the UID of its PVC.
     running: BTreeMap<u8, (String, String)>,
-    /// By slot: the epoch that its node was told to take part in.
+    /// By slot: the `--epoch` argument of its node.
     told: BTreeMap<u8, u64>,
-    /// Which life of the cluster this is.
+    /// The cluster's epoch, which each recovery raises.
     pub epoch: u64,
     /// Recoveries that were carried out.
     pub recoveries: u32,
     bootstraps: u32,
-    /// Slots whose node is alive and slow to say who it is.
+    /// Slots whose node is running, but fails identity calls as if it were busy.
     pub mute: BTreeSet<u8>,
-    /// Slots whose node never answers who it is.
+    /// Slots whose node never responds to identity calls.
     pub deaf: BTreeSet<u8>,
     /// Slots whose node cannot be reached by the others.
     pub parted: BTreeSet<u8>,
-    /// Slots for whose pods there is no place.
+    /// Slots whose pods cannot be scheduled.
     pub unscheduled: BTreeSet<u8>,
-    /// The membership is answered in the opposite order.
+    /// Whether membership responses list the members in reverse order.
     pub reversed: bool,
-    /// Rounds that a deleted pod still runs.
+    /// The number of kubelet rounds for which a deleted pod keeps running.
     pub linger: u32,
-    /// Pods on their way out, by uid, and the rounds they have left.
+    /// The remaining rounds of each terminating pod, by UID.
     leaving: BTreeMap<String, u32>,
-    /// Calls so far.
+    /// The number of calls so far that a fault could be injected into.
     pub calls: usize,
-    /// What happens to the call of that number.
+    /// The index of the call that fails, and its fault.
     pub call_fault: Option<(usize, CallFault)>,
-    /// Promotions asked for although the node had not joined.
+    /// The number of promotions that were requested before the node had joined.
     pub hasty: u32,
     homes: BTreeMap<u64, String>,
     /// By slot and port: the files its process has read.
     pub files: BTreeMap<u8, BTreeMap<String, Files>>,
-    /// By slot: how much room its node has.
+    /// By slot: the capacity report of its node.
     pub room: BTreeMap<u8, pb::Room>,
     /// By slot: the settings file its process has read.
     pub settings: BTreeMap<u8, String>,
-    /// Slots whose kubelet does not bring new files.
+    /// Slots whose kubelet does not update mounted files.
     pub stale: BTreeSet<u8>,
-    /// By slot: how far the clock of its node is ahead, s.
+    /// By slot: how far the clock of its node is ahead, in seconds.
     pub ahead_s: BTreeMap<u8, i64>,
-    /// The users and roles that it was last told to have.
+    /// The users and roles that were last declared.
     pub auth: Option<pb::DeclareAuthRequest>,
     /// The keyspaces, by name.
     pub keyspaces: BTreeMap<String, keyspace_pb::Keyspace>,
@@ -140,7 +140,7 @@ impl Group {
                 .is_some_and(|directory| directory.epoch == self.epoch)
     }
 
-    /// The data in a slot is of an epoch that has ended, by what its node was told.
+    /// Returns whether the data in a slot is from an earlier epoch than its node was started with.
     fn fenced(&self, slot: u8) -> bool {
         let told = self.told.get(&slot).copied().unwrap_or(0);
         let data = self.of(slot).filter(|directory| directory.joined.is_some());
@@ -158,7 +158,7 @@ impl Group {
         !voters.is_empty() && alive > voters.len() / 2
     }
 
-    /// Losing this slot's data leaves a quorum of voters with theirs.
+    /// Returns whether a quorum of voters remains if this slot loses its data.
     pub fn can_lose(&self, slot: u8) -> bool {
         let voters = self.voters();
         let holds = |id: &&u64| self.members[*id].0 != slot && self.alive(**id);
@@ -196,13 +196,13 @@ impl Group {
         })
     }
 
-    /// Deleted pods end.
+    /// Lets all terminating pods exit in the next round.
     pub fn end_lingering(&mut self) {
         self.linger = 0;
         self.leaving.values_mut().for_each(|left| *left = 0);
     }
 
-    /// A deleted pod runs on for a few rounds.
+    /// Counts down one round for a deleted pod, and returns whether it keeps running.
     fn stays(&mut self, pod: &Value) -> bool {
         let uid = pod["metadata"]["uid"].to_string();
         let left = self.leaving.entry(uid).or_insert(self.linger);
@@ -249,7 +249,7 @@ struct Node {
 }
 
 impl Node {
-    /// The world, if this node runs.
+    /// Locks the group, or fails if this node is not running.
     fn group(&self) -> Result<MutexGuard<'_, Group>, Status> {
         let group = self
             .group
@@ -261,7 +261,7 @@ impl Node {
         }
     }
 
-    /// The world, if this node is a member and a quorum is there.
+    /// Locks the group, or fails unless this node is a member and the cluster has a quorum.
     fn quorum(&self) -> Result<MutexGuard<'_, Group>, Status> {
         let mut group = self.group()?;
         group.elect();
@@ -282,7 +282,7 @@ impl Node {
         })
     }
 
-    /// Counts the call, and lets happen to it what is to happen to the call of its number.
+    /// Counts the call and runs it, with the fault that is scheduled for its index, if any.
     fn faulty<T>(&self, act: impl FnOnce() -> Answer<T>) -> Answer<T> {
         let fault = {
             let mut group = self
@@ -717,7 +717,7 @@ fn slot_of_url(url: &str) -> u8 {
         .expect("a slot")
 }
 
-/// The world around one operator.
+/// The test environment of an operator: an API server and the model nodes.
 pub struct Around {
     pub api: Api,
     pub group: Arc<Mutex<Group>>,
@@ -731,7 +731,7 @@ impl Drop for Around {
     }
 }
 
-/// A network of its own for every world of this process.
+/// A counter that gives each test environment in this process its own loopback subnet.
 static NETWORKS: AtomicU8 = AtomicU8::new(0);
 
 impl Around {
@@ -765,18 +765,18 @@ impl Around {
                     network: (second, third),
                     servers,
                 };
-                // The past, however fast the passes go.
+                // Start the simulated clock early enough that it stays in the past.
                 let now = k8s_openapi::jiff::Timestamp::now().as_second();
                 around.api.store().clock = now - 10_000;
                 return around;
             }
-            // Another process has this network.
+            // Another process uses this subnet.
             servers.iter().for_each(tokio::task::JoinHandle::abort);
             second = second.wrapping_add(1).max(2);
         }
     }
 
-    /// Another cluster follows, of which nobody knows yet.
+    /// Resets the model members, so that a new cluster can be created.
     pub fn forget_group(&self) {
         *self.group() = Group::default();
     }
@@ -787,7 +787,7 @@ impl Around {
             .expect("no test panics while it holds the group")
     }
 
-    /// What the controllers of Kubernetes do in one go.
+    /// Runs one round of the Kubernetes controllers and the kubelet.
     pub fn settle(&self) {
         let mut store = self.api.store();
         store.clock += 1;
@@ -839,15 +839,15 @@ impl Around {
                 claim.filter(|claim| bound || claim["metadata"]["deletionTimestamp"].is_null());
             let Some(claim) = usable else { continue };
             let Some(files) = mounted(store, &pod) else {
-                // A Secret that is not there keeps the pod waiting.
+                // A missing Secret keeps the pod from starting.
                 continue;
             };
             let Some(settings) = settings_of(store, &pod) else {
-                // So does a ConfigMap.
+                // A missing ConfigMap keeps the pod from starting.
                 continue;
             };
             let began = !group.running.contains_key(&slot);
-            // New files come late, and to one pod after the other.
+            // Updated files arrive with a delay, and at a different time in each pod.
             let due = store.clock % 3 == i64::from(slot % 3) && !group.stale.contains(&slot);
             if !bound || began || due {
                 group.files.insert(slot, files);
@@ -922,12 +922,12 @@ impl Around {
     }
 }
 
-/// The time of day, s since 1970.
+/// Returns the current Unix time in seconds.
 pub fn now_s() -> i64 {
     k8s_openapi::jiff::Timestamp::now().as_second()
 }
 
-/// The files of a pod's volumes of certificates, by port; `None` when one cannot be mounted.
+/// Returns a pod's certificate files by port, or `None` if a volume cannot be mounted.
 fn mounted(store: &Store, pod: &Value) -> Option<BTreeMap<String, Files>> {
     let read = |name: &Value| -> Option<Files> {
         let secrets = store.all("secrets");
@@ -963,7 +963,7 @@ fn mounted(store: &Store, pod: &Value) -> Option<BTreeMap<String, Files>> {
     Some(ports)
 }
 
-/// What the pod's arguments tell its node.
+/// Returns the value of the pod's `--epoch` argument, or 0 if it has none.
 fn epoch_of(pod: &Value) -> u64 {
     let args = pod["spec"]["containers"][0]["args"].as_array();
     let said = args
@@ -981,7 +981,7 @@ pub fn apply_cluster(around: &Around, replicas: u32) {
     apply_cluster_with(around, replicas, &disabled);
 }
 
-/// The same with encryption.
+/// Like `apply_cluster`, but with this TLS spec.
 pub fn apply_cluster_with(around: &Around, replicas: u32, tls: &Value) {
     let spec = json!({
         "replicas": replicas,

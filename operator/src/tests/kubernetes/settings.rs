@@ -9,7 +9,7 @@ use super::api::collection;
 use super::passes::{condition, serving};
 use super::sets::{Around, edit};
 
-/// The pods, and the template they would begin anew with.
+/// Returns the pod UIDs and the pod template, which together reveal a past or pending restart.
 fn pods(around: &Around) -> BTreeMap<String, String> {
     let store = around.api.store();
     let mut seen: BTreeMap<String, String> = store

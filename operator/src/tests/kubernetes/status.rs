@@ -1,4 +1,4 @@
-//! The status tells the truth: about the current generation, routine steps and a lost quorum.
+//! Tests that the status is accurate for a new generation, routine steps and a lost quorum.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Volumes on other people's clusters: node affinity, PVC metadata, adoption and StorageClasses.
+//! Tests of volumes in varied environments: node affinity, metadata, adoption and StorageClasses.
 
 use serde_json::{Value, json};
 
@@ -80,7 +80,7 @@ async fn h70_argo_cd_may_not_prune_any_pvc() {
         )
     };
     assert_eq!(options(), ["Prune=false,Delete=false"; 3]);
-    // As a PVC that an earlier operator has created.
+    // Simulate a PVC that an earlier operator version created.
     let removed = json!({"metadata": {"annotations": {"argocd.argoproj.io/sync-options": null}}});
     around.api.store().edit(PVCS, "data-orders-1", &removed);
     operator.converged().await;

@@ -69,7 +69,7 @@ impl AsyncWrite for Wire {
     }
 }
 
-/// Accepts callers of a slot's admin port and hands on those that are let in.
+/// Accepts connections to a slot's admin port, and sends the authorized ones to `ready`.
 pub async fn accept(
     listener: TcpListener,
     slot: u8,
@@ -106,7 +106,7 @@ pub async fn accept(
     }
 }
 
-/// The clock of a slot's node: how far it is ahead, s.
+/// The clock of a slot's node, as the number of seconds that it is ahead.
 #[derive(Clone, Copy, Debug)]
 struct Clock(i64);
 
@@ -143,7 +143,7 @@ fn config(port: &Files, clock: Clock) -> ServerConfig {
     config
 }
 
-/// What a node reports of its ports.
+/// Returns the certificates that a node reports for its ports.
 pub fn report(ports: &BTreeMap<String, Files>) -> Vec<pb::PortCertificate> {
     let one = |(port, content): (&String, &Files)| {
         let chain = files::certificates("tls.crt", &content["tls.crt"]).expect("a chain");
@@ -161,7 +161,7 @@ pub fn report(ports: &BTreeMap<String, Files>) -> Vec<pb::PortCertificate> {
     ports.iter().map(one).collect()
 }
 
-/// Every member believes every other, whatever files each has read and whatever its clock says.
+/// Asserts that all members accept each other's peer certificates, given their files and clocks.
 pub fn check(members: &BTreeMap<u8, BTreeMap<String, Files>>, ahead_s: &BTreeMap<u8, i64>) {
     let peers = || {
         members
