@@ -13,16 +13,16 @@ use crate::quorum::{Tally, tally};
 use crate::types::{HardState, MemberId, Term};
 use alloc::collections::BTreeMap;
 
-/// A campaign, or the question whether to begin one.
+/// The votes collected in an election or a pre-vote.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Campaign {
-    /// First answer of each voter; a repeated one changes nothing (A6).
+    /// The first response of each voter. Duplicates are ignored (A6).
     votes: BTreeMap<MemberId, bool>,
 }
 
 impl Campaign {
-    /// Asks all other voters whether they would vote for us in the next term. Our own answer is
-    /// known, and promises nothing.
+    /// Starts a pre-vote for the next term by sending a request to all other voters. Our own
+    /// pre-vote counts immediately, because it is not binding.
     pub fn ask(common: &mut Common, out: &mut Output) -> Self {
         common.timer.new_attempt(&common.config, common.term());
         let mut campaign = Self::default();
@@ -40,8 +40,8 @@ impl Campaign {
         campaign
     }
 
-    /// Votes for ourselves in a new term and asks the others to. Requests leave when our own vote
-    /// is on disk, and only then it counts (A2, A9).
+    /// Starts an election in a new term and votes for ourselves. The vote requests are sent, and
+    /// our own vote counts, only once that vote is durable (A2, A9).
     pub fn begin(common: &mut Common, transfer: bool, out: &mut Output) -> Self {
         let term = Term(common.term().0 + 1);
         common.adopt_term(term);
@@ -63,7 +63,7 @@ impl Campaign {
         Self::default()
     }
 
-    /// Our vote for ourselves may have become durable.
+    /// Counts our own vote if it has become durable.
     pub fn persisted(&mut self, common: &Common) {
         let own = HardState {
             term: common.term(),
@@ -84,17 +84,18 @@ impl Campaign {
         match message {
             Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
             Message::PreVoteResponse { granted } => {
-                // A grant names the term of the campaign it is for, a refusal the voter's own.
+                // A grant carries the term of the campaign. A rejection carries the voter's own
+                // term.
                 if !granted || term.0 == common.term().0 + 1 {
                     self.count(from, granted);
                 }
             }
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
-            // Answers to a campaign of this term that we have given up.
+            // This is a late response to an election in this term that we abandoned.
             Message::VoteResponse { granted: _ } => {}
-            // A leader of our term exists: node.rs has made us its follower before this.
+            // These come from the leader of our term, so `accept_term` already made us a follower.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
-            // Answers to a leader; we led this term and were cut off from the quorum.
+            // These are responses to a leader. We led this term and then lost the quorum.
             Message::AppendResponse { .. }
             | Message::Received { .. }
             | Message::HeartbeatResponse { .. } => {}
@@ -102,7 +103,7 @@ impl Campaign {
                 let answer = Message::ReadIndexResponse { read, floor: None };
                 common.send(from, answer, Need::HardState, out);
             }
-            // Dropped when the leader was lost.
+            // The read was already dropped when we lost the leader.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: campaigning already", out),
         }
@@ -118,13 +119,13 @@ impl Campaign {
         } = envelope;
         match message {
             Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
-            // Late answers to the question that began this campaign (A10).
+            // This is a late response to the pre-vote that preceded this election (A10).
             Message::PreVoteResponse { granted: _ } => {}
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
             Message::VoteResponse { granted } => self.count(from, granted),
-            // A leader of our term exists: node.rs has made us its follower before this.
+            // These come from the leader of our term, so `accept_term` already made us a follower.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
-            // Answers to a leader of this term; it cannot be us, we only ask for it.
+            // These are responses to the leader of this term, and we are only a candidate in it.
             Message::AppendResponse { .. }
             | Message::Received { .. }
             | Message::HeartbeatResponse { .. } => {}
@@ -132,7 +133,7 @@ impl Campaign {
                 let answer = Message::ReadIndexResponse { read, floor: None };
                 common.send(from, answer, Need::HardState, out);
             }
-            // Dropped when the leader was lost.
+            // The read was already dropped when we lost the leader.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: campaigning already", out),
         }
@@ -163,7 +164,7 @@ impl Campaign {
         self.votes.entry(from).or_insert(granted);
     }
 
-    /// Only voters of our own membership are looked up, so that a stranger's vote counts nothing.
+    /// Tallies the votes of the voters in our own membership. Any other vote is ignored.
     fn tally(&self, common: &Common) -> Tally {
         tally(common.log.membership(), |id| self.votes.get(&id).copied())
     }

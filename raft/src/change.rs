@@ -57,7 +57,7 @@ impl Leader {
             term: common.term(),
             index: common.log.last().index.next(),
         };
-        // While joint, the context waits in the membership for the entry that leaves.
+        // A joint membership stores the context, which goes on the entry that leaves it.
         let context = if next.is_joint() {
             Arc::default()
         } else {
@@ -66,8 +66,8 @@ impl Leader {
         Ok((id, self.append_membership(common, next, context, out)))
     }
 
-    /// A learner votes only when it holds nearly everything: as a voter it may be needed at once,
-    /// and would hold up every commit until it has caught up (C13).
+    /// Rejects the promotion of a learner that lags too far. As a voter it might be needed for a
+    /// quorum immediately, and would block every commit until it has caught up (C13).
     fn check_promotions(&self, common: &Common, next: &Membership) -> Result<(), ChangeError> {
         let commit = common.commit();
         let promoted = common.log.membership().learners.intersection(&next.voters);
@@ -85,15 +85,15 @@ impl Leader {
         Ok(())
     }
 
-    /// The voters that answer now must be a majority of the next voters: a change must not strand
-    /// the group on members that cannot be reached (C15). A new voter has yet to answer, and so has
-    /// everybody after an election.
+    /// Checks that the responding voters are a majority of the next voters, so that a change cannot
+    /// make the quorum depend on unreachable members (C15). A new voter has not responded yet, and
+    /// neither has any peer right after an election.
     ///
-    /// A leader that gives up its own vote is the only one to hold the entry at first, may not
-    /// campaign with it, and votes for nobody without it. So the others must be able to elect one
-    /// of them if we crash right then. Among an even number of voters they are not as soon as half
-    /// of the voters are away, we included, although the next membership has its quorum: such a
-    /// leader transfers its leadership first.
+    /// If a leader removes its own vote, it is at first the only member with that entry. It cannot
+    /// campaign with the entry, and it votes for no candidate that lacks it. The other voters must
+    /// therefore be able to elect a leader if it crashes at that point. With an even number of
+    /// voters, they cannot once half of the voters (including the leader) are down, even though the
+    /// next membership has a quorum. Such a leader must transfer leadership first.
     fn check_availability(&self, common: &Common, next: &Membership) -> Result<(), ChangeError> {
         let (me, now) = (common.id(), common.log.membership());
         if next.voters == now.voters {
@@ -109,7 +109,7 @@ impl Leader {
         self.check_contact(common, &now.voters, Some(me))
     }
 
-    /// Whether a majority of `voters` answers, where `without` does not count.
+    /// Checks that a majority of `voters` is responding, not counting `without`.
     fn check_contact(
         &self,
         common: &Common,
@@ -149,8 +149,8 @@ impl Leader {
             membership: Arc::new(membership),
             context,
         };
-        // In force from here on (thesis §4.1): new members are served, and who counts has changed,
-        // for commits (in `append`) as for reads.
+        // The membership takes effect on append (thesis §4.1). Replication to new members starts,
+        // and the new quorum applies both to commits (in `append`) and to reads.
         let turn = self.append(common, [payload], out);
         out.notices.push(Notice::MembershipChanged {
             index,
@@ -162,8 +162,8 @@ impl Leader {
         turn
     }
 
-    /// The commit index has risen: leave a joint membership that is committed, or the office if
-    /// the membership is committed that has no vote for us.
+    /// Acts on a committed membership after the commit index has advanced. Leaves a joint
+    /// membership, or steps down if we are no longer a voter.
     pub fn membership_committed(&mut self, common: &mut Common, out: &mut Output) -> Turn {
         let membership = Arc::clone(common.log.membership());
         let committed = common.log.membership_index() <= common.commit();
@@ -181,11 +181,13 @@ impl Leader {
         Turn::Follow(RoleChange::Removed)
     }
 
-    /// Ends a joint phase whose entry is committed; called until it has ended.
+    /// Leaves a joint membership whose entry is committed. It is called repeatedly until that
+    /// succeeds.
     ///
-    /// Only a member of the incoming voters leaves. If another one did and crashed, it would hold
-    /// an entry that lets it neither campaign nor vote for anybody, while the rest, still joint,
-    /// may need its vote. It hands over its office instead, and its successor leaves (C6).
+    /// Only a leader among the incoming voters appends the leave entry. If another leader did so
+    /// and crashed, the entry would keep it from campaigning or voting, while the other members,
+    /// still joint, might need its vote. Such a leader transfers leadership instead, and its
+    /// successor appends the entry (C6).
     pub fn leave_joint(&mut self, common: &mut Common, out: &mut Output) -> Turn {
         let membership = Arc::clone(common.log.membership());
         let committed = common.log.membership_index() <= common.commit();
@@ -197,7 +199,8 @@ impl Leader {
                 "change: a new leader leaves joint",
                 common.log.membership_index() < self.term_start
             );
-            // The leave entry is in force at once and is not joint: it is appended only once (C2).
+            // The leave entry takes effect immediately and is not joint, so it is appended only
+            // once (C2).
             let context = Arc::clone(&membership.leave_context);
             return self.append_membership(common, membership.left(), context, out);
         }
@@ -214,8 +217,8 @@ impl Leader {
         Turn::Stay
     }
 
-    /// A leader without a vote goes (C11). A voter that holds the whole log may follow at once, so
-    /// that nobody has to wait for an election timeout.
+    /// Tells a voter that has the entire log to campaign, before a leader that is no longer a voter
+    /// steps down (C11). This saves the cluster an election timeout.
     fn name_successor(&self, common: &Common, out: &mut Output) {
         let last = common.log.last().index;
         let voters = &common.log.membership().voters;

@@ -19,15 +19,15 @@ pub(crate) struct Common {
     /// Term and vote in memory; may be ahead of the disk.
     pub hard_state: HardState,
     durable_hard_state: HardState,
-    /// Whether `hard_state` still has to be handed out for writing.
+    /// Whether `hard_state` has changed since it was last passed to the driver for writing.
     hard_state_unsaved: bool,
     pub log: Log,
     commit: LogIndex,
-    /// Handed out for applying up to here.
+    /// The last index that was passed to the driver for applying.
     applied: LogIndex,
     leader: Option<MemberId>,
     pub timer: Timer,
-    /// Reads we asked the leader for, with the ticks they have waited.
+    /// Reads that were forwarded to the leader, each with the number of ticks it has waited.
     forwarded: BTreeMap<ReadId, u32>,
     /// Set while entries or the state machine are being fetched again.
     pub repair: Option<Repairing>,
@@ -37,21 +37,21 @@ pub(crate) struct Common {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Repairing {
-    /// Where our log may agree with the leader's, as last found out.
+    /// The latest estimate of the last entry at which our log matches the leader's.
     pub hint: EntryId,
-    /// A snapshot has to come before entries.
+    /// Whether the state machine is lost, so that a snapshot must arrive before any entries.
     pub state_is_lost: bool,
 }
 
-/// What must be durable here before a message may leave.
+/// The local state that must be durable before a message can be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Pre-votes and receipts, which promise nothing. Also a leader's messages: its term is
-    /// durable.
+    /// Nothing. This is for pre-votes and receipts, which are not binding, and for a leader's
+    /// messages, because its term is already durable.
     Nothing,
-    /// The term and vote in memory: all other responses, and vote requests.
+    /// The current term and vote. This is for vote requests and all other responses.
     HardState,
-    /// The log up to here, and term and vote.
+    /// The log up to this index, and the current term and vote.
     Log(LogIndex),
 }
 
@@ -68,14 +68,14 @@ impl Common {
             repair,
         } = restored;
         let log = Log::new(&snapshot, entries);
-        // The hint may be newer than what is left of the log, and older than the state machine.
+        // The commit hint may be past the end of the restored log, or below the applied index.
         let commit = commit.min(log.last().index).max(applied);
         let timer = Timer::new(&config, hard_state.term);
         let repair = repair.map(|lost| Repairing {
             hint: log.last(),
             state_is_lost: lost == Repair::State,
         });
-        // Without a state machine nothing may be handed out for applying.
+        // No entries can be applied while the state machine is lost.
         let commit = match &repair {
             Some(repair) if repair.state_is_lost => applied,
             Some(_) | None => commit,
@@ -116,13 +116,13 @@ impl Common {
         self.leader
     }
 
-    /// A member that its own newest membership calls a voter may campaign, no other (A16, C3), and
-    /// not while it is under repair.
+    /// Returns whether this member can campaign. It must be a voter in its own latest membership
+    /// (A16, C3), and must not be under repair.
     pub fn may_campaign(&self) -> bool {
         self.repair.is_none() && self.log.membership().is_voter(self.id())
     }
 
-    /// Takes a newer term; the vote in it is still free.
+    /// Moves to a higher term, with no vote cast in it yet.
     pub fn adopt_term(&mut self, term: Term) {
         assert!(
             term > self.term(),
@@ -164,7 +164,7 @@ impl Common {
         self.durable_hard_state = durable;
     }
 
-    /// Remembers who leads. Reads that wait for another leader's answer are dropped.
+    /// Records the current leader. If it changed, drops the reads forwarded to the previous one.
     pub fn set_leader(&mut self, leader: Option<MemberId>, out: &mut Output) {
         if self.leader == leader {
             return;
@@ -177,7 +177,7 @@ impl Common {
         });
     }
 
-    /// Raises the commit index. What it covers is handed out when the step ends.
+    /// Raises the commit index. The newly committed entries are output at the end of the step.
     pub fn commit_to(&mut self, index: LogIndex) {
         let last = self.log.last().index;
         assert!(
@@ -187,7 +187,7 @@ impl Common {
         self.commit = self.commit.max(index);
     }
 
-    /// The log now begins after a snapshot, and so does the state machine.
+    /// Sets the commit and applied indexes to `index`, the last index of an installed snapshot.
     pub fn restart_after(&mut self, index: LogIndex) {
         assert!(
             index > self.commit || (self.lacks_state() && index == self.commit),
@@ -202,12 +202,12 @@ impl Common {
         self.repair.is_some_and(|repair| repair.state_is_lost)
     }
 
-    /// Sends `message` in our term, as soon as `need` allows.
+    /// Sends `message` in our term, once the state that `need` specifies is durable.
     pub fn send(&self, to: MemberId, message: Message, need: Need, out: &mut Output) {
         self.send_in(self.term(), to, message, need, out);
     }
 
-    /// Sends `message` in `term`: pre-votes speak of a term that does not exist yet.
+    /// Sends `message` in `term`, which for a pre-vote is a term that has not started yet.
     pub fn send_in(
         &self,
         term: Term,
@@ -243,8 +243,8 @@ impl Common {
         out.notices.push(Notice::MessageIgnored { from, what });
     }
 
-    /// Ends a step: hands out what has to be written and what may be applied, and asserts what must
-    /// hold between steps.
+    /// Completes a step: outputs the pending write and the entries to apply, and asserts the
+    /// invariants that hold between steps.
     pub fn finish(&mut self, out: &mut Output) {
         let hard_state = self.hard_state_unsaved.then_some(self.hard_state);
         if let Some((id, entries)) = self.log.begin_write(hard_state) {
@@ -294,7 +294,7 @@ impl Common {
     }
 }
 
-// Reads that another member answers.
+// Reads that are forwarded to the leader.
 impl Common {
     pub fn forwarded_count(&self) -> usize {
         self.forwarded.len()
@@ -314,7 +314,7 @@ impl Common {
         }
     }
 
-    /// The leader has answered, or nobody will any more.
+    /// Completes a forwarded read with the leader's floor, or drops it if `floor` is `None`.
     pub fn end_forwarded(&mut self, read: ReadId, floor: Option<LogIndex>, out: &mut Output) {
         if self.forwarded.remove(&read).is_some() {
             let outcome = floor.map_or(ReadOutcome::Dropped, ReadOutcome::Floor);
@@ -322,7 +322,8 @@ impl Common {
         }
     }
 
-    /// Drops all of them: the leader that was asked no longer counts (E3).
+    /// Drops all forwarded reads, because the member they were sent to is no longer our leader
+    /// (E3).
     pub fn drop_forwarded(&mut self, out: &mut Output) {
         while let Some((read, _)) = self.forwarded.pop_first() {
             mark!("read: its leader is gone");
@@ -333,7 +334,8 @@ impl Common {
         }
     }
 
-    /// Drops those that have waited for an election timeout: question or answer was lost.
+    /// Drops forwarded reads that have waited for an election timeout, because the request or the
+    /// response was lost.
     pub fn age_forwarded(&mut self, out: &mut Output) {
         let limit = self.config.election_ticks;
         self.forwarded.retain(|read, waited| {

@@ -7,30 +7,30 @@ use crate::message::{Entry, SnapshotMeta};
 use crate::types::{HardState, LogIndex, MemberId};
 use alloc::vec::Vec;
 
-/// Identity and limits of one member's core; fixed for the life of a [`crate::Node`].
+/// The identity and limits of one member. They are fixed for the lifetime of a [`crate::Node`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// This member. Need not be in the membership (yet, or any more).
+    /// This member's ID. It need not be in the membership: it may be joining or already removed.
     pub id: MemberId,
-    /// Base of the election timeout. The timeout in force is a pure function of (seed, id, term,
-    /// attempt) in `election_ticks..2 * election_ticks`.
+    /// The minimum election timeout, in ticks. The actual timeout is a pure function of (seed, id,
+    /// term, attempt) in `election_ticks..2 * election_ticks`.
     pub election_ticks: u32,
-    /// A leader sends a heartbeat every so many ticks; less than `election_ticks`.
+    /// The number of ticks between heartbeats. Must be less than `election_ticks`.
     pub heartbeat_ticks: u32,
-    /// Seed of the election jitter: the only randomness there is.
+    /// The seed of the election jitter, which is the only source of randomness.
     pub seed: u64,
-    /// Payload bytes of one append; a single larger entry still travels, alone.
+    /// Maximum payload bytes in one append. A larger entry is still sent, in a separate append.
     pub append_bytes_max: usize,
     /// Maximum number of unacknowledged appends that a leader sends to one peer. Must not be 0.
     pub inflight_appends_max: usize,
     /// Unacknowledged payload bytes per peer at which a leader pauses replication to that peer.
     /// One append is always allowed, whatever its size.
     pub inflight_bytes_max: usize,
-    /// Payload bytes a leader holds above its commit index; beyond it proposals are refused (B16).
+    /// Maximum uncommitted payload bytes on a leader. Further proposals are rejected (B16).
     pub uncommitted_bytes_max: usize,
-    /// Reads waiting for their floor; beyond it reads are refused.
+    /// Maximum number of reads that wait for their floor. Further reads are rejected.
     pub pending_reads_max: usize,
-    /// A learner may become a voter when it is known to hold all but this many committed entries.
+    /// Maximum number of committed entries that a learner can lack when it is promoted to voter.
     pub promote_lag_max: u64,
 }
 
@@ -39,32 +39,33 @@ pub struct Config {
 pub struct Restored {
     /// The last term and vote that were made durable.
     pub hard_state: HardState,
-    /// The newest snapshot, or the base of the log. A new cluster starts with `last` 0/0 and its
-    /// first membership here; a member that joins starts with the default: an empty membership.
+    /// The latest snapshot, or the base of the log. In a new cluster, `last` is 0/0 and the
+    /// membership is the initial one. A joining member uses the default, with an empty membership.
     pub snapshot: SnapshotMeta,
-    /// The log after `snapshot.last`, contiguous. May reach below `applied`.
+    /// The consecutive entries after `snapshot.last`. They may start below `applied`.
     pub entries: Vec<Entry>,
-    /// A commit index found on disk; only a hint, clamped to the log (W10).
+    /// The commit index found on disk. It is only a hint, and is clamped to the log (W10).
     pub commit: LogIndex,
-    /// The state machine already contains everything up to here. Under repair, an entry of which
-    /// it is certain that the log is right up to there; under [`Repair::State`], the log's base.
+    /// The last index that the state machine contains. Under repair, it is an index up to which the
+    /// log is known to be correct. Under [`Repair::State`], it is the base of the log.
     pub applied: LogIndex,
-    /// What has been lost of what this member may have promised to keep.
+    /// Set if this member has lost data that it may have acknowledged.
     pub repair: Option<Repair>,
 }
 
-/// What a member has lost. Until [`crate::Node::repaired`] it neither votes nor campaigns, and its
-/// answers count toward no quorum.
+/// The kind of data that a member has lost. Until [`crate::Node::repaired`] is called, the member
+/// neither votes nor campaigns, and its responses count toward no quorum.
 ///
-/// An entry that it has acknowledged and lost may be committed by that acknowledgement. Whoever is
-/// elected without this member's vote holds the entry all the same, since any other majority
-/// overlaps with the one that committed it in somebody else. So the repair has ended when the log
-/// is durably that of a leader, up to an entry which that leader has appended after the member was
-/// started: everything acknowledged before is then here again, or was never committed.
+/// An entry that the member acknowledged and then lost may have been committed because of that
+/// acknowledgment. A leader elected without this member's vote still has the entry, because its
+/// majority shares another member with the majority that committed it. The repair is therefore
+/// complete when the log durably matches a leader's, up to an entry that this leader appended after
+/// the member started. By then, each entry acknowledged earlier is either restored or was never
+/// committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
     /// Log entries were lost, but the state machine is intact.
     Log,
-    /// The state machine: a snapshot comes first, whatever the log holds.
+    /// The state machine was lost. A snapshot must be installed first, whatever the log contains.
     State,
 }

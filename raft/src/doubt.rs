@@ -12,18 +12,18 @@ use crate::message::{Envelope, Message};
 use crate::node::Node;
 use crate::types::{EntryId, Term};
 
-/// How far one member may lift the term above the one on our disk: far more than are lost to
-/// elections while a member is away for a day, and so little that nobody uses up all terms.
+/// The most that one peer can raise the term above our durable term. It far exceeds the terms that
+/// elections use while a member is down for a day, yet is too small to exhaust the term range.
 const TERM_LEAD_MAX: u64 = 1 << 20;
 
 impl Node {
-    /// Whether a term is so far ahead of ours that one member's word should not be enough for it:
-    /// adopted, the highest of all terms would be the last one, and nobody could be elected again.
+    /// Returns whether `term` is too far ahead of ours to adopt from a single peer. If a member
+    /// adopted the maximum term, no further election would be possible.
     pub fn is_far_ahead(&self, term: Term) -> bool {
         term.0 > self.common.durable_term().0.saturating_add(TERM_LEAD_MAX)
     }
 
-    /// Why no honest member can have sent this; `None` when one can.
+    /// Returns the reason why no correct member can have sent `envelope`, or `None` if one can.
     pub fn impossible(&self, envelope: &Envelope) -> Option<&'static str> {
         let common = &self.common;
         let Envelope {
@@ -42,7 +42,7 @@ impl Node {
         let Message::Append { prev, entries, .. } = message else {
             return None;
         };
-        // Entries ascend: those behind our commit index are free to differ.
+        // Entries are in ascending order, and those after our commit index may differ from ours.
         let known = entries.iter().map(|entry| entry.id);
         let known = known.take_while(|id| id.index <= common.commit());
         let mut known = core::iter::once(*prev).chain(known);

@@ -7,7 +7,7 @@
 use crate::types::{LogIndex, MemberId, Term};
 use core::fmt;
 
-/// Why a node cannot start from what was found on disk.
+/// The reason why a node cannot start from its configuration and the state restored from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartError {
     /// A field of [`crate::Config`] is invalid. The text describes the violated rule.
@@ -38,21 +38,21 @@ pub enum StartError {
     AppliedBeforeLog {
         /// The index of the last entry applied to the state machine.
         applied: LogIndex,
-        /// What the snapshot at the base of the log contains.
+        /// The index of the last entry in the snapshot at the base of the log.
         base: LogIndex,
     },
-    /// A membership that no log could have produced; the index of its entry.
+    /// The membership at this log index is invalid, so no correct log can contain it.
     Membership(LogIndex),
 }
 
-/// Why commands were not proposed. None of them was appended.
+/// The reason why a proposal was rejected. None of its commands was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposeError {
-    /// Only the leader appends; here is who leads, as far as known.
+    /// The local member is not the leader. Contains the leader's ID, if it is known.
     NotLeader(Option<MemberId>),
     /// Leadership is being transferred to this member, so proposals are suspended.
     Transferring(MemberId),
-    /// Too many bytes wait to be committed: wait and try again (B16).
+    /// The limit on uncommitted bytes has been reached. Retry later (B16).
     TooMuchUncommitted,
 }
 
@@ -63,9 +63,9 @@ pub enum ChangeError {
     NotLeader(Option<MemberId>),
     /// Leadership is being transferred to this member, so membership changes are suspended.
     Transferring(MemberId),
-    /// The newest membership is not committed yet, or is joint: one change at a time (C2).
+    /// The latest membership is uncommitted or joint, and only one change runs at a time (C2).
     Pending,
-    /// The caller decided on another membership than the one in force.
+    /// The membership index that the caller expected is not the current one.
     StaleIndex {
         /// The log index of the current membership.
         current: LogIndex,
@@ -81,24 +81,27 @@ pub enum ChangeError {
         /// The leader's commit index at the time of the request.
         commit: LogIndex,
     },
-    /// Too few voters answer now: the group could lose its quorum (C15). Of the next voters, where
-    /// one that is not a learner yet does not count: add it as a learner first. Or, if the leader
-    /// would give up its own vote, of the present ones without it: transfer leadership first.
+    /// Too few voters are responding, so the cluster could lose its quorum (C15).
+    ///
+    /// The next voters are counted, and a member that is not yet a learner counts as down: add it
+    /// as a learner first. If the leader would lose its own vote, the current voters other than the
+    /// leader are counted too: transfer leadership first.
     QuorumAtRisk {
         /// The number of voters that are responding to the leader.
         alive: usize,
         /// The number of voters that form a majority.
         needed: usize,
     },
-    /// As [`Self::QuorumAtRisk`], but others may still answer: this leader, or a voter, is too
-    /// young to tell. Known within an election timeout: try again shortly.
+    /// Like [`Self::QuorumAtRisk`], but the leader or a voter is so new that more voters may still
+    /// respond. The result is known within an election timeout, so retry shortly.
     ContactUnknown {
         /// The number of voters that have responded so far.
         alive: usize,
         /// The number of voters that form a majority.
         needed: usize,
     },
-    /// The leader would give up its own vote among an even number of voters: its successor can.
+    /// The leader would lose its own vote while the number of voters is even. Transfer leadership,
+    /// and make the change on the new leader.
     TransferFirst,
     /// The requested changes cannot be applied to the current membership.
     Invalid(InvalidChange),
@@ -119,14 +122,14 @@ pub enum InvalidChange {
     AlreadyLearner(MemberId),
     /// More than one change in the list refers to this member.
     NamedTwice(MemberId),
-    /// The ID 0 names nobody.
+    /// A change refers to member ID 0, which is invalid.
     ZeroId,
 }
 
 /// The reason why [`crate::Node::read`] rejected a linearizable read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadError {
-    /// Nobody is known to lead: try again after an election.
+    /// No leader is known. Retry after an election.
     NoLeader,
     /// The number of pending reads has reached [`crate::Config::pending_reads_max`].
     TooManyReads,
@@ -139,19 +142,19 @@ pub enum TransferError {
     NotLeader(Option<MemberId>),
     /// The target of the transfer is the current leader.
     AlreadyLeader,
-    /// The target is not a voter of the membership in force (of the incoming one while joint).
+    /// The target is not a voter in the current membership (an incoming voter, if it is joint).
     NotVoter(MemberId),
     /// Another transfer is running, to this member.
     Running(MemberId),
 }
 
-/// What became of a snapshot that was offered to the core.
+/// The result of [`crate::Node::install_snapshot`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum InstallOutcome {
-    /// The log now begins after the snapshot; apply state must be that of the snapshot.
+    /// The log starts after the snapshot. The driver must switch to the snapshot's state machine.
     Installed,
-    /// It contains nothing new, or comes from an older term: state and log stay as they are.
+    /// The snapshot has nothing new, or is from an older term. The state and log are unchanged.
     Ignored,
 }
 

@@ -12,7 +12,7 @@ use crate::output::{Notice, Output, RoleChange};
 use crate::types::{EntryId, LogIndex, MemberId, Term};
 use alloc::vec::Vec;
 
-/// A message of our term, or a request for a vote, to a follower.
+/// Handles a message of the current term, or a vote request, as a follower.
 pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) -> Turn {
     let Envelope {
         from,
@@ -23,7 +23,7 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
     match message {
         Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
         Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
-        // Followers do not campaign: these answer a campaign we have already left.
+        // These are late responses to a campaign that we have already abandoned.
         Message::PreVoteResponse { granted: _ } | Message::VoteResponse { granted: _ } => {}
         Message::Append {
             prev,
@@ -34,7 +34,7 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
         }
         Message::Committed { last } => committed(common, last),
         Message::Heartbeat { commit, round } => heartbeat(common, from, commit, round, out),
-        // We led this term until we lost the quorum; nothing is counted any more.
+        // We led this term until we lost the quorum, so these responses no longer count.
         Message::AppendResponse { .. }
         | Message::Received { .. }
         | Message::HeartbeatResponse { .. } => {}
@@ -48,7 +48,7 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
     Turn::Stay
 }
 
-/// Appends `entries` after `prev`, or says where the logs may agree.
+/// Appends `entries` after `prev`, or rejects them with a hint of where the logs may match.
 fn append(
     common: &mut Common,
     from: MemberId,
@@ -77,10 +77,10 @@ fn append(
             prev.term,
         );
     }
-    // Whatever is committed agrees, even where the log no longer reaches back to it (B5).
+    // Committed entries always match, even those that were trimmed from our log (B5).
     if prev.index > common.commit() && !common.log.contains(prev) {
         mark!("append: refused");
-        // Skip over all that cannot agree: everything behind `prev`, and our terms newer than its.
+        // Skip the entries that cannot match: those from `prev` on, and those with a higher term.
         let limit = prev.index.previous().min(common.log.last().index);
         let hint = common.log.newest_before(limit, prev.term);
         let outcome = AppendOutcome::Conflict {
@@ -100,8 +100,8 @@ fn append(
     answer(common, from, outcome, Need::Log(last), out);
 }
 
-/// Answers an append. Under repair the leader learns the same, in a way that counts nowhere: it
-/// must not take our copies for a quorum's, nor our contact for a voter's.
+/// Responds to an append. Under repair, the result is sent as `Repairing`, so that the leader
+/// counts neither our entries toward a commit nor our response as contact with a voter.
 fn answer(
     common: &mut Common,
     from: MemberId,
@@ -134,7 +134,8 @@ fn answer(
     answer_repairing(common, from, repair, need, out);
 }
 
-/// Tells the leader how far the log in memory is known to match its own, if the disk is behind.
+/// Sends a receipt if the disk is lagging. It tells the leader how far our in-memory log is known
+/// to match the leader's log.
 pub(crate) fn send_receipt(common: &Common, out: &mut Output) {
     let end = common.log.last();
     let is_late = !common.hard_state_is_durable() || end.index > common.log.durable();
@@ -168,8 +169,8 @@ fn answer_repairing(
     common.send(from, Message::AppendResponse { outcome }, need, out);
 }
 
-/// Adds what is new of `entries`. The log is cut only where an entry contradicts it: a late or
-/// repeated append, which ends earlier than the log, removes nothing (B5).
+/// Appends the entries that we do not have yet. The log is truncated only at a conflicting entry,
+/// so a late or duplicate append that ends before the end of our log removes nothing (B5).
 fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) {
     let before = common.log.membership_index();
     let mut cut = None;
@@ -199,7 +200,7 @@ fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) {
     let index = common.log.membership_index();
     if rolled_back || index != before {
         mark!("change: rolled back", rolled_back);
-        // One that a cut removed and the new entries replaced was rolled back first.
+        // A membership that was truncated and then replaced also counts as rolled back.
         out.notices
             .push(Notice::MembershipChanged { index, rolled_back });
     }
@@ -216,10 +217,11 @@ fn is_well_formed(prev: EntryId, entries: &[Entry], term: Term) -> bool {
     in_order && last.term <= term && (prev.index.0 == 0) == (prev.term.0 == 0)
 }
 
-/// An entry that is not here is on its way, or lost: then the leader asks with a heartbeat.
+/// Commits up to `last` if our log has that entry. Otherwise the entry is still in flight, or it
+/// was lost, which the leader detects with a heartbeat.
 fn committed(common: &mut Common, last: EntryId) {
-    // Under repair the log may hold something older in the place of what was acknowledged, and only
-    // an append tells.
+    // Under repair, the log may have older entries in place of the acknowledged ones. Only an
+    // append can verify them.
     if common.repair.is_none() && common.log.contains(last) {
         common.commit_to(last.index);
     }
@@ -227,11 +229,11 @@ fn committed(common: &mut Common, last: EntryId) {
 
 fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, out: &mut Output) {
     if let Some(repair) = common.repair {
-        // The commit index rests on acknowledgements of entries that we may have lost: what stands
-        // in their places may be older, and only an append tells.
+        // The heartbeat's commit index relies on acknowledgments of entries that we may have lost.
+        // Our log may have older entries at those indexes, and only an append can verify them.
         return answer_repairing(common, from, repair, Need::HardState, out);
     }
-    // It carries what we have acknowledged, at most (B6); more would be about another log.
+    // The commit index is at most what we acknowledged (B6). A higher one refers to another log.
     if commit <= common.log.last().index {
         common.commit_to(commit);
     } else {
@@ -247,8 +249,8 @@ fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, 
     send_receipt(common, out);
 }
 
-/// The leader hands over its office: campaign at once, without asking first. The flag of the
-/// campaign tells the voters that their leader has agreed (A17).
+/// Handles a leadership transfer by campaigning immediately, without a pre-vote. The `transfer`
+/// flag tells the voters that their leader requested the election (A17).
 fn timeout_now(common: &Common, from: MemberId, out: &mut Output) -> Turn {
     if common.leader() != Some(from) {
         mark!("transfer: from a former leader");
@@ -270,7 +272,7 @@ pub(crate) fn tick(common: &mut Common, out: &mut Output) -> Turn {
     if common.may_campaign() {
         return Turn::Ask(RoleChange::ElectionTimeout);
     }
-    // Whoever may not campaign still stops asking a leader that is silent.
+    // A member that cannot campaign still forgets a silent leader, and stops sending it requests.
     common.timer.restart();
     common.set_leader(None, out);
     Turn::Stay
@@ -281,7 +283,8 @@ pub(crate) fn is_news(common: &Common, meta: &SnapshotMeta) -> bool {
     index > commit || (common.lacks_state() && index == commit)
 }
 
-/// Tells the leader how far we are for certain, so that it need not wait for the next append.
+/// Acknowledges the log up to our commit index, so that the leader learns our progress without
+/// waiting for the next append.
 pub(crate) fn acknowledge_commit(common: &Common, leader: MemberId, out: &mut Output) {
     let last = common.commit();
     let outcome = AppendOutcome::Matched { last };
@@ -289,8 +292,8 @@ pub(crate) fn acknowledge_commit(common: &Common, leader: MemberId, out: &mut Ou
     common.send(leader, answer, Need::Log(last), out);
 }
 
-/// Takes over a snapshot that is durable here, log and state machine. Returns whether it held
-/// anything new.
+/// Resets the log and the applied index to a snapshot that is already durable here. Returns whether
+/// the snapshot contained anything new.
 pub(crate) fn install(
     common: &mut Common,
     from: MemberId,
@@ -321,7 +324,7 @@ pub(crate) fn install(
             });
         }
     } else if let Some(ours) = common.log.term_at(meta.last.index) {
-        // Both are said to be committed; going on would spread the difference (D6).
+        // Both entries are supposedly committed. Continuing would spread the divergence (D6).
         assert!(
             ours == meta.last.term,
             "the snapshot of member {from} ends at {}, but entry {} is committed here with term \
@@ -330,7 +333,7 @@ pub(crate) fn install(
             meta.last.index,
         );
     }
-    // If it held nothing new, the leader learns how far we are instead (D2).
+    // Even if the snapshot had nothing new, the response tells the leader our progress (D2).
     let last = common.commit();
     let outcome = AppendOutcome::Matched { last };
     answer(common, from, outcome, Need::Log(last), out);

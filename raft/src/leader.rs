@@ -21,15 +21,16 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// What a leader knows beyond what every role does.
+/// The state that only a leader has.
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
-    /// One for each member but ourselves.
+    /// The replication progress of every other member.
     pub peers: BTreeMap<MemberId, Progress>,
-    /// Our first entry. Once it is committed, so is all before it, and we know what is committed.
+    /// The index of our term's first entry. Once it is committed, so are all earlier entries, and
+    /// our commit index is up to date.
     pub term_start: LogIndex,
     pub round: u64,
-    /// The last round in which every peer was asked.
+    /// The last heartbeat round that was sent to all peers.
     pub round_for_all: u64,
     pub reads: Reads,
     pub transfer: Option<Transfer>,
@@ -40,8 +41,9 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    /// Takes office. The empty entry opens commit and reads: until it is committed we do not know
-    /// which of the inherited entries are (thesis §3.6.2, §6.4).
+    /// Becomes the leader and appends an empty entry. Commits and reads wait for that entry,
+    /// because until it is committed we do not know which inherited entries are (thesis §3.6.2,
+    /// §6.4).
     pub fn begin(common: &mut Common, out: &mut Output) -> (Self, Turn) {
         assert!(
             common.hard_state_is_durable(),
@@ -80,7 +82,7 @@ impl Leader {
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
             // Late answers to the campaign that we have won (A10).
             Message::PreVoteResponse { granted: _ } | Message::VoteResponse { granted: _ } => {}
-            // There is no second leader of our term: node.rs has asserted it.
+            // A term has only one leader, which `follow_leader` has already asserted.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
             Message::AppendResponse { outcome } => {
                 return self.append_response(common, from, outcome, out);
@@ -91,7 +93,7 @@ impl Leader {
                 self.heartbeat_response(common, from, round, out);
             }
             Message::ReadIndex { read } => self.remote_read(common, from, read, out),
-            // We ask nobody for a floor; this answers a question from before we led.
+            // A leader does not forward reads, so this responds to a request from before we led.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: leading already", out),
         }
@@ -125,7 +127,7 @@ impl Leader {
         }
         let bytes: usize = commands.iter().map(|command| command.len()).sum();
         let tail = self.tail_bytes.saturating_add(bytes);
-        // What is larger than the limit by itself still passes, alone.
+        // A proposal that exceeds the limit on its own is still accepted if the tail is empty.
         if self.tail_bytes > 0 && tail > common.config.uncommitted_bytes_max {
             mark!("proposal: too much is uncommitted");
             return Err(ProposeError::TooMuchUncommitted);
@@ -138,7 +140,7 @@ impl Leader {
         Ok((first, turn))
     }
 
-    /// Adds entries of our term to the log and sends them; a membership is in force at once.
+    /// Appends entries in our term and replicates them. A membership takes effect immediately.
     pub fn append(
         &mut self,
         common: &mut Common,
@@ -160,12 +162,12 @@ impl Leader {
             common.log.push(entry);
         }
         self.replicate_to_all(common, out);
-        // Our own copy does not count before it is durable. A membership may have changed who
-        // counts.
+        // Our own copy does not count until it is durable, but a new membership may have changed
+        // the quorum.
         self.advance(common, out)
     }
 
-    /// Commits what a quorum holds, and does what a commit allows.
+    /// Commits the entries that a quorum has, then resumes the work that was waiting for a commit.
     pub fn advance(&mut self, common: &mut Common, out: &mut Output) -> Turn {
         let raised = self.raise_commit(common);
         self.shrink_tail(common);
@@ -224,14 +226,14 @@ impl Leader {
         peer.map_or(Contact::Silent, |peer| peer.contact(&common.config))
     }
 
-    /// Whoever has had no time to answer does not cost us the office.
+    /// Returns whether a quorum is in contact. A peer that has had no time to respond counts too.
     fn hears_a_quorum(&self, common: &Common) -> bool {
         quorum::agrees(common.log.membership(), |id| {
             self.contact(common, id) != Contact::Silent
         })
     }
 
-    /// A peer answers as one that accepts us.
+    /// Handles a heartbeat response, which shows that the peer accepts us as its leader.
     fn heartbeat_response(
         &mut self,
         common: &mut Common,
@@ -261,7 +263,8 @@ impl Leader {
         self.confirm_reads(common, out);
     }
 
-    /// Begins a heartbeat round: it keeps us in office and confirms the reads registered so far.
+    /// Starts a heartbeat round to all peers, which maintains our leadership and confirms the reads
+    /// registered so far.
     pub fn begin_round(&mut self, common: &mut Common, out: &mut Output) {
         self.ticks_since_heartbeat = 0;
         self.round_for_all = self.round + 1;
@@ -271,7 +274,7 @@ impl Leader {
         self.ask(common, |_| true, out);
     }
 
-    /// Begins a round that is only for reads.
+    /// Starts a heartbeat round for reads, sent only to the peers that are marked `is_prompt`.
     pub fn ask_prompt(&mut self, common: &mut Common, out: &mut Output) {
         self.ask(common, |peer| peer.is_prompt, out);
     }
@@ -288,7 +291,7 @@ impl Leader {
             common.send(*id, message, Need::Nothing, out);
         }
         self.assign_waiting_reads(common);
-        // A quorum of one has confirmed already.
+        // If we are the only voter, the round is already confirmed.
         self.confirm_reads(common, out);
     }
 
@@ -301,8 +304,9 @@ impl Leader {
         }
     }
 
-    /// The bounded tail (B16): what a crash here and now could cost in repeated work. A disk that
-    /// stalls holds it as well as a quorum that is away.
+    /// Removes the entries that are committed and locally durable from the bounded tail (B16). The
+    /// tail is the work that a crash could force to be repeated. Both a stalled disk and an
+    /// unreachable quorum keep it from shrinking.
     fn shrink_tail(&mut self, common: &Common) {
         let start = common
             .commit()

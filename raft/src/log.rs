@@ -27,15 +27,15 @@ use alloc::vec::Vec;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
-    /// The last entry that is no longer here: contained in a snapshot, or 0/0.
+    /// The entry before the first one in memory: the last entry of a snapshot, or 0/0.
     base: EntryId,
-    /// What follows the base, contiguous.
+    /// The consecutive entries after the base.
     entries: VecDeque<Entry>,
-    /// The membership at the base, then one per membership entry: `(index of the entry, it)`.
+    /// The membership at the base, then one per membership entry, each with its log index.
     memberships: Vec<(LogIndex, Arc<Membership>)>,
-    /// The first entry that no write has taken yet.
+    /// The index of the first entry that is not part of a write yet.
     unsaved: LogIndex,
-    /// Longest prefix durable here.
+    /// The last index of the longest locally durable prefix.
     durable: LogIndex,
     /// Writes that have not completed, or wait for an earlier one, oldest first.
     in_flight: VecDeque<InFlight>,
@@ -48,19 +48,19 @@ pub(crate) struct Log {
 struct InFlight {
     id: PersistId,
     complete: bool,
-    /// What it makes durable of the log as it is now; lowered by a cut.
+    /// The last index of the current log that this write makes durable. A truncation lowers it.
     up_to: LogIndex,
     hard_state: Option<HardState>,
 }
 
-/// What completed writes have made durable.
+/// The state that completed writes have made durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Completed {
     pub hard_state: Option<HardState>,
 }
 
 impl Log {
-    /// A log read from disk: all of it is durable.
+    /// Creates a log from entries read from disk, which are all durable.
     pub fn new(snapshot: &SnapshotMeta, entries: Vec<Entry>) -> Self {
         let mut log = Self {
             base: snapshot.last,
@@ -106,13 +106,13 @@ impl Log {
         }
     }
 
-    /// Whether this very entry is in the log (or its base).
+    /// Returns whether the log, including its base, has an entry with this term and index.
     pub fn contains(&self, id: EntryId) -> bool {
         self.term_at(id.index) == Some(id.term)
     }
 
-    /// The newest entry at or below `limit` whose term is at most `term`: where two logs may agree
-    /// at best, when one of them ends its `term` there. The base when there is none above it.
+    /// Returns the last entry at or below `limit` whose term is at most `term`, or else the base.
+    /// This is the last entry that can match another log that has `term` at index `limit`.
     pub fn newest_before(&self, limit: LogIndex, term: Term) -> EntryId {
         // Terms never decrease along the log, so the entries in question are a prefix.
         let prefix = self
@@ -123,8 +123,8 @@ impl Log {
             .map_or(self.base, |at| self.entries[at].id)
     }
 
-    /// Entries from `from` up to `limit`, as many as fit in `bytes_max` payload bytes but at least
-    /// one, and the payload bytes they hold.
+    /// Returns the entries from `from` to `limit` that fit in `bytes_max` payload bytes, and their
+    /// payload size. The first entry is included even if it exceeds `bytes_max`.
     pub fn slice(&self, from: LogIndex, limit: LogIndex, bytes_max: usize) -> (Vec<Entry>, usize) {
         let Some(start) = self.offset(from) else {
             return (Vec::new(), 0);
@@ -161,7 +161,7 @@ impl Log {
         self.entries.range(start..end)
     }
 
-    /// The membership in force: the newest in the log, committed or not (thesis §4.1).
+    /// Returns the current membership: the latest in the log, committed or not (thesis §4.1).
     pub fn membership(&self) -> &Arc<Membership> {
         &self
             .memberships
@@ -182,7 +182,7 @@ impl Log {
         Some(&self.memberships[older].1)
     }
 
-    /// The membership that was in force at `index`; `None` below the base.
+    /// Returns the membership in effect at `index` and its own index, or `None` below the base.
     pub fn membership_at(&self, index: LogIndex) -> Option<(&Membership, LogIndex)> {
         if index < self.base.index {
             return None;
@@ -213,8 +213,7 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// Removes the entries from `from` on; the memberships they brought are undone, however many
-    /// (C7).
+    /// Removes the entries from `from` on, and rolls back every membership among them (C7).
     pub fn cut(&mut self, from: LogIndex) {
         let base = self.base.index;
         assert!(
@@ -230,7 +229,7 @@ impl Log {
         self.unsaved = self.unsaved.min(from);
     }
 
-    /// Drops the entries up to `up_to`, which becomes the base. The membership at it stays.
+    /// Drops the entries up to `up_to`, which becomes the base. Keeps the membership at that index.
     pub fn trim(&mut self, up_to: LogIndex) {
         let Some(term) = self.term_at(up_to) else {
             return;
@@ -257,9 +256,9 @@ impl Log {
         self.memberships.drain(..older - 1);
     }
 
-    /// Replaces everything up to `meta.last` by an installed snapshot, durable already. A suffix
-    /// that agrees with it stays (D2), any other goes (D1). Returns whether entries at or behind
-    /// `meta.last` were cut.
+    /// Replaces everything up to `meta.last` with a snapshot that is already durable. Later entries
+    /// are kept if the log matches the snapshot (D2), and discarded otherwise (D1). Returns whether
+    /// entries at or after `meta.last` were discarded.
     pub fn install(&mut self, meta: &SnapshotMeta) -> bool {
         let membership = Arc::new(meta.membership.clone());
         let agrees = self.contains(meta.last);
@@ -303,7 +302,7 @@ impl Log {
         self.offset(index).map(|offset| &self.entries[offset])
     }
 
-    /// What is above `keep` no longer counts as durable, nor will it by a write in flight.
+    /// Stops counting entries after `keep` as durable, even when a write in flight completes.
     fn forget_writes_after(&mut self, keep: LogIndex) {
         self.durable = self.durable.min(keep);
         for write in &mut self.in_flight {
@@ -315,8 +314,8 @@ impl Log {
 
 // Writes.
 impl Log {
-    /// Begins a write of all that no write has taken yet, and of `hard_state`; `None` when there
-    /// is nothing to write.
+    /// Starts a write of `hard_state` and all entries that are not part of a write yet. Returns
+    /// `None` if there is nothing to write.
     pub fn begin_write(
         &mut self,
         hard_state: Option<HardState>,
@@ -349,7 +348,7 @@ impl Log {
         Some((id, entries))
     }
 
-    /// A write has completed. Its effects begin once all earlier ones have completed too (B10).
+    /// Marks a write as complete. It takes effect once all earlier writes are complete too (B10).
     pub fn complete_write(&mut self, id: PersistId) -> Completed {
         assert!(
             id < self.next_write,
@@ -374,13 +373,14 @@ impl Log {
         Completed { hard_state }
     }
 
-    /// The write that must complete, with all before it, until everything up to `index` is durable;
-    /// `None` when it is. A write of this very step has no name yet: it gets the next one.
+    /// Returns the write that makes the log durable up to `index`, or `None` if it already is. All
+    /// earlier writes must complete too. For entries of the current step, this is the next write
+    /// ID.
     pub fn write_covering(&self, index: LogIndex) -> Option<PersistId> {
         if index <= self.durable {
             return None;
         }
-        // During a stall there are many writes. Their ends never decrease.
+        // Use binary search: a stall leaves many writes in flight, and `up_to` never decreases.
         let before = self.in_flight.partition_point(|write| write.up_to < index);
         let covering = self.in_flight.get(before);
         Some(covering.map_or(self.next_write, |write| write.id))
@@ -397,7 +397,7 @@ impl Log {
 }
 
 impl Entry {
-    /// Whether the membership it brings, if any, could be in force.
+    /// Returns whether the entry's membership, if it has one, is consistent and not empty.
     pub(crate) fn brings_a_usable_membership(&self) -> bool {
         match &self.payload {
             Payload::Empty | Payload::Command(_) => true,
@@ -413,7 +413,7 @@ impl Entry {
         match &self.payload {
             Payload::Empty => 0,
             Payload::Command(command) => command.len(),
-            // Eight bytes for each ID: near enough for a limit.
+            // Eight bytes per member ID is accurate enough for a limit.
             Payload::Membership {
                 membership,
                 context,

@@ -41,7 +41,7 @@ mod counted {
         REACHED.with_borrow_mut(|reached| reached.insert(name));
     }
 
-    /// The marks that this thread has reached since the last call.
+    /// Returns the coverage probes that this thread has reached since the last call.
     pub fn take() -> BTreeSet<&'static str> {
         REACHED.take()
     }

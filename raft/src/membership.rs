@@ -9,24 +9,24 @@ use crate::types::MemberId;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
-/// Voters and learners in force (the thesis says configuration).
+/// The voters and learners of a cluster. The thesis calls this a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     /// Members that vote and count for quorum (the incoming set while joint).
     pub voters: BTreeSet<MemberId>,
-    /// The voters being left behind; not empty exactly while the membership is joint.
+    /// The voters of the previous membership. It is non-empty if and only if the membership is
+    /// joint.
     pub outgoing: BTreeSet<MemberId>,
-    /// Members that only receive; disjoint from both voter sets.
+    /// Members that receive entries but do not vote. Disjoint from both voter sets.
     pub learners: BTreeSet<MemberId>,
     /// Outgoing voters that become learners when the joint phase ends.
     pub learners_next: BTreeSet<MemberId>,
-    /// While joint: the command that the entry which leaves will carry as its context. It stands
-    /// here, and so in every snapshot, because another leader may be the one who leaves. Empty
-    /// while not joint.
+    /// The context for the entry that leaves this joint membership, or empty if it is not joint. It
+    /// is stored here, and therefore in snapshots, because a later leader may append that entry.
     pub leave_context: Arc<[u8]>,
 }
 
-/// One wish about one member. Several form a change, decided together.
+/// A requested change to one member. Several can be proposed as one atomic membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Add as a learner, or demote a voter to one.
@@ -55,12 +55,12 @@ impl Membership {
         }
     }
 
-    /// Whether two voter sets decide together.
+    /// Returns whether the membership is joint, so that a quorum needs both voter sets.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Whether it names nobody: a member that has not been told yet where it belongs.
+    /// Returns whether there are no members, as on a joining member that has no membership yet.
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty() && self.outgoing.is_empty() && self.learners.is_empty()
     }
@@ -99,8 +99,8 @@ impl Membership {
         roles_apart && nobody_is_zero && has_voters && nothing_waits
     }
 
-    /// The membership that follows when `changes` are made together: simple when at most one voter
-    /// differs, joint otherwise. `context` waits in a joint membership for the entry that leaves.
+    /// Returns the membership that results from applying all `changes`. It is joint if more than
+    /// one voter differs, and then stores `context` for the entry that leaves it.
     pub fn changed(&self, changes: &[Change], context: &Arc<[u8]>) -> Result<Self, InvalidChange> {
         assert!(
             !self.is_joint(),
@@ -133,7 +133,8 @@ impl Membership {
         Ok(next)
     }
 
-    /// The membership after the joint phase: the outgoing voters are gone or have become learners.
+    /// Returns the membership that follows this joint one. Voters that are only outgoing are
+    /// removed or become learners.
     pub fn left(&self) -> Self {
         assert!(
             self.is_joint(),

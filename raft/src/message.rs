@@ -20,33 +20,33 @@ pub struct Entry {
 /// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// The entry every leader appends at once after its election (opens commit and reads).
+    /// The entry that a leader appends right after its election, to enable commits and reads.
     Empty,
     /// A command for the state machine. Raft does not interpret the bytes.
     Command(Arc<[u8]>),
-    /// A new membership, in force from the moment it is appended.
+    /// A new membership, which takes effect as soon as it is appended.
     Membership {
         /// The complete new membership, not a difference from the previous one.
         membership: Arc<Membership>,
-        /// A command for the state machine that belongs to the change (names, addresses); may be
-        /// empty, and is on the entry that leaves a joint membership.
+        /// A state machine command that belongs to the change (names, addresses). It may be empty.
+        /// In a joint change, the entry that leaves the joint membership carries it.
         context: Arc<[u8]>,
     },
 }
 
-/// Where a snapshot stands: everything up to `last` is contained in it.
+/// The log position and membership of a snapshot, which contains all entries up to `last`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotMeta {
     /// The term and index of the last entry that the snapshot includes.
     pub last: EntryId,
-    /// The membership in force at `last` (not a newer one).
+    /// The membership in effect at `last`, never a later one.
     pub membership: Membership,
-    /// Index of the entry that brought `membership`; 0 for a bootstrap membership.
+    /// The index of the entry that introduced `membership`, or 0 for a bootstrap membership.
     pub membership_index: LogIndex,
 }
 
-/// A message with its addresses. `term` is the sender's, at the time of sending; for pre-vote
-/// requests and granted answers it is the term that the campaign *would* have.
+/// A message with its sender and recipient. `term` is the sender's term at the time of sending. In
+/// pre-vote requests and grants, it is the term that the campaign *would* have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
     /// The member that sent the message.
@@ -59,24 +59,24 @@ pub struct Envelope {
     pub message: Message,
 }
 
-/// All that members say to each other.
+/// A request or response between Raft members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Would you vote for me? Changes nothing at the receiver (thesis §9.6).
+    /// Asks whether the recipient would vote for the sender. Changes no state (thesis §9.6).
     PreVote {
         /// The candidate's last entry.
         last: EntryId,
     },
-    /// Answer to `PreVote`. A refusal carries the voter's own term in the envelope (A11).
+    /// The response to `PreVote`. A rejection carries the voter's own term in the envelope (A11).
     PreVoteResponse {
         /// Whether the sender would vote for the candidate. This does not bind the sender.
         granted: bool,
     },
-    /// Vote for me in this term.
+    /// Requests the recipient's vote in the envelope's term.
     Vote {
         /// The candidate's last log entry, used for the up-to-date check (thesis §3.6.1).
         last: EntryId,
-        /// Set for a campaign started by leadership transfer: overrides stickiness (A17).
+        /// Set in a leadership transfer, so that voters in contact with a leader still vote (A17).
         transfer: bool,
     },
     /// The response to `Vote`. It is sent only after the voter's term and vote are durable.
@@ -90,7 +90,7 @@ pub enum Message {
         prev: EntryId,
         /// Consecutive entries that start immediately after `prev`.
         entries: Vec<Entry>,
-        /// The leader's commit index, clamped to what this append proves.
+        /// The leader's commit index, capped at the last index that this append covers.
         commit: LogIndex,
     },
     /// Answer to `Append`, and to an installed snapshot.
@@ -104,13 +104,13 @@ pub enum Message {
         /// The result for the log in the follower's memory.
         outcome: AppendOutcome,
     },
-    /// Tells a follower that needs no entries what is committed (B14). Nobody answers: if it is
-    /// lost, a heartbeat says the same.
+    /// Announces the commit index to a follower that needs no entries (B14). It has no response. If
+    /// it is lost, a later heartbeat carries the commit index.
     Committed {
-        /// Committed, and all before it. The follower may not hold it yet.
+        /// The last committed entry. The follower may not have it yet.
         last: EntryId,
     },
-    /// Keeps the leader in office; confirms reads.
+    /// Maintains the sender's leadership and confirms reads.
     Heartbeat {
         /// `min(match, commit)`: never claims more than the follower is known to hold (B6).
         commit: LogIndex,
@@ -120,13 +120,13 @@ pub enum Message {
     },
     /// The response to `Heartbeat`, which counts toward check-quorum and read confirmation.
     HeartbeatResponse {
-        /// The round it answers; 0 when it answers a heartbeat of an older term, and only teaches
-        /// the newer one.
+        /// The heartbeat's round. It is 0 in response to a heartbeat of an older term, where the
+        /// response only reports the newer term.
         round: u64,
     },
     /// A follower asks the leader for a read floor.
     ReadIndex {
-        /// The follower's own name for the batch.
+        /// The follower's ID for the batch of reads.
         read: ReadId,
     },
     /// Like `ReadIndex`, from a follower whose term is not durable. After a crash it could return
@@ -142,39 +142,39 @@ pub enum Message {
         /// The floor, or `None` when the leader cannot confirm that it leads.
         floor: Option<LogIndex>,
     },
-    /// Campaign at once: the leader hands over its office (thesis §3.10).
+    /// Tells the recipient to campaign immediately, for a leadership transfer (thesis §3.10).
     TimeoutNow,
 }
 
 /// A follower's result for an append, which the leader uses to track replication progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOutcome {
-    /// The log agrees and is durable up to here.
+    /// The follower's log matches the leader's, and is durable, up to `last`.
     Matched {
         /// The highest index that is known to match the leader's log and is durable.
         last: LogIndex,
     },
     /// `prev` is not in the log.
     Conflict {
-        /// Index of the `prev` that was refused: tells stale refusals apart (B4).
+        /// The index of the rejected `prev`, which lets the leader detect stale rejections (B4).
         refused: LogIndex,
-        /// A position at or below which the logs may agree: skip back to it.
+        /// The last entry at which the logs may match. The leader skips back to it.
         hint: EntryId,
     },
-    /// From a member under repair ([`crate::Repair`]), to appends and heartbeats alike: steers what
-    /// it is sent next, and counts toward no quorum.
+    /// The response of a member under repair ([`crate::Repair`]) to both appends and heartbeats. It
+    /// determines what the leader sends next, and counts toward no quorum.
     Repairing {
-        /// A position at or below which the logs may agree: go on behind it.
+        /// The last entry at which the logs may match. The leader resumes after it.
         hint: EntryId,
-        /// What the member knows to be committed.
+        /// The member's commit index.
         commit: LogIndex,
-        /// Its state machine is gone: entries are of no use to it before a snapshot.
+        /// Whether the member lost its state machine, and needs a snapshot before any entries.
         needs_snapshot: bool,
     },
 }
 
 impl Message {
-    /// Whether only the leader of its term says this.
+    /// Returns whether only the leader of a term sends this kind of message.
     pub(crate) const fn is_a_leaders(&self) -> bool {
         matches!(
             self,

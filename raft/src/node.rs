@@ -18,15 +18,15 @@ use crate::types::{EntryId, LogIndex, MemberId, PersistId, ReadId, Term};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// One member's consensus. A step is a function of the state and its input; all that it asks for is
-/// added to an [`Output`].
+/// The Raft state machine of one member. Each step is a function of the state and the input, and
+/// adds the work that it requests to an [`Output`].
 #[derive(Clone, Debug)]
 pub struct Node {
     pub(crate) common: Common,
     pub(crate) role: Role,
 }
 
-/// What the member is at the moment, with what only this role needs.
+/// The member's current role, with the state that only this role needs.
 #[derive(Clone, Debug)]
 pub(crate) enum Role {
     Follower,
@@ -40,7 +40,7 @@ pub(crate) enum Role {
 pub(crate) enum Turn {
     Stay,
     Ask(RoleChange),
-    /// Campaign: because a quorum said it would succeed, or because the leader hands over.
+    /// Start an election, after a successful pre-vote or for a leadership transfer.
     Campaign {
         transfer: bool,
     },
@@ -50,12 +50,12 @@ pub(crate) enum Turn {
 }
 
 impl Node {
-    /// Starts a member, always as a follower (A20). The membership in force is the newest in the
-    /// log, committed or not (C8).
+    /// Starts a member, always as a follower (A20). It uses the latest membership in the log,
+    /// committed or not (C8).
     ///
     /// # Errors
-    /// [`StartError`] when the configuration makes no sense or the parts found on disk contradict
-    /// each other: the member must not take part then.
+    /// Returns [`StartError`] if the configuration is invalid or the restored state is
+    /// inconsistent. The member must not participate in the cluster in that case.
     pub fn new(config: Config, restored: Restored) -> Result<Self, StartError> {
         Ok(Self {
             common: Common::new(config, restored)?,
@@ -79,8 +79,8 @@ impl Node {
         self.finish(turn, out);
     }
 
-    /// Takes a message. Whatever arrives, in whatever order and however often, is harmless as long
-    /// as a member has sent it; one that contradicts what is committed here panics (B7, D6).
+    /// Handles a message. Reordered or duplicated messages from a correct member are harmless. A
+    /// message that contradicts a locally committed entry causes a panic (B7, D6).
     pub fn step(&mut self, envelope: Envelope, out: &mut Output) {
         let me = self.common.id();
         if envelope.to != me || envelope.from == me || envelope.from == MemberId(0) {
@@ -105,12 +105,12 @@ impl Node {
         self.finish(turn, out);
     }
 
-    /// Appends all of `commands`, or none, and returns the place of the first; they follow each
-    /// other. They are in `Output::apply` if and when they are committed; if leadership is lost
-    /// first, their fate is unknown until another entry is applied at their place (B17).
+    /// Appends either all of `commands` as consecutive entries or none, and returns the first
+    /// entry's ID. The entries appear in `Output::apply` once they are committed. If leadership is
+    /// lost first, their outcome is unknown until an entry is applied at their index (B17).
     ///
     /// # Errors
-    /// [`ProposeError`]; then `commands` is as before. Otherwise it is empty.
+    /// Returns [`ProposeError`] and leaves `commands` unchanged. On success, `commands` is emptied.
     ///
     /// # Panics
     /// If there are no commands.
@@ -128,13 +128,15 @@ impl Node {
         Ok(first)
     }
 
-    /// Appends a change of the membership, if the one in force is still that of entry `expected`.
-    /// It is in force at once, and undone if its entry is cut. One that changes several voters goes
-    /// through a joint membership and is left by itself. `context` is the command on the entry that
-    /// completes the change: the one of a simple change, or the one that leaves.
+    /// Appends a membership change, provided that the current membership has index `expected`.
+    ///
+    /// The change takes effect immediately, and is rolled back if its entry is truncated. A change
+    /// of several voters goes through a joint membership, which is left automatically. `context` is
+    /// the command on the entry that completes the change: the only entry of a simple change, or
+    /// the entry that leaves the joint membership.
     ///
     /// # Errors
-    /// [`ChangeError`]; then nothing has changed.
+    /// Returns [`ChangeError`] if the change is rejected. The state is then unchanged.
     pub fn propose_membership(
         &mut self,
         changes: &[Change],
@@ -151,14 +153,14 @@ impl Node {
         Ok(id)
     }
 
-    /// Asks for the floor of a linearizable read (thesis §6.4): of the quorum if we lead, else of
-    /// the leader. Every registered read ends in `Output::reads`: with a floor, or dropped (E3).
-    /// `read` must not have been used before, by any life of this member.
+    /// Requests the floor of a linearizable read (thesis §6.4). A leader confirms it with a quorum,
+    /// and a follower asks the leader. Every registered read appears in `Output::reads`, with a
+    /// floor or as dropped (E3). `read` must be unique for this member, even across restarts.
     pub fn read(&mut self, read: ReadId, out: &mut Output) -> Result<(), ReadError> {
         let common = &mut self.common;
         match (&mut self.role, common.leader()) {
             (Role::Leader(leader), _) => leader.local_read(common, read, out)?,
-            // Its question would confirm this term, and it may have forgotten a later vote.
+            // Our request would confirm this term, but we may have lost a vote in a later one.
             (Role::Follower, Some(_)) if common.repair.is_some() => {
                 return Err(ReadError::NoLeader);
             }
@@ -176,9 +178,9 @@ impl Node {
         Ok(())
     }
 
-    /// Hands the office to `to`. It has worked when [`crate::Notice::LeaderChanged`] names another
-    /// leader;
-    /// until then, and at most for an election timeout, proposals are refused.
+    /// Starts a leadership transfer to `to`. It has succeeded when [`crate::Notice::LeaderChanged`]
+    /// reports another leader. Until then, but for at most an election timeout, proposals are
+    /// rejected.
     pub fn transfer_leadership(
         &mut self,
         to: MemberId,
@@ -192,18 +194,17 @@ impl Node {
         Ok(())
     }
 
-    /// Gives up a running transfer before its time, if there is one: its target is known to be
-    /// gone.
-    /// Proposals are accepted again and another transfer may begin. A target that was told to
-    /// campaign may still do so.
+    /// Aborts the running transfer, if any. Call this when its target is known to be down.
+    /// Proposals are accepted again, and another transfer can start. A target that was already told
+    /// to campaign may still do so.
     pub fn abandon_transfer(&mut self, out: &mut Output) {
         if let Role::Leader(leader) = &mut self.role {
             leader.abandon_transfer(out);
         }
     }
 
-    /// Campaigns as if the election timeout had passed. A leader goes on leading (A18), and a
-    /// member without a vote stays what it is (C3).
+    /// Campaigns as if the election timeout had passed. It has no effect on a leader (A18) or on a
+    /// member that is not a voter (C3).
     pub fn campaign(&mut self, out: &mut Output) {
         let me = self.common.id();
         let turn = match &self.role {
@@ -240,8 +241,8 @@ impl Node {
         }
     }
 
-    /// The [`crate::Persist`] named `id` is durable. May be reported in any order, each once; takes
-    /// effect when all earlier ones are durable as well (B10).
+    /// Reports that the [`crate::Persist`] with this `id` is durable. Report each write once, in
+    /// any order. A write takes effect when all earlier ones are durable too (B10).
     pub fn persisted(&mut self, id: PersistId, out: &mut Output) {
         let completed = self.common.log.complete_write(id);
         if let Some(hard_state) = completed.hard_state {
@@ -268,8 +269,8 @@ impl Node {
         self.common.log.trim(up_to);
     }
 
-    /// The transfer of a snapshot to `to` has ended: with the last index it contained, or without
-    /// success. Meaningful to the leader that asked for it, ignored by others.
+    /// Reports the result of a snapshot transfer to `to`: the snapshot's last index, or a failure.
+    /// Only the leader that requested the snapshot acts on it.
     pub fn snapshot_sent(&mut self, to: MemberId, outcome: Result<LogIndex, ()>, out: &mut Output) {
         if let Role::Leader(leader) = &mut self.role {
             leader.snapshot_sent(to, outcome);
@@ -295,9 +296,9 @@ impl Node {
         }
     }
 
-    /// Ends a repair. Before the call the log must durably be that of a leader up to an entry which
-    /// that leader has appended after this member was started, and the end of the repair must be
-    /// durable too ([`crate::Repair`]).
+    /// Completes a repair ([`crate::Repair`]). Before the call, the log must durably match a
+    /// leader's, up to an entry which that leader appended after this member started. The
+    /// completion of the repair must be durable too.
     pub fn repaired(&mut self, out: &mut Output) {
         if self.common.repair.is_none() {
             return;
@@ -319,8 +320,8 @@ impl Node {
         self.common.repair.is_some()
     }
 
-    /// Why [`Node::install_snapshot`] would ignore a snapshot, to be asked before anything of it is
-    /// put in place; `None` when it would be installed.
+    /// Returns the reason why [`Node::install_snapshot`] would ignore a snapshot, or `None` if it
+    /// would install it. Call this before putting any of the snapshot's data in place.
     pub fn refuses_snapshot(
         &self,
         from: MemberId,
@@ -334,14 +335,15 @@ impl Node {
         })
     }
 
-    /// Whether a snapshot reaches further than what is known to be committed here.
+    /// Returns whether a snapshot ends after the local commit index. If the state machine is lost,
+    /// one that ends at the commit index also counts.
     pub fn is_snapshot_news(&self, meta: &SnapshotMeta) -> bool {
         follower::is_news(&self.common, meta)
     }
 
-    /// A snapshot travels for long, on a way of its own. Only the leader that we follow may replace
-    /// our log: by the time it arrives, its sender may follow somebody else, and to take it for the
-    /// leader of the present term would make two of one.
+    /// Returns the reason to reject a snapshot that is unusable or not from our current leader.
+    /// Snapshots are slow and use a separate channel, so the sender may be a follower by the time
+    /// one arrives. Treating it as the leader would give the current term two leaders.
     fn refuses_sender(
         &self,
         from: MemberId,
@@ -360,15 +362,16 @@ impl Node {
         }
     }
 
-    /// Takes over a snapshot that member `from` has sent as the leader of `term`. Before the call:
+    /// Installs a snapshot that member `from` sent as the leader of `term`. Before the call:
     ///
-    /// 1. the state machine's new data is durable, though the old one may still be in use;
-    /// 2. all writes handed out before are in the WAL, and behind them, durable, a record that the
-    ///    log begins after `meta.last`. Reading it, the WAL keeps the entries behind `meta.last` if
-    ///    it holds exactly that entry, and drops all others: that is what happens in memory too.
+    /// 1. The state machine's new data must be durable, though the old data may still be in use.
+    /// 2. All earlier writes must be in the WAL, followed by a durable record that the log starts
+    ///    after `meta.last`. When the WAL replays that record, it keeps the entries after
+    ///    `meta.last` if it has exactly that entry, and drops all others. The in-memory log does
+    ///    the same.
     ///
-    /// After [`InstallOutcome::Installed`] the state machine must be the snapshot's, and entries up
-    /// to `meta.last` that were handed out but not applied yet must not be applied any more.
+    /// After [`InstallOutcome::Installed`], the driver must use the snapshot's state machine. It
+    /// must discard any entries up to `meta.last` that it has received but not yet applied.
     pub fn install_snapshot(
         &mut self,
         from: MemberId,
@@ -391,7 +394,7 @@ impl Node {
     }
 }
 
-/// Whether a leader of `term` can have sent this at all.
+/// Returns whether a leader of `term` could have sent this snapshot.
 fn is_usable(meta: &SnapshotMeta, term: Term) -> bool {
     meta.membership.is_consistent()
         && !meta.membership.is_empty()

@@ -7,37 +7,37 @@ use crate::message::{Entry, Envelope};
 use crate::types::{EntryId, HardState, LogIndex, MemberId, PersistId, ReadId, Term};
 use alloc::vec::Vec;
 
-/// All that one or several inputs ask for; drained by the driver, then reused.
+/// The work that one or more inputs produced. The driver drains it and then reuses it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Output {
     /// Hard state and entries to make durable, oldest first. Several may be in flight; report each
     /// by [`crate::Node::persisted`], in any order.
     pub persist: Vec<Persist>,
-    /// May leave at once, even while `persist` is being synced.
+    /// Messages that can be sent immediately, even while `persist` is being synced.
     pub messages: Vec<Envelope>,
-    /// Votes and acknowledgements: each may leave only once the persist it names, and every
-    /// earlier one, is durable.
+    /// Votes and acknowledgments. Each can be sent only once the write with its ID, and every
+    /// earlier write, is durable.
     pub after_persist: Vec<(PersistId, Envelope)>,
     /// Committed entries, in log order, each exactly once.
     pub apply: Vec<Entry>,
-    /// Confirmed reads: answer when applied has reached the floor.
+    /// Completed reads. Serve a confirmed read once the applied index has reached its floor.
     pub reads: Vec<ReadFloor>,
     /// Peers that need a snapshot because the log no longer reaches back far enough. The driver
     /// sends one and reports the outcome by [`crate::Node::snapshot_sent`].
     pub snapshots: Vec<SnapshotWanted>,
-    /// Facts worth logging or counting.
+    /// Events for logs and metrics.
     pub notices: Vec<Notice>,
 }
 
-/// Something to make durable, as one unit. The order within: hard state, cut, entries.
+/// One write to make durable as a unit, in this order: hard state, truncation, entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Persist {
     /// The ID to pass to [`crate::Node::persisted`] once this write is durable.
     pub id: PersistId,
     /// The term and vote to write, or `None` if they are unchanged since the previous write.
     pub hard_state: Option<HardState>,
-    /// Entries to append. The first may stand at or below the last one written: then the log is
-    /// first cut at that position (a logical record in the WAL, never an overwrite).
+    /// Entries to append. If the first index is at or below the last one written, the log is first
+    /// truncated at that index (with a logical WAL record, never by overwriting).
     pub entries: Vec<Entry>,
 }
 
@@ -50,10 +50,10 @@ pub struct ReadFloor {
     pub outcome: ReadOutcome,
 }
 
-/// How a read ended. Every registered read ends (E3).
+/// The outcome of a read. Every registered read gets one (E3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
-    /// Linearizable once everything up to here is applied.
+    /// The read is linearizable once all entries up to this index are applied.
     Floor(LogIndex),
     /// Leadership was lost or the leader could not confirm; try again.
     Dropped,
@@ -64,8 +64,8 @@ pub enum ReadOutcome {
 pub struct SnapshotWanted {
     /// The peer that the driver must send a snapshot to.
     pub to: MemberId,
-    /// The term we lead: what the receiver's [`crate::Node::install_snapshot`] must be given, even
-    /// if we have moved on to another term meanwhile (D5).
+    /// The term in which the leader requested the snapshot. Pass it to the receiver's
+    /// [`crate::Node::install_snapshot`], even if the sender's term has changed since (D5).
     pub term: Term,
     /// The snapshot must include all entries up to this index.
     pub at_least: LogIndex,
@@ -84,7 +84,7 @@ pub enum RoleKind {
     Leader,
 }
 
-/// A fact for logs, metrics and scripts. The core never logs.
+/// An event for logs, metrics and test scripts. This crate does no logging itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// The local member switched to a different role.
@@ -98,7 +98,7 @@ pub enum Notice {
         /// The event that caused the transition.
         why: RoleChange,
     },
-    /// The known leader changed (`None`: nobody is known to lead).
+    /// The known leader changed.
     LeaderChanged {
         /// The new leader, or `None` if no leader is known.
         leader: Option<MemberId>,
@@ -112,11 +112,11 @@ pub enum Notice {
         /// The reason why the request was rejected.
         why: Refusal,
     },
-    /// A membership came into force or was rolled back.
+    /// A membership took effect or was rolled back.
     MembershipChanged {
         /// The log index of the membership that is now in effect.
         index: LogIndex,
-        /// Whether a cut of the log restored it.
+        /// Whether a log truncation rolled back the previous membership.
         rolled_back: bool,
     },
     /// Entries that conflicted with the leader's log or snapshot were discarded.
@@ -124,12 +124,12 @@ pub enum Notice {
         /// The index of the first discarded entry. All later entries were discarded too.
         from: LogIndex,
     },
-    /// A transfer of leadership ended without the target leading.
+    /// A leadership transfer was aborted before the target became leader.
     TransferAborted {
         /// The member that was meant to become leader.
         to: MemberId,
     },
-    /// A message was ignored because its sender cannot know better.
+    /// A stale or invalid message was ignored.
     MessageIgnored {
         /// The sender, or the local member if a local call was ignored.
         from: MemberId,
@@ -178,7 +178,7 @@ pub enum Refusal {
     LeaderAlive(MemberId),
     /// The request has a lower term than the voter's current term.
     OldTerm,
-    /// We are under repair: our log may lack what we have acknowledged.
+    /// The voter is under repair, so its log may lack entries that it acknowledged.
     Repairing,
 }
 
@@ -195,15 +195,15 @@ pub struct Status {
     pub leader: Option<MemberId>,
     /// The highest index that this member knows to be committed.
     pub commit: LogIndex,
-    /// Handed out for applying up to here.
+    /// The last index that was passed to the driver for applying.
     pub applied: LogIndex,
     /// The term and index of the last log entry, which may not be durable yet.
     pub last: EntryId,
-    /// Longest prefix durable here.
+    /// The last index of the longest locally durable prefix of the log.
     pub durable: LogIndex,
     /// First index still in memory.
     pub first: LogIndex,
-    /// Index of the newest membership entry (the config index of compare-and-set).
+    /// The index of the latest membership entry, which a membership change must pass as `expected`.
     pub membership_index: LogIndex,
     /// Whether that entry has committed and the membership is not joint.
     pub membership_settled: bool,
@@ -218,15 +218,16 @@ pub struct Status {
 pub struct PeerStatus {
     /// The member that this row describes.
     pub id: MemberId,
-    /// Known durable up to here.
+    /// The highest index that is known to be durable on the member.
     pub matched: LogIndex,
     /// The index of the next entry to send to the member (`nextIndex` in the Raft paper).
     pub next: LogIndex,
-    /// Ticks since it last accepted us as leader in this term, `None` if it never has; 0 for
-    /// ourselves.
+    /// Ticks since the member last acknowledged this leader in this term, or `None` if it never
+    /// has. It is 0 for the leader itself.
     pub silent_ticks: Option<u32>,
     /// Whether replication to the member is paused until a snapshot transfer completes.
     pub snapshotting: bool,
-    /// It is under repair ([`crate::Repair`]): it has no vote, and `matched` stays 0.
+    /// Whether the member is under repair ([`crate::Repair`]). If so, it cannot vote and `matched`
+    /// stays 0.
     pub repairing: bool,
 }

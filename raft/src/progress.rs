@@ -13,13 +13,13 @@ use alloc::collections::VecDeque;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Progress {
-    /// Known durable at the peer, and equal to our log, up to here.
+    /// The highest index that is known to match our log and to be durable on the peer.
     pub matched: LogIndex,
     /// Next entry to send; always above `matched`.
     pub next: LogIndex,
     pub flow: Flow,
-    /// While probing, the lowest acknowledged index that answers the probe. A lower one answers an
-    /// earlier append, and the refusals of that append's successors may still be on their way.
+    /// While probing, the lowest acknowledged index that counts as a response to the probe. A lower
+    /// one is for an earlier append, and rejections of the appends after it may still be in flight.
     probe_answer: LogIndex,
     /// Appends in flight, while replicating: last index and payload bytes of each.
     window: VecDeque<(LogIndex, usize)>,
@@ -31,41 +31,41 @@ pub(crate) struct Progress {
     silent_ticks: u32,
     has_answered: bool,
     pub round: u64,
-    /// It has answered the last round for all before a quorum had.
+    /// Whether the peer was in the first quorum to respond to the last round sent to all peers.
     pub is_prompt: bool,
-    /// The last round that had begun at the first tick after the newest append left; `None` before
-    /// that tick. Whoever answers a later round has received that append, or never will.
+    /// The latest round as of the first tick after the last append was sent, or `None` before that
+    /// tick. A peer that responds to a later round has either received that append or never will.
     round_after_append: Option<u64>,
-    /// It is under repair: what it holds and its contact count nowhere.
+    /// Whether the peer is under repair. If so, its entries and responses count toward no quorum.
     pub repairing: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
-    /// Where its log agrees with ours is not known: one append at a time.
+    /// The point where the peer's log matches ours is unknown, so one append is sent at a time.
     Probe {
-        /// One is on its way.
+        /// Whether a probe is in flight.
         waiting: bool,
     },
-    /// Its log agrees with ours: a window of appends, sent ahead of their answers.
+    /// The peer's log matches ours, so a window of appends is sent without waiting for responses.
     Replicate,
-    /// What it needs is no longer in the log: a snapshot is on its way.
+    /// The entries that the peer needs are trimmed, and a snapshot is being sent.
     Snapshot,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contact {
-    /// It has accepted us as leader within the shortest election timeout (A14).
+    /// The peer has acknowledged us as leader within the minimum election timeout (A14).
     Answers,
-    /// It has not answered yet, and had less than that time to do so.
+    /// The peer has not responded yet, but has been tracked for less than an election timeout.
     Unknown,
-    /// It does not answer; or it is under repair and would not vote, so that its contact is worth
-    /// nothing.
+    /// The peer is not responding, or it is under repair and cannot vote.
     Silent,
 }
 
 impl Progress {
-    /// A peer nothing is known about; the first probe goes to the end of our log.
+    /// Creates the progress of a peer whose log is unknown. The first probe is at the end of our
+    /// log.
     pub fn new(next: LogIndex) -> Self {
         Self {
             matched: LogIndex(0),
@@ -98,7 +98,7 @@ impl Progress {
         self.silent_ticks >= config.election_ticks
     }
 
-    /// Whether it would vote, as far as its answers tell.
+    /// Returns whether the peer is available as a voter, judging by its responses.
     pub fn contact(&self, config: &Config) -> Contact {
         if self.repairing || self.is_silent(config) {
             Contact::Silent
@@ -109,14 +109,14 @@ impl Progress {
         }
     }
 
-    /// Ticks since it last accepted us as the leader of our term; `None` if it never has.
+    /// Returns the ticks since the peer last acknowledged us as leader, or `None` if it never has.
     pub fn silent_ticks(&self) -> Option<u32> {
         self.has_answered.then_some(self.silent_ticks)
     }
 
-    /// Whether the newest append must be taken for lost, now that the peer answers heartbeat
-    /// `round` (B13). Rounds of reads follow each other as fast as the network; the tick between
-    /// append and round bounds how often anything is repeated.
+    /// Returns whether a response to heartbeat `round` means that the last append was lost (B13).
+    /// Read rounds can follow each other at network speed, so a tick is required between the append
+    /// and the round. This limits the rate of retransmissions.
     pub fn has_lost_append(&self, round: u64) -> bool {
         self.round_after_append.is_some_and(|after| round > after)
     }
@@ -132,12 +132,12 @@ impl Progress {
         }
     }
 
-    /// Whether it is known to hold less than we have sent it.
+    /// Returns whether the peer has not yet acknowledged all entries that were sent to it.
     pub fn awaits_answers(&self) -> bool {
         self.matched < self.next.previous()
     }
 
-    /// An append leaves, with entries or without: it will be answered.
+    /// Records that an append was sent, with or without entries, and that a response is expected.
     pub fn asked(&mut self) {
         self.round_after_append = None;
     }
@@ -162,8 +162,8 @@ impl Progress {
         }
     }
 
-    /// The peer holds our log up to `last`; `first_kept` is the lowest index that an append may
-    /// name as its previous one. Returns whether anything was learned.
+    /// Records that the peer has our log up to `last`, and returns whether `matched` advanced.
+    /// `first_kept` is the lowest index that an append can use as its `prev`.
     pub fn matched_to(&mut self, last: LogIndex, first_kept: LogIndex) -> bool {
         let news = last > self.matched;
         self.matched = self.matched.max(last);
@@ -201,8 +201,8 @@ impl Progress {
         }
     }
 
-    /// The peer refused the append whose previous entry was `refused`; the logs may agree at
-    /// `agree`. Returns whether the refusal is news, rather than an answer to an earlier question.
+    /// Handles the rejection of the append whose `prev` had index `refused`. The logs may match at
+    /// `agree`. Returns `false` if the rejection is stale.
     pub fn refused(&mut self, refused: LogIndex, agree: LogIndex) -> bool {
         let stale = match self.flow {
             // The one probe in flight asked about the entry before `next`.
@@ -214,22 +214,22 @@ impl Progress {
             mark!("append: a stale refusal");
             return false;
         }
-        // Back, never on: the answer may be to a question from before an earlier step back.
+        // Never move `next` forward: the rejection may be from before an earlier step back.
         let back = agree.next().min(refused).min(self.next);
         let next = back.max(self.matched.next());
         self.probe(next, false);
         true
     }
 
-    /// The peer says that it has lost entries, and may agree with us before `next`. What it had
-    /// acknowledged is known no more. Returns whether it can be sent entries now.
+    /// Records that the peer has lost entries and that its log may match ours before `next`. Its
+    /// earlier acknowledgments no longer count. Returns whether entries can be sent to it.
     pub fn repairs_from(&mut self, next: LogIndex, first_kept: LogIndex, snapshot: bool) -> bool {
         self.repairing = true;
         self.matched = LogIndex(0);
         let under_way = match self.flow {
-            // It is what the peer still needs.
+            // Keep waiting for the snapshot if the peer still needs one.
             Flow::Snapshot => snapshot || next.previous() < first_kept,
-            // The peer says the same in answer to a heartbeat that was ahead of the append.
+            // The peer sends the same response to a heartbeat that preceded the probe.
             Flow::Probe { waiting } => waiting && next == self.next && !snapshot,
             Flow::Replicate => false,
         };

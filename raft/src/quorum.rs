@@ -17,7 +17,7 @@ pub enum Tally {
     Won,
     /// A quorum can no longer be reached.
     Lost,
-    /// Answers are missing.
+    /// The result depends on responses that have not arrived yet.
     Open,
 }
 
@@ -26,8 +26,9 @@ pub const fn majority(size: usize) -> usize {
     size / 2 + 1
 }
 
-/// The highest value that a quorum has reached: with the matched index of each member, what may be
-/// committed; with the round each has answered, what is confirmed. 0 for an empty membership.
+/// Returns the highest value that a quorum has reached, or 0 for an empty membership. For match
+/// indexes, this is the index that can be committed. For heartbeat rounds, it is the confirmed
+/// round.
 pub fn reached(membership: &Membership, value: impl Fn(MemberId) -> u64) -> u64 {
     let incoming = reached_by_majority(&membership.voters, &value);
     if membership.is_joint() {

@@ -26,15 +26,15 @@ use alloc::collections::VecDeque;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reads {
-    /// Registered after the last round began.
+    /// Reads that are not assigned to a heartbeat round yet.
     waiting: VecDeque<Read>,
-    /// Part of a round, in the order of rounds.
+    /// Reads that wait for a quorum to confirm their round, ordered by round.
     confirming: VecDeque<Confirming>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Read {
-    /// The follower that asked; `None` for our own.
+    /// The follower that forwarded the read, or `None` for a local read.
     origin: Option<MemberId>,
     read: ReadId,
 }
@@ -94,7 +94,8 @@ impl Leader {
         }
     }
 
-    /// An entry of our term may have been committed: the reads that waited for it go on.
+    /// Starts a round for the waiting reads, if an entry of our term is committed and no earlier
+    /// reads are being confirmed.
     pub fn begin_waiting_reads(&mut self, common: &mut Common, out: &mut Output) {
         let may_begin = self.knows_commit(common) && self.reads.confirming.is_empty();
         if may_begin && !self.reads.waiting.is_empty() {
@@ -113,13 +114,13 @@ impl Leader {
         })
     }
 
-    /// Whether reads wait for a round in which not everybody was asked.
+    /// Returns whether reads are waiting for a round that was sent to only some of the peers.
     pub fn awaits_prompt(&self) -> bool {
         let oldest = self.reads.confirming.front();
         oldest.is_some_and(|it| it.round > self.round_for_all)
     }
 
-    /// A round begins: all registered reads are part of it, once the commit index is known (E1).
+    /// Assigns all waiting reads to the new round, provided that the commit index is known (E1).
     pub fn assign_waiting_reads(&mut self, common: &Common) {
         if !self.knows_commit(common) {
             mark!(
@@ -135,7 +136,7 @@ impl Leader {
             .extend(waiting.map(|read| Confirming { read, round, floor }));
     }
 
-    /// Answers the reads whose round a quorum has confirmed, of both halves while joint.
+    /// Completes the reads whose round a quorum has confirmed (in both voter sets, if joint).
     pub fn confirm_reads(&mut self, common: &mut Common, out: &mut Output) {
         if self.reads.confirming.is_empty() {
             return;
@@ -166,7 +167,7 @@ impl Leader {
         self.begin_waiting_reads(common, out);
     }
 
-    /// Leadership is lost: every read ends (E3).
+    /// Drops every pending read after leadership is lost (E3).
     pub fn drop_reads(&mut self, common: &Common, out: &mut Output) {
         let confirming = self
             .reads

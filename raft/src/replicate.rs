@@ -18,8 +18,8 @@ use crate::output::{Output, SnapshotWanted};
 use crate::progress::{Flow, Progress};
 use crate::types::{EntryId, LogIndex, MemberId};
 
-/// How far back in an output to look for an append that can carry a newer commit index: about the
-/// messages of one step. Looking further would cost more than a message saved.
+/// The number of queued messages to search for an append that can carry a newer commit index. It is
+/// roughly the output of one step. A longer search would cost more than the message it saves.
 const ANNOUNCE_LOOK_BACK: usize = 16;
 
 impl Leader {
@@ -29,10 +29,10 @@ impl Leader {
         }
     }
 
-    /// Sends what the window allows; if that is nothing, asks whether what was sent has arrived.
-    /// Without it, a lost probe, a lost append at the end of a burst, or a full window of lost
-    /// ones, would wait for ever (B13). The answer may only be late, for the peer's disk is: so the
-    /// question is small, however much is missing.
+    /// Sends as many entries as the window allows. If it allows none, checks whether the earlier
+    /// appends have arrived. Otherwise replication would stall forever after a lost probe, a lost
+    /// append at the end of a burst, or a lost window (B13). The response may only be delayed by a
+    /// slow disk, so the check is a small message, however many entries are missing.
     pub fn replicate_or_ask(&mut self, common: &Common, to: MemberId, out: &mut Output) {
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
@@ -41,8 +41,8 @@ impl Leader {
             return;
         }
         match peer.flow {
-            // With one entry: a peer that has no room for entries still answers empty appends, and
-            // would be sent a whole window in vain.
+            // Include one entry. A peer that has no space for entries still acknowledges empty
+            // appends, and would then be sent a full window for nothing.
             Flow::Probe { .. } => {
                 mark!("append: a probe is repeated");
                 send_next(common, to, peer, 1, out);
@@ -52,8 +52,8 @@ impl Leader {
                     "append: a full window is lost",
                     !peer.has_room(&common.config)
                 );
-                // What came before the lost appends may be trimmed: ask about the oldest we know
-                // then.
+                // The entry before the lost appends may be trimmed. If so, use the base of the log
+                // as `prev`.
                 let index = peer.next.previous().max(common.log.base().index);
                 if let Some(term) = common.log.term_at(index) {
                     send_append(common, to, peer, EntryId { term, index }, 0, out);
@@ -96,7 +96,7 @@ impl Leader {
                 turn
             }
             AppendOutcome::Conflict { refused, hint } => {
-                // The peer accepts us; only its log does not agree yet (A14).
+                // A conflict still counts as contact, because the peer accepts us as leader (A14).
                 peer.answers();
                 peer.repairing = false;
                 let agree = common.log.newest_before(hint.index, hint.term);
@@ -112,14 +112,14 @@ impl Leader {
             } => {
                 peer.answers();
                 let first_kept = common.log.base().index;
-                // What is trimmed cannot be looked up: behind that, only a snapshot goes on.
+                // A trimmed entry cannot be looked up. A peer that far behind needs a snapshot.
                 let agree = if hint.index < first_kept {
                     hint.index
                 } else {
                     common.log.newest_before(hint.index, hint.term).index
                 };
                 if !peer.repairs_from(agree.next(), first_kept, needs_snapshot) {
-                    // Such an answer names no round: the newest stands for it.
+                    // A `Repairing` response carries no round, so assume the latest one.
                     if peer.has_lost_append(round) {
                         self.replicate_or_ask(common, from, out);
                     }
@@ -131,7 +131,7 @@ impl Leader {
                 } else if common.commit() > commit {
                     announce_commit(common, from, peer, out);
                 }
-                // When it has all that we have there is nothing to send: our next entry goes on.
+                // If the peer has our entire log, replication resumes with the next new entry.
                 Turn::Stay
             }
         }
@@ -168,7 +168,7 @@ impl Leader {
         }
     }
 
-    /// The transfer of a snapshot to a peer has ended, with the last index it contained.
+    /// Handles the result of a snapshot transfer to a peer: its last index, or a failure.
     pub fn snapshot_sent(&mut self, to: MemberId, outcome: Result<LogIndex, ()>) {
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
@@ -177,8 +177,8 @@ impl Leader {
             return;
         }
         mark!("snapshot: the transfer failed", outcome.is_err());
-        // Wait for its acknowledgement or for a heartbeat answer before asking: the snapshot may
-        // still be on its way into the peer's state machine, or the peer may be gone.
+        // Wait for an acknowledgment or a heartbeat response before probing. The peer may still be
+        // installing the snapshot, or it may be down.
         let held = outcome.map_or(peer.matched, |last| last.max(peer.matched));
         peer.probe(held.next(), true);
     }
@@ -219,7 +219,7 @@ fn replicate(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Outpu
     sent
 }
 
-/// Sends the next entries, or asks for a snapshot when what comes before them is trimmed.
+/// Sends the next entries, or requests a snapshot if the entry before them is trimmed.
 fn send_next(
     common: &Common,
     to: MemberId,
@@ -234,10 +234,10 @@ fn send_next(
     send_append(common, to, peer, EntryId { term, index }, bytes_max, out);
 }
 
-/// The last entry that `to` may be sent: all, unless it loses its vote. The entry that takes the
-/// vote away, and what follows, is withheld from it until it is committed. It may not campaign with
-/// that entry, and would vote for nobody without it; but should we crash, the rest may still need
-/// its vote to elect one of them (C6).
+/// Returns the last index that can be sent to `to`, which is the end of the log unless `to` is
+/// losing its vote. The entry that removes its vote, and all later ones, are withheld until that
+/// entry is committed. With the entry, it could neither campaign nor vote for a log that lacks it.
+/// If we crashed, the other members might still need its vote to elect a leader (C6).
 /// ```text
 ///   {1,2,3} -> {1,3}, learner 2      1: a x     2: a x     3: a
 ///   1 dies: 2 may not campaign, 3 needs the vote of 2 and its log is behind. Nobody can win.
@@ -298,8 +298,8 @@ fn send_append(
     );
 }
 
-/// Tells a peer that needs no entries what is committed (B14): on an append that is about to leave
-/// anyway, or by a message of its own. One under repair believes only appends.
+/// Announces the commit index to a peer that needs no entries (B14), on an already queued append or
+/// in a separate message. A peer under repair accepts a commit index only from an append.
 fn announce_commit(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Output) {
     let recent = out.messages.iter_mut().rev().take(ANNOUNCE_LOOK_BACK);
     for Envelope {
@@ -346,9 +346,10 @@ fn announce_commit(common: &Common, to: MemberId, peer: &mut Progress, out: &mut
     }
 }
 
-/// What the peer needs next is trimmed: never name a previous entry that is not in the log (B8).
-/// The snapshot must reach as far as `known`, which the peer knows to be committed. A silent peer
-/// gets none: it lags only when its window is full, and only an answer makes room there.
+/// Requests a snapshot for a peer whose next entries are trimmed, because an append must never use
+/// a `prev` that is not in the log (B8). The snapshot must include `known`, the peer's commit
+/// index. A silent peer gets no snapshot: its `next` lags only when its window is full, and only a
+/// response reopens the window.
 fn ask_for_snapshot(
     common: &Common,
     to: MemberId,

@@ -11,8 +11,8 @@ use crate::output::{Notice, Output, Refusal, RoleChange, RoleKind};
 use crate::types::{MemberId, Term};
 
 impl Node {
-    /// The rules about terms, the same for all roles (thesis §3.3). Returns whether the message is
-    /// the role's business.
+    /// Applies the term rules that all roles share (thesis §3.3). Returns whether the current role
+    /// should handle the message.
     pub(crate) fn accept_term(&mut self, envelope: &Envelope, out: &mut Output) -> bool {
         let Envelope {
             from,
@@ -62,9 +62,9 @@ impl Node {
         true
     }
 
-    /// A request of an older term is refused in a way that teaches ours, or else a member that is
-    /// stuck in a higher term would never be heard (A12). An answer to an older term means nothing
-    /// any more (B3).
+    /// Rejects a request of an older term with a response that carries our term. Otherwise a member
+    /// that is stuck in a higher term could never rejoin (A12). A response from an older term is
+    /// ignored (B3).
     fn answer_old_term(&self, envelope: &Envelope, out: &mut Output) {
         let common = &self.common;
         let from = envelope.from;
@@ -84,9 +84,9 @@ impl Node {
                     hint: common.log.last(),
                 },
             },
-            // Round 0 answers no round. Rounds are counted anew in each term: should the sender
-            // lead ours by the time this arrives, the number would confirm reads it has yet to
-            // take (E2).
+            // Round 0 confirms nothing. Rounds restart in each term, so if the sender leads our
+            // term by the time this arrives, the original number could confirm reads that it has
+            // not registered yet (E2).
             Message::Heartbeat { .. } => Message::HeartbeatResponse { round: 0 },
             Message::ReadIndex { read } | Message::UnsyncedReadIndex { read } => {
                 Message::ReadIndexResponse {
@@ -110,7 +110,7 @@ impl Node {
         common.send(from, answer, Need::HardState, out);
     }
 
-    /// Every message of a newer term ends whatever we were in the older one (A15).
+    /// Adopts a higher term and becomes a follower, whatever the previous role was (A15).
     fn adopt_term(&mut self, term: Term, out: &mut Output) {
         self.common.adopt_term(term);
         self.become_follower(RoleChange::HigherTerm, out);
@@ -130,7 +130,7 @@ impl Node {
         self.common.set_leader(Some(leader), out);
     }
 
-    /// Becomes a follower of nobody yet.
+    /// Becomes a follower with no known leader.
     fn become_follower(&mut self, why: RoleChange, out: &mut Output) {
         match &mut self.role {
             Role::Follower => {}
@@ -163,7 +163,7 @@ impl Node {
         }
     }
 
-    /// Changes the role until the step has settled, then hands out what it asks for.
+    /// Applies role transitions until none is left, then adds the step's work to `out`.
     pub(crate) fn finish(&mut self, mut turn: Turn, out: &mut Output) {
         while turn != Turn::Stay {
             turn = self.take(turn, out);
@@ -204,7 +204,7 @@ impl Node {
                 next
             }
             Turn::Lead => {
-                // The notice comes first: to lead is the reason for all that follows.
+                // Emit the notice first, because the role change causes all the output after it.
                 let (to, term) = (RoleKind::Leader, common.term());
                 let from = RoleKind::Candidate;
                 out.notices.push(Notice::RoleChanged {

@@ -25,20 +25,20 @@ impl Timer {
         }
     }
 
-    /// A sign of a leader, or a vote given: begin to wait anew.
+    /// Restarts the timer, after contact with a leader or after granting a vote.
     pub fn restart(&mut self) {
         self.elapsed = 0;
     }
 
-    /// A new term: another limit. What has been waited counts on, so that a candidate whose log is
-    /// behind cannot hold up the others by raising the term.
+    /// Picks a new timeout for a new term. The elapsed ticks are kept, so that a candidate with an
+    /// outdated log cannot delay the other members by raising the term.
     pub fn new_term(&mut self, config: &Config, term: Term) {
         self.attempt = 0;
         self.limit = limit(config, term, 0);
     }
 
-    /// A campaign begins: wait anew, with another limit, so that two candidates that collided
-    /// will not do so for ever.
+    /// Restarts the timer for a new campaign. It picks a new timeout, so that two candidates do not
+    /// keep colliding.
     pub fn new_attempt(&mut self, config: &Config, term: Term) {
         self.elapsed = 0;
         self.attempt = self.attempt.saturating_add(1);
@@ -50,8 +50,8 @@ impl Timer {
         self.elapsed >= self.limit
     }
 
-    /// Whether a known leader has been heard within the shortest election timeout: as long, no vote
-    /// is given to anybody (thesis §6.4.1).
+    /// Returns whether the leader was heard from within the minimum election timeout. No vote is
+    /// granted during that time (thesis §6.4.1).
     pub fn is_fresh(&self, config: &Config) -> bool {
         self.elapsed < config.election_ticks
     }
@@ -62,7 +62,7 @@ fn limit(config: &Config, term: Term, attempt: u32) -> u32 {
     base + jitter(config.seed, config.id, term, attempt, base)
 }
 
-/// A number below `range`, the same for the same arguments.
+/// Returns a deterministic pseudorandom number below `range`.
 fn jitter(seed: u64, id: MemberId, term: Term, attempt: u32, range: u32) -> u32 {
     assert!(range > 0, "the election timeout is 0 ticks");
     let mut hash = seed;
@@ -72,8 +72,8 @@ fn jitter(seed: u64, id: MemberId, term: Term, attempt: u32, range: u32) -> u32 
     u32::try_from(hash % u64::from(range)).expect("a remainder is below its u32 divisor")
 }
 
-/// A bijection in which each input bit sways every output bit: two multiply-and-shift rounds. The
-/// multipliers are odd, hence invertible, and otherwise arbitrary.
+/// Mixes `word` in two multiply-and-shift rounds, so that each input bit affects every output bit.
+/// The multipliers are odd, which makes this a bijection, and are otherwise arbitrary.
 const fn mix(word: u64) -> u64 {
     let mut x = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
     x = (x ^ (x >> 31)).wrapping_mul(0xd1b5_4a32_d192_ed03);

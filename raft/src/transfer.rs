@@ -80,7 +80,7 @@ impl Leader {
         }
     }
 
-    /// Goes on as before the transfer.
+    /// Aborts the running transfer, if any, and resumes normal operation.
     pub fn abandon_transfer(&mut self, out: &mut Output) {
         if let Some(Transfer { to, .. }) = self.transfer.take() {
             mark!("transfer: given up");

@@ -10,19 +10,20 @@ pub struct Term(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogIndex(pub u64);
 
-/// An identity in the membership, never zero and never used twice.
+/// The ID of a member. It is never zero and never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u64);
 
-/// Caller-chosen name of one linearizable read or batch of reads; never reused by a caller.
+/// The ID of one linearizable read or batch of reads. The caller chooses it and never reuses it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// Names one [`crate::Persist`]; grows by one with each, over the life of a [`crate::Node`].
+/// The ID of a [`crate::Persist`]. IDs are consecutive for the lifetime of a [`crate::Node`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PersistId(pub u64);
 
-/// Term and index of an entry: what the up-to-date check compares, in this order (thesis §3.6.1).
+/// The term and index of an entry. The up-to-date check compares them in this order (thesis
+/// §3.6.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
     /// Term of the leader that created the entry.
@@ -31,7 +32,7 @@ pub struct EntryId {
     pub index: LogIndex,
 }
 
-/// What a member must never forget: its term and whom it voted for in it (thesis, figure 3.1).
+/// The state that a member must persist: its term and its vote in that term (thesis, figure 3.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The latest term that the member has seen (`currentTerm` in the Raft paper).
@@ -47,7 +48,7 @@ impl LogIndex {
         Self(self.0 + 1)
     }
 
-    /// The position before this one; that of 0 is 0.
+    /// Returns the index before this one, saturating at 0.
     #[must_use]
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))

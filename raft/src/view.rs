@@ -8,7 +8,7 @@ use crate::types::{EntryId, HardState, LogIndex, MemberId, Term};
 use alloc::vec::Vec;
 
 impl Node {
-    /// Everything worth showing. Allocates; the getters below do not.
+    /// Returns the member's full status. Unlike the getters below, it allocates.
     pub fn status(&self) -> Status {
         let common = &self.common;
         let (transferring_to, peers) = match &self.role {
@@ -42,8 +42,8 @@ impl Node {
         self.common.log.membership()
     }
 
-    /// The membership that was in force at `index`, and the index of its entry: what a snapshot
-    /// that ends at `index` must carry (C10). `None` below the log in memory.
+    /// Returns the membership in effect at `index` and the index of its entry, or `None` below the
+    /// in-memory log. A snapshot that ends at `index` must carry both (C10).
     pub fn membership_at(&self, index: LogIndex) -> Option<(&Membership, LogIndex)> {
         self.common.log.membership_at(index)
     }
@@ -56,7 +56,7 @@ impl Node {
         held.then(|| log.between(after, up_to).cloned().collect())
     }
 
-    /// Term of the entry at `index`, as far as the log in memory reaches.
+    /// Returns the term of the entry at `index`, or `None` if it is outside the in-memory log.
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.common.log.term_at(index)
     }
@@ -101,15 +101,15 @@ impl Node {
         self.common.log.last()
     }
 
-    /// Longest prefix of the log that is durable here; below the commit index while our own disk
-    /// lags behind a quorum of others.
+    /// Returns the last index of the longest locally durable prefix of the log. It is below the
+    /// commit index while the local disk lags behind a quorum of other members.
     pub fn durable(&self) -> LogIndex {
         self.common.log.durable()
     }
 
-    /// The newest entry that is committed and durable here: what the disk may be told about the
-    /// commit index. What is committed beyond it is not on our disk yet, where other entries may
-    /// still stand in its place.
+    /// Returns the last entry that is both committed and locally durable. This is the highest
+    /// commit index that can be persisted, because the disk may still have other entries at later
+    /// indexes.
     pub fn durable_commit(&self) -> EntryId {
         let log = &self.common.log;
         let index = self.common.commit().min(log.durable());

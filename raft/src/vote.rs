@@ -10,17 +10,17 @@ use crate::output::{Notice, Output, Refusal};
 use crate::types::{EntryId, HardState, MemberId, Term};
 
 impl Common {
-    /// Whether a campaign in a newer term must be turned away because a leader is in office: then
-    /// not even the term is adopted (thesis §4.2.3).
+    /// Returns the leader if we are in contact with it. A vote request for a higher term must then
+    /// be rejected without adopting that term (thesis §4.2.3).
     pub fn leader_in_contact(&self) -> Option<MemberId> {
-        // A leader that lost its quorum is a follower before this is asked: check-quorum.
+        // Our own leadership always counts, because check-quorum demotes a leader without a quorum.
         let leader = self.leader()?;
         let fresh = leader == self.id() || self.timer.is_fresh(&self.config);
         fresh.then_some(leader)
     }
 
-    /// Would we vote for `candidate` in `term`? Changes nothing here: not the term, not the vote,
-    /// not the timer (A10).
+    /// Responds whether we would vote for `candidate` in `term`. Does not change the term, the vote
+    /// or the timer (A10).
     pub fn answer_pre_vote(
         &self,
         candidate: MemberId,
@@ -47,7 +47,7 @@ impl Common {
             "election: a pre-vote under repair",
             refusal == Some(Refusal::Repairing)
         );
-        // A refusal speaks of our own term, which a candidate that fell behind must learn (A11).
+        // A rejection carries our own term, which a lagging candidate must learn (A11).
         let answer_term = if refusal.is_none() { term } else { self.term() };
         let answer = Message::PreVoteResponse {
             granted: refusal.is_none(),
@@ -58,11 +58,11 @@ impl Common {
         }
     }
 
-    /// Votes for `candidate` in our term, or refuses. Having adopted the candidate's term is no
-    /// reason to vote for it (A5).
+    /// Grants or rejects a vote for `candidate` in our term. Adopting the candidate's term does not
+    /// imply voting for it (A5).
     pub fn answer_vote(&mut self, candidate: MemberId, last: EntryId, out: &mut Output) {
-        // A vote says that nothing committed is missing from the candidate's log: that cannot be
-        // judged by a log that has lost entries.
+        // A vote asserts that the candidate's log has all committed entries. A member that has lost
+        // entries cannot judge that.
         let refusal = self
             .repair
             .map(|_| Refusal::Repairing)
@@ -83,14 +83,14 @@ impl Common {
             }
             Some(why) => out.notices.push(Notice::VoteRefused { candidate, why }),
         }
-        // The vote is a promise: it leaves when it is on disk (A2), a repeated one likewise (A7).
+        // A vote is binding, so it is sent only once it is durable (A2), even if repeated (A7).
         let answer = Message::VoteResponse {
             granted: refusal.is_none(),
         };
         self.send(candidate, answer, Need::HardState, out);
     }
 
-    /// Whether our vote in this term is not `candidate`'s to have.
+    /// Returns a refusal if we already voted for another member, or know a leader, in this term.
     fn vote_is_taken(&self, candidate: MemberId) -> Option<Refusal> {
         match (self.hard_state.vote, self.leader()) {
             (Some(voted), _) if voted == candidate => None,
@@ -100,8 +100,8 @@ impl Common {
         }
     }
 
-    /// Whether our log is ahead of one that ends at `theirs`: the term of the last entry decides,
-    /// and only between equal terms the length (A8).
+    /// Returns a refusal if our log is more up to date than one that ends at `theirs`. The last
+    /// terms are compared first, and the lengths only if the terms are equal (A8).
     fn log_is_ahead(&self, theirs: EntryId) -> Option<Refusal> {
         let ours = self.log.last();
         mark!(

@@ -11,25 +11,25 @@ use std::collections::BTreeMap;
 
 type Members = BTreeMap<MemberId, Member>;
 
-/// What has been true at some time and must stay so.
+/// The recorded history that later steps must stay consistent with.
 #[derive(Default)]
 pub struct Checker {
-    /// Who led each term.
+    /// The leader of each term.
     leaders: BTreeMap<Term, MemberId>,
-    /// Votes that have left, by voter and term.
+    /// The votes that were sent, by voter and term.
     votes: BTreeMap<(MemberId, Term), MemberId>,
     /// Every entry that was ever written: its predecessor and its payload (log matching).
     entries: BTreeMap<EntryId, (EntryId, Payload)>,
     /// Every committed entry.
     pub committed: BTreeMap<LogIndex, Entry>,
-    /// Where each running member has applied to.
+    /// The applied index of each running member.
     applied: BTreeMap<MemberId, LogIndex>,
-    /// Who asked for each read, and what was committed then.
+    /// For each open read, the member that registered it and the commit index at that time.
     reads: BTreeMap<ReadId, (MemberId, LogIndex)>,
 }
 
 impl Checker {
-    /// A member runs again, from its disk.
+    /// Checks a member that has just started from its disk.
     pub fn started(&mut self, id: MemberId, members: &Members) {
         let node = members[&id].node.as_ref().expect("it runs");
         assert_eq!(
@@ -45,12 +45,12 @@ impl Checker {
         self.applied.insert(id, node.status().applied);
     }
 
-    /// A member's state machine is that of a snapshot.
+    /// Records that a member replaced its state machine with a snapshot.
     pub fn installed(&mut self, id: MemberId, last: LogIndex) {
         self.applied.insert(id, last);
     }
 
-    /// A member hands out a write.
+    /// Checks a write that a member has requested.
     pub fn written(&mut self, id: MemberId, persist: &Persist, before: &Node, members: &Members) {
         let log = &members[&id].written;
         let mut previous = persist.entries.first().map_or(EntryId::default(), |first| {
@@ -96,7 +96,7 @@ impl Checker {
         }
     }
 
-    /// `one-pending-config` and `config-after-own-term`.
+    /// Checks `one-pending-config` and `config-after-own-term`.
     fn membership_proposed(&self, at: EntryId, to: &Membership, log: &Disk, node: &Node) {
         let own = node.term_at(node.commit()) == Some(at.term);
         assert!(own, "config-after-own-term: {at}, commit {}", node.commit());
@@ -122,7 +122,7 @@ impl Checker {
         }
     }
 
-    /// A message leaves: `persist-before-send`, `vote-once`.
+    /// Checks `persist-before-send` and `vote-once` for a message that is being sent.
     pub fn sent(&mut self, envelope: &Envelope, members: &Members) {
         let Envelope {
             from,
@@ -179,7 +179,7 @@ impl Checker {
         }
     }
 
-    /// A member hands out committed entries.
+    /// Checks the committed entries that a member outputs for applying.
     pub fn applied(&mut self, id: MemberId, before: &Node, apply: &[Entry], members: &Members) {
         let node = members[&id].node.as_ref().expect("it runs");
         for entry in apply {
@@ -203,7 +203,7 @@ impl Checker {
         }
     }
 
-    /// `committed-on-quorum` of durable images, `commit-current-term`.
+    /// Checks `committed-on-quorum` against the durable disk contents, and `commit-current-term`.
     fn check_quorum(
         &self,
         id: MemberId,
@@ -212,8 +212,8 @@ impl Checker {
         node: &Node,
         members: &Members,
     ) {
-        // A joint entry commits with both halves. The leave entry may be appended in the same step,
-        // and what stood behind the joint entry then counts with the incoming voters alone.
+        // A joint entry needs both voter sets to commit. The leave entry may be appended in the
+        // same step, and the entries after the joint entry then need only the incoming voters.
         let still_joint = before.membership().is_joint()
             && (node.membership().is_joint() || entry.id.index <= before.status().membership_index);
         let counted = if still_joint {
@@ -224,8 +224,8 @@ impl Checker {
         let holds = |voter: &MemberId| {
             members
                 .get(voter)
-                // A copy that was lost after it was acknowledged may still be counted: safe, since
-                // its member does not vote before it has it again.
+                // A copy that was acknowledged and then lost can still be counted. This is safe,
+                // because the member does not vote until it has the entry again.
                 .is_some_and(|member| member.damaged || member.disk.holds(entry.id))
         };
         for voters in [&counted.voters, &counted.outgoing] {
@@ -243,7 +243,7 @@ impl Checker {
         );
     }
 
-    /// A read is about to be registered.
+    /// Records the commit index just before a read is registered.
     pub fn read_began(&mut self, id: MemberId, read: ReadId) {
         let committed = self
             .committed
@@ -252,7 +252,7 @@ impl Checker {
         self.reads.insert(read, (id, committed));
     }
 
-    /// A read has ended: `read-floor`.
+    /// Checks `read-floor` for a completed read.
     pub fn read_ended(&mut self, ended: &ReadFloor) {
         let committed = self.reads.remove(&ended.read);
         let (_, committed) = committed.unwrap_or_else(|| panic!("{:?} ended twice", ended.read));
@@ -264,22 +264,22 @@ impl Checker {
         }
     }
 
-    /// A read was refused, so it never began.
+    /// Forgets a read that was rejected at registration.
     pub fn read_refused(&mut self, read: ReadId) {
         self.reads.remove(&read);
     }
 
-    /// Whoever waits for the reads of a member that crashes learns it from the connection.
+    /// Forgets the reads of a crashed member. Their clients would see the connection close.
     pub fn crashed(&mut self, id: MemberId) {
         self.reads.retain(|_, (asked, _)| *asked != id);
     }
 
-    /// Reads that nobody has answered.
+    /// Returns the number of reads that have not completed.
     pub fn open_reads(&self) -> usize {
         self.reads.len()
     }
 
-    /// A member has made a step.
+    /// Checks a member's state after a step.
     pub fn stepped(&mut self, id: MemberId, before: &Node, members: &Members) {
         let member = &members[&id];
         let node = member.node.as_ref().expect("it runs");
@@ -331,11 +331,11 @@ impl Checker {
             let Some(member) = members.get(&peer.id) else {
                 continue;
             };
-            // Until we are told, we count what its disk has lost (N5).
+            // The leader counts the entries that a peer lost until the peer reports the loss (N5).
             if member.damaged {
                 continue;
             }
-            // A member that has moved on to another term may have been overwritten since.
+            // A member that has moved to a later term may have overwritten those entries since.
             let same_term = member.disk.hard_state.term <= node.term();
             if let Some(term) = node.term_at(peer.matched)
                 && same_term

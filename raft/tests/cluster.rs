@@ -15,7 +15,7 @@ use quorate_raft::{
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// What a member would find after losing power now.
+/// The disk contents that a member would find after a power loss.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     pub hard_state: HardState,
@@ -49,7 +49,7 @@ impl Disk {
         }
         if let Some(first) = persist.entries.first() {
             self.entries.retain(|entry| entry.id.index < first.id.index);
-            // A write that was overtaken by an installed snapshot.
+            // Skip entries that a snapshot installed after this write already covers.
             let after_base = self.last().index;
             let new = persist
                 .entries
@@ -59,7 +59,7 @@ impl Disk {
         }
     }
 
-    /// The log begins after `meta`: the rule of `Node::install_snapshot`.
+    /// Makes the log start after `meta`, following the rule of `Node::install_snapshot`.
     pub fn install(&mut self, meta: &SnapshotMeta) {
         let agrees = self.term_at(meta.last.index) == Some(meta.last.term);
         self.entries
@@ -80,20 +80,20 @@ impl Disk {
     }
 }
 
-/// One member: its node while it runs, its disk, what it has applied.
+/// One member: its node (while it is running), its disk and its applied entries.
 pub struct Member {
     pub config: Config,
     pub node: Option<Node>,
-    /// What is synced.
+    /// The synced disk contents.
     pub disk: Disk,
-    /// What is written, synced or not.
+    /// The disk contents including unsynced writes.
     pub written: Disk,
     /// Writes not reported as durable yet, oldest first.
     pub writes: VecDeque<Write>,
     /// Messages that wait for a write.
     pub deferred: Vec<(PersistId, Envelope)>,
     pub disk_held: bool,
-    /// The disk has lost what it held, and has not got it back.
+    /// Whether the disk has lost data that is not repaired yet.
     pub damaged: bool,
     /// Applied entries, by index; contiguous.
     pub applied: BTreeMap<LogIndex, Entry>,
@@ -104,7 +104,7 @@ pub struct Write {
     pub reported: bool,
 }
 
-/// A fact for a script to print.
+/// An event that a script prints.
 #[derive(Debug)]
 pub enum Event {
     Notice(MemberId, Notice),
@@ -117,14 +117,14 @@ pub enum Event {
 #[derive(Default)]
 pub struct Cluster {
     pub members: BTreeMap<MemberId, Member>,
-    /// Messages on their way, oldest first.
+    /// Messages in flight, oldest first.
     pub network: VecDeque<Envelope>,
-    /// Links that lose everything, one way each.
+    /// Directed links that drop all messages.
     pub cut: BTreeSet<(MemberId, MemberId)>,
     pub wanted: Vec<(MemberId, SnapshotWanted)>,
     pub events: Vec<Event>,
     pub checker: Checker,
-    /// Snapshots are sent by the caller.
+    /// Whether `settle` leaves it to the test to send snapshots.
     pub snapshots_held: bool,
     /// Print every event and message as it happens.
     pub trace: bool,
@@ -191,8 +191,8 @@ impl Cluster {
         self.start_with(id, applied, None)
     }
 
-    /// The disk of a member that is down has lost the entries from `from` on, or its state machine:
-    /// it starts under repair.
+    /// Starts a stopped member under repair, after it has lost its state machine or the entries
+    /// from `from` on.
     pub fn start_damaged(&mut self, id: MemberId, from: LogIndex, lost: Repair) {
         let member = self.member_mut(id);
         member.damaged = true;
@@ -239,7 +239,7 @@ impl Cluster {
             .unwrap_or_else(|error| panic!("member {id} cannot start: {error}"));
     }
 
-    /// The power goes. Of the unsynced writes, the oldest `keep` happen to be on the disk.
+    /// Simulates a power loss. Only the oldest `keep` unsynced writes survive.
     pub fn crash(&mut self, id: MemberId, keep: usize) {
         let member = self.member_mut(id);
         member.node = None;
@@ -251,7 +251,7 @@ impl Cluster {
         self.wanted.retain(|(leader, _)| *leader != id);
     }
 
-    /// One step of one node, and all that follows at once.
+    /// Runs one step on a node and carries out its output.
     fn with<T>(&mut self, id: MemberId, act: impl FnOnce(&mut Node, &mut Output) -> T) -> T {
         let mut out = Output::default();
         let member = self.member_mut(id);
@@ -450,7 +450,7 @@ impl Cluster {
         }
     }
 
-    /// A snapshot of `id` at `index`, if its log still reaches there.
+    /// Returns the metadata of a snapshot of `id` at `index`, or `None` if that index is trimmed.
     pub fn snapshot_meta(&self, id: MemberId, index: LogIndex) -> Option<SnapshotMeta> {
         let node = self.node(id);
         let (membership, membership_index) = node.membership_at(index)?;
@@ -479,7 +479,7 @@ impl Cluster {
         )
     }
 
-    /// A snapshot has arrived: data and WAL first, then the core.
+    /// Installs a received snapshot, first in the state machine and the WAL, then in the node.
     pub fn install(
         &mut self,
         from: MemberId,
@@ -520,7 +520,7 @@ impl Cluster {
         self.with(id, |node, _| node.connection_lost(to));
     }
 
-    /// Takes the snapshot `id` wants to send to `to` there, at once.
+    /// Sends a snapshot from `id` to `to` and reports the result. Returns whether it arrived.
     pub fn send_snapshot(&mut self, id: MemberId, to: MemberId, term: Term) -> bool {
         let (meta, data) = self.newest_snapshot(id);
         let lost =
@@ -534,8 +534,8 @@ impl Cluster {
         !lost
     }
 
-    /// Lets everything happen that can without time passing: writes of disks that are not held,
-    /// then messages, then snapshots.
+    /// Runs all pending work that needs no ticks: writes on disks that are not held, then messages,
+    /// then snapshots.
     pub fn settle(&mut self) {
         loop {
             for id in self.up() {

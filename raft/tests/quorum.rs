@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Values = BTreeMap<MemberId, u64>;
 
-/// All voter sets of up to seven members; the second half of a joint one overlaps the first by any
-/// number.
+/// Returns simple and joint memberships with voter sets of up to seven members. The two sets of a
+/// joint membership overlap by every possible amount.
 fn memberships() -> Vec<Membership> {
     let mut all = Vec::new();
     for incoming in 1..=7u64 {

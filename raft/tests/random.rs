@@ -39,7 +39,7 @@ impl Lcg {
     }
 }
 
-/// A snapshot on its way.
+/// A snapshot in flight.
 struct Snapshot {
     from: MemberId,
     to: MemberId,
@@ -48,7 +48,7 @@ struct Snapshot {
     data: BTreeMap<LogIndex, Entry>,
 }
 
-/// Which faults a seed has at all.
+/// The kinds of faults that are enabled for a seed.
 struct Mix {
     loss: usize,
     repeat: usize,
@@ -57,7 +57,8 @@ struct Mix {
     slow_disks: bool,
     changes: bool,
     trims: bool,
-    /// Of one member at a time, and with three voters or more: what N5 allows.
+    /// Whether disks lose data. As N5 requires, this affects one member at a time, and only with
+    /// three or more voters.
     damage: bool,
 }
 
@@ -65,9 +66,9 @@ struct Mix {
 struct Damaged {
     id: MemberId,
     lost: Repair,
-    /// Its term when it was started.
+    /// The member's term when it was started.
     term: Term,
-    /// Proposed after its start, by a leader that it would follow.
+    /// An entry proposed after the member started, in its term or later. It completes the repair.
     proof: Option<EntryId>,
 }
 
@@ -158,7 +159,7 @@ impl Run {
                         self.cluster.crash(id, 0);
                     }
                     self.damage(id);
-                    // The worst moment: whoever could repair it is gone, and others campaign.
+                    // Worst case: the leader that could repair it crashes, and others campaign.
                     let up = self.cluster.up();
                     if let Some(leader) = self.leader(&up).filter(|_| self.mix.crashes) {
                         self.cluster.crash(leader, 0);
@@ -242,7 +243,7 @@ impl Run {
         }
     }
 
-    /// Takes away what a member that is down had on its disk, and starts it under repair.
+    /// Removes data from the disk of a stopped member, and starts the member under repair.
     fn damage(&mut self, id: MemberId) {
         let disk = &self.cluster.member(id).disk;
         let (base, last) = (disk.base.last.index.0, disk.last().index.0);
@@ -267,7 +268,7 @@ impl Run {
         });
     }
 
-    /// Ends the repair once the proof is durable and applied.
+    /// Completes the repair once the `proof` entry is durable and applied.
     fn maybe_end_repair(&mut self) {
         let Some(Damaged {
             id,
@@ -325,7 +326,7 @@ impl Run {
         }
     }
 
-    /// Starts a member; one under repair stays so, and needs a new proof.
+    /// Restarts a member. A member under repair stays under repair, and needs a new `proof` entry.
     fn restart(&mut self, id: MemberId) {
         match &self.damaged {
             Some(damaged) if damaged.id == id => {
@@ -353,7 +354,7 @@ impl Run {
         }
     }
 
-    /// Begins to send a snapshot, or ends one.
+    /// Starts or completes a snapshot transfer.
     fn snapshot(&mut self) {
         if let Some((from, wanted)) = self.cluster.wanted.first().copied()
             && self.snapshots.len() < 3
@@ -391,7 +392,7 @@ impl Run {
         }
     }
 
-    /// Everything is healed; before long all members must agree, and serve.
+    /// Removes all faults, and checks that the members soon converge and complete all reads.
     fn heal(&mut self, seed: u64) {
         self.cluster.cut.clear();
         self.snapshots.clear();
@@ -404,7 +405,7 @@ impl Run {
             self.cluster.settle();
             self.maybe_end_repair();
             if let Some(damaged) = &mut self.damaged {
-                // The last one may have been lost with its leader.
+                // The previous `proof` entry may have been lost with its leader.
                 damaged.proof = None;
                 let up = self.cluster.up();
                 self.propose(&up);
@@ -415,7 +416,8 @@ impl Run {
             for id in self.cluster.up() {
                 self.cluster.tick(id);
             }
-            // A snapshot whose sender or receiver died is never reported otherwise.
+            // Fail the pending snapshot transfers. If the sender or receiver crashed, nothing else
+            // would report their result.
             for id in self.cluster.up() {
                 let status = self.cluster.node(id).status();
                 for peer in status.peers.iter().filter(|peer| peer.snapshotting) {
@@ -438,7 +440,7 @@ impl Run {
         panic!("converges: seed {seed} does not: {rows:#?}");
     }
 
-    /// Nothing is left without an answer: `requests-end`.
+    /// Checks `requests-end`: every read eventually completes.
     fn end_reads(&mut self, seed: u64) {
         for _ in 0..20 {
             for id in self.cluster.up() {
@@ -502,7 +504,7 @@ fn random_histories_keep_every_promise() {
     );
 }
 
-/// All seeds, or the one in `QUORATE_SEED`, or `QUORATE_SEEDS` many.
+/// Returns the seed in `QUORATE_SEED`, or the first `QUORATE_SEEDS` seeds (default: `SEEDS`).
 fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse().ok());
     match (number("QUORATE_SEED"), number("QUORATE_SEEDS")) {

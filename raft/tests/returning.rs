@@ -15,7 +15,7 @@ const LACKING: [&str; 200] = ["a command of twenty."; 200];
 
 struct Run {
     cluster: Cluster,
-    /// Payload bytes of all appends that have left for the member.
+    /// The total payload bytes of all appends sent to the returning member.
     sent_bytes: usize,
 }
 
@@ -50,8 +50,8 @@ impl Run {
         }
     }
 
-    /// Lets everything happen that needs no time; what is said to the member waits unless it is
-    /// `there`.
+    /// Runs all pending work that needs no ticks. Messages to the returning member stay queued
+    /// unless `there` is set.
     fn settle(&mut self, there: bool) {
         loop {
             for id in self.cluster.up() {
@@ -76,7 +76,7 @@ impl Run {
         self.cluster.deliver(envelope);
     }
 
-    /// Reads on the leader, one after the other: each is a round of heartbeats.
+    /// Runs `reads` sequential reads on the leader. Each one causes a heartbeat round.
     fn read(&mut self, reads: usize, there: bool) {
         for _ in 0..reads {
             self.cluster.read(LEADER).unwrap();
@@ -84,7 +84,8 @@ impl Run {
         }
     }
 
-    /// The member is back. Its disk hangs for a while, in which reads and ticks go on.
+    /// Lets the member catch up, and checks how much it was sent. Its disk stalls at first, while
+    /// reads and ticks continue.
     fn catch_up(&mut self) {
         self.cluster.member_mut(AWAY).disk_held = true;
         for _ in 0..5 {
@@ -115,7 +116,7 @@ fn a_returning_member_is_sent_about_what_it_lacks() {
     run.settle(true);
     run.cluster.cut.clear();
     run.sent_bytes = 0;
-    // These heartbeats wait for it somewhere on the way.
+    // These heartbeats stay queued in the network until the member returns.
     run.cluster.tick(LEADER);
     run.read(150, false);
     run.catch_up();

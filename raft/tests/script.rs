@@ -41,15 +41,15 @@ pub struct Runner {
     aside: VecDeque<Envelope>,
     /// Names of reads.
     names: BTreeMap<ReadId, String>,
-    /// What `take-snapshot` has kept, by member.
+    /// The snapshots that `take-snapshot` saved, by member.
     taken: BTreeMap<MemberId, Taken>,
 }
 
-/// Positional arguments, and the others by key.
+/// The positional and `key=value` arguments of a script command.
 struct Args {
     words: VecDeque<String>,
     keys: BTreeMap<String, String>,
-    /// Of a change: what each member shall be, in order.
+    /// The `voter=`, `learner=` and `remove=` arguments of a `change` command, in order.
     changes: Vec<(String, String)>,
 }
 
@@ -238,8 +238,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Time passes for all that run, or for some; everything settles after each tick, unless
-    /// `quietly=yes`.
+    /// Ticks all running members, or those in `on=`. Runs `settle` after each tick, unless
+    /// `alone=yes` is given.
     fn tick(&mut self, args: &mut Args) -> Result<()> {
         let ticks: u64 = args.word()?.parse()?;
         let on = args.ids("on")?;
@@ -302,8 +302,7 @@ impl Runner {
         Ok(said)
     }
 
-    /// Puts a message on the network that nobody has sent:
-    /// `send vote-granted from=9 to=1 term=2`.
+    /// Injects a forged message into the network, as in `send vote-granted from=9 to=1 term=2`.
     fn send(&mut self, args: &mut Args) -> Result<()> {
         let kind = args.word()?;
         let (from, to) = (args.member("from")?, args.member("to")?);
@@ -403,8 +402,8 @@ impl Runner {
         Ok(self.cluster.start(id, LogIndex(applied))?)
     }
 
-    /// `damage 2 from=5`: of what was durable, 5 and all behind it are gone at the restart;
-    /// `damage 2 state`: the state machine is.
+    /// Restarts a member with lost data. `damage 2 from=5` loses the entries from index 5 on, and
+    /// `damage 2 state` loses the state machine.
     fn damage(&mut self, args: &mut Args) -> Result<()> {
         let id = args.id()?;
         match args.number("from")? {
@@ -501,7 +500,7 @@ impl Runner {
         text
     }
 
-    /// Sends the snapshot taken earlier, or one of now.
+    /// Sends the snapshot that `take-snapshot` saved, or else a new one.
     fn send_snapshot(&mut self, args: &mut Args) -> Result<String> {
         let (id, to) = (args.id()?, args.member("to")?);
         let (term, mut meta, data) = match self.taken.get(&id) {
@@ -567,7 +566,7 @@ impl Runner {
         self.cluster
             .events
             .drain(..)
-            // That a leader follows itself goes without saying.
+            // Omit the notice that a leader has itself as its leader.
             .filter(|event| {
                 !matches!(event, Event::Notice(id, Notice::LeaderChanged { leader: Some(leader), .. }) if id == leader)
             })

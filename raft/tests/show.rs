@@ -310,8 +310,7 @@ pub fn status(status: &Status) -> String {
     text
 }
 
-/// The log in memory as a member has handed it out, with `|` behind what is durable and `!` behind
-/// what is committed.
+/// Formats a member's log, including unsynced writes. A snapshot is shown as `[..term/index]`.
 pub fn log(id: MemberId, member: &Member) -> String {
     let mut words = Vec::new();
     let base = &member.written.base;
