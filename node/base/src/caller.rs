@@ -8,22 +8,22 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Who asks.
+/// The origin of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Caller {
-    /// As whom.
+    /// The identity under which the request runs.
     pub identity: Identity,
-    /// Where the connection comes from; `None` within this process.
+    /// The client's IP address, or `None` for a request from within this process.
     pub address: Option<IpAddr>,
 }
 
 impl Caller {
-    /// This member itself, as when it compacts by schedule.
+    /// This member itself, for example during a scheduled compaction.
     pub const NODE: Self = Self {
         identity: Identity::Node,
         address: None,
     };
-    /// Nobody in particular: what is left of a caller that is not to be remembered.
+    /// An anonymous caller without an address. It replaces a caller that must not be recorded.
     pub const UNKNOWN: Self = Self {
         identity: Identity::Anonymous,
         address: None,
@@ -35,20 +35,20 @@ codec! {
     enum Identity { 0 = Anonymous, 1 = Certificate(name), 2 = Node, 3 = User(name) }
 }
 
-/// As whom somebody asks.
+/// The identity under which a request runs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Identity {
-    /// Without a certificate, or with one that has no common name.
+    /// A client without a certificate, or with one that has no common name.
     Anonymous,
     /// The common name of a verified certificate.
     Certificate(Arc<str>),
-    /// This member itself, which may do everything.
+    /// This member itself, which has all permissions.
     Node,
-    /// The user of a token.
+    /// The user that an authentication token was issued to.
     User(Arc<str>),
 }
 
-/// `alice (10.1.2.3)`, `10.1.2.3`, `node`; nothing for nobody.
+/// Formats as `alice (10.1.2.3)`, `10.1.2.3` or `node`. [`Caller::UNKNOWN`] is the empty string.
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.identity, self.address) {

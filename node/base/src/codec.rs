@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-/// Lists within lists: deeper ones are refused.
+/// The maximum nesting depth of lists. Deeper input is rejected.
 pub const DEPTH_MAX: usize = 129;
 
 /// The reason why bytes could not be decoded as a value.
@@ -37,7 +37,7 @@ pub enum DecodeError {
         /// The offset of the incomplete field, in bytes from the start of the input.
         at: usize,
     },
-    /// A number that names no variant or version that this program knows.
+    /// A variant or version number is unknown to this binary.
     #[error("unknown {what} {number} at byte {at}")]
     Unknown {
         /// The type or format that the number belongs to, for the error message.
@@ -47,13 +47,13 @@ pub enum DecodeError {
         /// The offset of the number, in bytes from the start of the input.
         at: usize,
     },
-    /// A number larger than its field.
+    /// A number is too large for the type of its field.
     #[error("the number at byte {at} is too large")]
     Overlong {
         /// The offset of the number, in bytes from the start of the input.
         at: usize,
     },
-    /// More lists within lists, or more items, than any such value may have.
+    /// The value exceeds the limit on list nesting or on the number of items.
     #[error("too many nested items at byte {at}")]
     TooMany {
         /// The offset of the list that exceeds the limit, in bytes from the start of the input.
@@ -98,21 +98,21 @@ pub fn encoded(value: &impl Codec) -> Vec<u8> {
     out
 }
 
-/// Takes values from the front of bytes, never beyond their end.
+/// Decodes values from the front of a byte slice, and never reads past its end.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
     /// The whole input, if byte strings may be slices of it.
     shared: Option<&'a Bytes>,
     len: usize,
-    /// List items that may still come.
+    /// The number of further list items that are allowed.
     items: usize,
-    /// Lists within lists that may still come.
+    /// The number of further levels of list nesting that are allowed.
     depth: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads `bytes`, which may hold `items_max` list items in all. Byte strings are copied.
+    /// Creates a reader that allows `items_max` list items in total, and copies byte strings.
     pub const fn new(bytes: &'a [u8], items_max: usize) -> Self {
         Self {
             rest: bytes,
@@ -136,7 +136,7 @@ impl<'a> Reader<'a> {
         T::read(self)
     }
 
-    /// The next value, which must be the last one.
+    /// Decodes the next value. Fails with [`DecodeError::Trailing`] if any bytes follow it.
     pub fn read_all<T: Codec>(mut self) -> Result<T, DecodeError> {
         let value = T::read(&mut self)?;
         match self.rest {
@@ -145,7 +145,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Goes on if the next byte is `known`, the one format that this program reads.
+    /// Consumes a format version byte. Fails unless it is `known`, the only supported version.
     pub fn format(&mut self, what: &'static str, known: u8) -> Result<(), DecodeError> {
         let at = self.position();
         match self.byte()? {
@@ -190,7 +190,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// A byte string with its length in front.
+    /// Reads a length-prefixed byte string.
     fn string(&mut self) -> Result<&'a [u8], DecodeError> {
         let at = self.position();
         let len = usize::try_from(self.read::<u64>()?).unwrap_or(usize::MAX);
@@ -199,7 +199,7 @@ impl<'a> Reader<'a> {
 
     fn list<T: Codec>(&mut self) -> Result<Vec<T>, DecodeError> {
         let at = self.position();
-        // Every item takes a byte at least, so a count beyond the input is never believed.
+        // Every item needs at least one byte, so reject a count that exceeds the remaining input.
         let count = usize::try_from(self.read::<u64>()?)
             .ok()
             .filter(|count| *count <= self.rest.len())
@@ -214,7 +214,8 @@ impl<'a> Reader<'a> {
         list
     }
 
-    /// A list in strictly ascending order of `key`, so that a value has one encoding only.
+    /// Reads a list that must be strictly ascending by `key`, so that a value has only one
+    /// encoding.
     fn ordered<T: Codec, K: Ord>(&mut self, key: fn(&T) -> &K) -> Result<Vec<T>, DecodeError> {
         let at = self.position();
         let list = self.list::<T>()?;
@@ -226,9 +227,9 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Declares how types are written and read: a struct by its fields in order, a variant by its
-/// number and its fields. Numbers stay for ever. A field that is missing in the table does not
-/// compile.
+/// Implements `Codec` for the listed types. A struct is encoded as its fields in order, and an enum
+/// as its variant number and fields. Variant numbers must never change. Omitting a field from the
+/// table is a compile error.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! codec_table {
@@ -304,10 +305,10 @@ macro_rules! codec_table {
 #[doc(inline)]
 pub use codec_table as codec;
 
-/// The little-endian number at `at`, in a header that is read in place.
+/// Returns the little-endian `u32` at offset `at`, for headers that are read in place.
 ///
 /// # Panics
-/// When the bytes end before it: the caller has checked the length.
+/// If `bytes` is too short. The caller must have checked the length.
 pub fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes make a u32"))
 }
@@ -321,7 +322,7 @@ pub fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes.expect("eight bytes make a u64"))
 }
 
-/// Seven bits a byte, the lowest first; the top bit says that more follow.
+/// A varint: seven bits per byte, lowest first. The top bit is set if more bytes follow.
 impl Codec for u64 {
     fn write(&self, out: &mut Vec<u8>) {
         let mut number = *self;
@@ -350,7 +351,7 @@ impl Codec for u64 {
     }
 }
 
-/// By its bit pattern: short for what is rarely negative.
+/// Encoded as the `u64` with the same bits, which is compact if values are rarely negative.
 impl Codec for i64 {
     fn write(&self, out: &mut Vec<u8>) {
         self.cast_unsigned().write(out);
@@ -391,7 +392,7 @@ impl Codec for bool {
     }
 }
 
-/// As it is, without a length.
+/// Encoded as the raw bytes, without a length prefix.
 impl<const N: usize> Codec for [u8; N] {
     fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self);

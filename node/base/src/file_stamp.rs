@@ -6,7 +6,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// The identity of a file's content, as far as the file system tells.
+/// The file system metadata that identifies one version of a file's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStamp {
     device: u64,
@@ -17,7 +17,7 @@ pub struct FileStamp {
 }
 
 impl FileStamp {
-    /// Of the file as it is now. `None`: there is no such file.
+    /// Returns the file's current stamp, or `None` if the file is missing or inaccessible.
     pub fn of(path: &Path) -> Option<Self> {
         let found = std::fs::metadata(path).ok()?;
         Some(Self {

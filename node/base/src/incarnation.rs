@@ -15,21 +15,21 @@ use crate::codec::codec;
 use sha2::{Digest, Sha256};
 use std::fmt;
 
-/// One start of a data directory, as told to one peer.
+/// One start of a data directory, as presented to one peer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct PeerStart {
     /// The start counter of the data directory, which increases each time it is opened.
     pub incarnation: u64,
-    /// Random, new at every start: tells two processes on copies of one directory apart.
+    /// A random value for each start, which distinguishes processes on copies of one directory.
     pub boot_nonce: u64,
-    /// Made from both and the directory's secret.
+    /// A digest of the two fields above, the peer's ID and the directory's secret.
     pub seal: [u8; 16],
 }
 
-/// One life of a peer, as it introduces itself to this member.
+/// The directory and start that a running peer presents to this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerIncarnation {
-    /// What the peer's data directory is called between the two; told to nobody else.
+    /// The ID of the peer's data directory. The peer presents this ID only to this member.
     pub directory: [u8; 16],
     /// The start of that directory under which the peer's process runs.
     pub start: PeerStart,
@@ -48,14 +48,14 @@ codec! {
     struct PeerStart { incarnation, boot_nonce, seal }
 }
 
-/// The seal is for the peer alone.
+/// Omits the seal, which only the peer may see.
 impl fmt::Debug for PeerStart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "start {}", self.incarnation)
     }
 }
 
-/// The secret is nobody's business.
+/// Omits the secret, which must never be disclosed.
 impl fmt::Debug for OwnIncarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "start {}", self.incarnation)
@@ -84,8 +84,8 @@ impl OwnIncarnation {
         }
     }
 
-    /// Whether `seen`, which `peer` holds against us, proves that this directory is an older copy,
-    /// or that another process runs on a copy of it.
+    /// Returns whether `seen`, a start that `peer` reports for this member, proves that this
+    /// directory is an older copy, or that another process runs on a copy of it.
     pub fn is_outlived_by(&self, peer: u64, seen: &PeerStart) -> bool {
         let later = seen.incarnation > self.incarnation
             || (seen.incarnation == self.incarnation && seen.boot_nonce != self.boot_nonce);
@@ -96,7 +96,7 @@ impl OwnIncarnation {
         self.digest(b"start    ", peer, incarnation, boot_nonce)
     }
 
-    /// All parts have a fixed length, so that no two inputs share their bytes.
+    /// Hashes the secret and the arguments. All have fixed lengths, so the encoding is unambiguous.
     fn digest(&self, what: &[u8; 9], peer: u64, incarnation: u64, boot_nonce: u64) -> [u8; 16] {
         let mut digest = Sha256::new();
         digest.update(self.secret);

@@ -8,9 +8,9 @@ use quorate_raft::{
     Payload, ReadId, SnapshotMeta, Term,
 };
 
-/// Members that one membership may name, over its four sets.
+/// The maximum number of member IDs in one membership, summed over its four sets.
 pub const MEMBERSHIP_IDS_MAX: usize = 400;
-/// Bytes of the context that a joint membership may keep for the entry that leaves it.
+/// The maximum size of a joint membership's `leave_context`, in bytes.
 pub const LEAVE_CONTEXT_BYTES_MAX: usize = 32 * 1024;
 
 codec! {
@@ -68,14 +68,14 @@ pub fn membership_ids(membership: &Membership) -> usize {
     voters.len() + outgoing.len() + learners.len() + learners_next.len()
 }
 
-/// The most bytes that a membership takes: what room is reserved by.
+/// Returns an upper bound on the encoded size of a membership in bytes, for reserving space.
 pub fn membership_bytes_max(membership: &Membership) -> usize {
     const NUMBER: usize = 10;
     const LENGTHS: usize = 5 * 3;
     LENGTHS + NUMBER * membership_ids(membership) + membership.leave_context.len()
 }
 
-/// Not in the table, because one that is larger than the log can hold is refused at once.
+/// Implemented without `codec!`, so that decoding rejects a membership too large for the log.
 impl Codec for Membership {
     fn write(&self, out: &mut Vec<u8>) {
         let Self {

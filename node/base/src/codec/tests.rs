@@ -13,7 +13,7 @@ fn read<T: Codec>(bytes: &[u8]) -> Result<T, DecodeError> {
     Reader::new(bytes, 100).read_all()
 }
 
-/// A list within a list, as deep as wanted.
+/// A list that can be nested to any depth.
 #[derive(Debug, PartialEq)]
 struct Nest {
     inside: Vec<Nest>,

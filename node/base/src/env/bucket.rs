@@ -22,7 +22,7 @@ pub trait Bucket: Send + Sync {
         after: Option<&str>,
         before: Option<&str>,
     ) -> Result<Vec<Object>, BucketError>;
-    /// Returns the first parts of all names, each once and in no particular order.
+    /// Returns the distinct first path components of all names, in no particular order.
     fn children(&self) -> Result<Vec<String>, BucketError>;
     /// Deletes objects in any order. An object that does not exist is not an error.
     fn delete(&self, names: &[String]) -> Result<(), BucketError>;

@@ -35,18 +35,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time. The only one the node knows.
+/// The node's only source of time.
 pub trait Clock: Send + Sync {
-    /// Nanoseconds since some fixed point, never going back, not comparable across processes.
+    /// Returns nanoseconds since an arbitrary point. Never decreases, and is not comparable across
+    /// processes.
     fn monotonic_ns(&self) -> u64;
-    /// Milliseconds since 1970, as the machine believes; may jump both ways.
+    /// Returns the wall-clock time in milliseconds since 1970. It can jump forward or backward.
     fn unix_ms(&self) -> u64;
     /// Seconds since a reading of [`Clock::monotonic_ns`].
     fn seconds_since(&self, began_ns: u64) -> f64 {
         Duration::from_nanos(self.monotonic_ns().saturating_sub(began_ns)).as_secs_f64()
     }
-    /// Ends when so long has passed: for tasks, which share a thread. Their runtime keeps this
-    /// time, and a test can turn it by hand there.
+    /// Returns a future that completes after `duration`, for tasks that share a thread. It uses the
+    /// async runtime's clock, which a test can advance manually.
     fn timer(&self, duration: Duration) -> Timer {
         Box::pin(tokio::time::sleep(duration))
     }
@@ -55,7 +56,7 @@ pub trait Clock: Send + Sync {
 /// A future that completes after the duration passed to [`Clock::timer`].
 pub type Timer = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// What the work comes to, or `None` when it takes longer than `duration`.
+/// Returns the output of `work`, or `None` if it takes longer than `duration`.
 pub async fn within<T>(
     clock: &dyn Clock,
     duration: Duration,
@@ -64,7 +65,7 @@ pub async fn within<T>(
     tokio::select! {
         biased;
         done = work => Some(done),
-        // Made when it is first looked at: most work is done by then.
+        // Create the timer lazily on its first poll, because most work completes before that.
         () = async { clock.timer(duration).await } => None,
     }
 }
@@ -87,9 +88,9 @@ pub struct Environment {
 
 /// Connections between nodes.
 pub trait Network: Send + Sync {
-    /// Port 0 is one that the system chooses.
+    /// Listens at `at`. With port 0, the system chooses a port.
     fn listen(&self, at: SocketAddr) -> io::Result<Box<dyn Listener>>;
-    /// Where `host:port` is. Asks the resolver, so it may take a while.
+    /// Resolves `host:port` to socket addresses. It queries the resolver, so it can be slow.
     fn resolve(&self, authority: &str) -> io::Result<Vec<SocketAddr>>;
     /// Opens a connection to `to`. Fails if it is not established within `timeout`.
     fn connect(&self, to: SocketAddr, timeout: Duration) -> io::Result<Arc<dyn Socket>>;
@@ -99,25 +100,25 @@ pub trait Network: Send + Sync {
 pub trait Listener: Send {
     /// Returns the bound address, including the assigned port if port 0 was requested.
     fn local_addr(&self) -> io::Result<SocketAddr>;
-    /// Waits for a caller.
+    /// Waits for an incoming connection, and returns it with the remote address.
     fn accept(&self) -> io::Result<(Arc<dyn Socket>, SocketAddr)>;
 }
 
-/// A connection. Any thread may read, write and shut it down; small writes leave at once.
+/// A connection that any thread can read, write and shut down. Small writes are sent immediately.
 pub trait Socket: Send + Sync {
-    /// Waits for bytes; 0 is the end.
+    /// Blocks until data arrives, and returns the number of bytes read. 0 means end of stream.
     fn read(&self, buf: &mut [u8]) -> io::Result<usize>;
-    /// Waits until some bytes could be taken, and says how many.
+    /// Blocks until some bytes can be written, and returns how many were.
     fn write(&self, bytes: &[u8]) -> io::Result<usize>;
-    /// Takes as many bytes as there is room for, perhaps none, and never waits.
+    /// Writes as many bytes as possible without blocking, and returns how many. That may be 0.
     fn write_now(&self, bytes: &[u8]) -> io::Result<usize>;
-    /// Longest wait of a read, which then fails with `WouldBlock` or `TimedOut`.
+    /// Sets how long a read may block before it fails with `WouldBlock` or `TimedOut`.
     fn set_read_timeout(&self, timeout: Duration) -> io::Result<()>;
     /// Sets how long a write may block before it fails with `WouldBlock` or `TimedOut`.
     fn set_write_timeout(&self, timeout: Duration) -> io::Result<()>;
-    /// The connection is lost when the other end has confirmed nothing for so long.
+    /// Makes the connection fail when the other end has acknowledged nothing for `silence`.
     fn set_silence_max(&self, silence: Duration) -> io::Result<()>;
-    /// Ends one direction or both, also for whoever waits here. One that has ended stays so.
+    /// Shuts down one direction or both, and wakes the threads blocked on it. This is permanent.
     fn shutdown(&self, how: Shutdown);
 }
 
@@ -174,13 +175,13 @@ impl Space {
 pub trait Disk: Send + Sync {
     /// Opens a file. New files may be read and written by their owner only.
     fn open(&self, path: &str, mode: OpenMode) -> io::Result<Box<dyn File>>;
-    /// Gives a file another name, replacing what has it, atomically.
+    /// Renames a file atomically, replacing any existing file at `to`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file's name. Content stays readable through files already open.
     fn remove(&self, path: &str) -> io::Result<()>;
     /// Adds `to` as a second name for the file `from`. Fails with `AlreadyExists` if `to` exists.
     fn hard_link(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Creates one directory, for its owner only; one that exists already is left as it is.
+    /// Creates one directory that only its owner can access. An existing one is left unchanged.
     fn create_dir(&self, path: &str) -> io::Result<()>;
     /// Removes a directory that must be empty.
     fn remove_dir(&self, path: &str) -> io::Result<()>;
@@ -189,43 +190,43 @@ pub trait Disk: Send + Sync {
     /// Makes the names inside `dir` durable.
     ///
     /// # Errors
-    /// Those of the device; as with a file, a failed sync must not be retried and trusted.
+    /// Returns the device's error. As with a file, a successful retry does not prove durability.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
     /// Returns whether a file or directory exists at `path`.
     fn exists(&self, path: &str) -> io::Result<bool>;
     /// Returns the capacity and free space of the volume that holds the root directory.
     fn space(&self) -> io::Result<Space>;
-    /// How a path of this disk is called in messages for people.
+    /// Returns `path` as it should appear in user-facing messages.
     fn display(&self, path: &str) -> String;
 }
 
-/// An open file, used by position; any number of threads may read while one writes.
+/// An open file with positional I/O. Any number of threads can read while one writes.
 ///
 /// A write is durable only after [`File::sync`]. Dropping the file releases its lock.
 pub trait File: Send + Sync {
-    /// Reads at `offset` and answers how many bytes there were; fewer than asked is not the end,
-    /// 0 is.
+    /// Reads at `offset` and returns the number of bytes read. Only 0 means end of file, and a
+    /// short read does not.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Writes all of `buf`, growing the file when needed.
     ///
     /// # Errors
-    /// `StorageFull`, and those of the device; part of `buf` may have been written.
+    /// Returns `StorageFull` or the device's error. Part of `buf` may have been written.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
     /// Makes written data and the file's length durable (`fdatasync`).
     ///
     /// # Errors
-    /// Those of the device. Must not be retried and trusted: the lost pages may count as clean.
+    /// Returns the device's error. Do not trust a retry: the lost pages may be marked clean.
     fn sync(&self) -> io::Result<()>;
     /// As [`File::sync`], with all metadata (`fsync`).
     fn sync_all(&self) -> io::Result<()>;
-    /// Reserves room and fills the file with zeros up to `len`, beyond what it holds already, so
-    /// that later writes below `len` neither run out of space nor change metadata.
+    /// Extends the file to `len` with allocated, zeroed blocks, so that later writes below `len`
+    /// neither run out of space nor change metadata. Existing content is kept.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room: nothing that was there has changed. Those of the
-    /// device.
+    /// Returns `StorageFull` if there is not enough space, which leaves the existing content
+    /// unchanged, or the device's error.
     fn allocate_zeroed(&self, len: u64) -> io::Result<()>;
-    /// Cuts or extends (with a hole) the file.
+    /// Truncates the file to `len`, or extends it with a hole.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Returns the file's length in bytes, including writes that are not synced yet.
     fn len(&self) -> io::Result<u64>;
@@ -233,14 +234,15 @@ pub trait File: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Forgets cached pages of a range that are clean, so that the next read asks the device
-    /// (rule W6). `len` 0 means to the end. A file system that cannot is no error.
+    /// Evicts the clean cached pages of a range, so that the next read goes to the device (rule
+    /// W6). A `len` of 0 means to the end of the file. Succeeds if the file system does not support
+    /// this.
     fn drop_cache(&self, offset: u64, len: u64) -> io::Result<()>;
-    /// Takes the exclusive lock of this file; false when another holds it.
+    /// Tries to acquire the file's exclusive lock. Returns `false` if another handle holds it.
     fn try_lock(&self) -> io::Result<bool>;
 }
 
-/// Reads until `buf` is full or the file ends; answers how many bytes were read.
+/// Reads until `buf` is full or the file ends, and returns the number of bytes read.
 pub fn read_full(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut done = 0;
     while done < buf.len() {
@@ -254,7 +256,7 @@ pub fn read_full(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result<usi
     Ok(done)
 }
 
-/// Resizes a buffer as `Vec::resize` does, which is slow for megabytes in a debug build.
+/// Resizes a buffer, filling it with zeros. `Vec::resize` is slow for megabytes in a debug build.
 pub fn resize_zeroed(buffer: &mut Vec<u8>, len: usize) {
     static ZEROS: [u8; 4096] = [0; 4096];
     buffer.truncate(len);

@@ -21,7 +21,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// New files belong to their owner only, new directories likewise.
+/// Only the owner can access new files and directories.
 const FILE_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o700;
 const ZEROS_BYTES: usize = 256 * 1024;
@@ -34,7 +34,7 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    /// A clock whose monotonic side starts now.
+    /// Creates a clock whose monotonic time starts at zero.
     #[expect(clippy::disallowed_methods, reason = "this is the door")]
     pub fn new() -> Self {
         Self {
@@ -104,15 +104,15 @@ impl Rng for SystemRng {
         let mut word = [0; 8];
         let taken = &mut self.buffer[self.used..self.used + 8];
         word.copy_from_slice(taken);
-        // What was handed out must not be found in memory again.
+        // Erase the returned bytes, so that they cannot be recovered from the buffer.
         taken.fill(0);
         self.used += 8;
         u64::from_le_bytes(word)
     }
 }
 
-/// Lets this process open as many descriptors as it may, and tells how many those are. Shells and
-/// service managers give fewer for the sake of old programs, and expect others to ask.
+/// Raises the soft limit on file descriptors as far as allowed, and returns the resulting limit.
+/// Shells and service managers set a low default for old programs, and expect others to raise it.
 pub fn raise_descriptor_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     // macOS reports no maximum, but can reject more than its OPEN_MAX.
@@ -133,12 +133,13 @@ pub fn raise_descriptor_limit() -> u64 {
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    /// A directory of the root that lies below another path instead.
+    /// The name and actual parent of a top-level directory that is stored outside the root.
     outlier: Option<(&'static str, PathBuf)>,
 }
 
 impl RealDisk {
-    /// The tree below `root`, which is created (with its parents) by [`Disk::create_dir`] of `""`.
+    /// Creates a disk rooted at `root`. [`Disk::create_dir`] of `""` creates `root` and its
+    /// parents.
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self {
             root: root.into(),
@@ -146,10 +147,10 @@ impl RealDisk {
         }
     }
 
-    /// The same tree, whose directory `name` lies below `parent`.
+    /// Stores the top-level directory `name` under `parent` instead of under the root.
     ///
     /// # Errors
-    /// That directory is somewhere else at present: nothing is moved.
+    /// Fails if that directory already exists in another location. It is never moved automatically.
     pub fn with_outlier(mut self, name: &'static str, parent: &Path) -> io::Result<Self> {
         let (usual, parent) = (self.root.join(name), std::path::absolute(parent)?);
         let resolved = |path: &Path| path.canonicalize().ok();
@@ -172,7 +173,8 @@ impl RealDisk {
         Ok(self)
     }
 
-    /// Leaves a symbolic link where the outlier would be, for whoever is not told of it.
+    /// Creates a symbolic link in the root to the directory set by [`Self::with_outlier`], so that
+    /// code without that setting still finds it.
     pub fn link_outlier(&self) -> io::Result<()> {
         let Some((name, parent)) = &self.outlier else {
             return Ok(());
@@ -263,7 +265,7 @@ impl Disk for RealDisk {
     fn space(&self) -> io::Result<Space> {
         let stat = rustix::fs::statvfs(&self.root)?;
         if stat.f_blocks == 0 {
-            // File systems in memory say so when they have no limit.
+            // In-memory file systems without a size limit report zero blocks.
             return Ok(Space::ENDLESS);
         }
         Ok(Space {
@@ -277,8 +279,9 @@ impl Disk for RealDisk {
     }
 }
 
-/// Creates a directory and the parents it lacks, and makes their names durable: what is written
-/// into it later must not vanish with it. Below it the caller does so, by [`Disk::sync_dir`].
+/// Creates a directory and its missing parents, and makes their names durable, so that a crash
+/// cannot lose them with their later contents. The caller must call [`Disk::sync_dir`] for names
+/// inside the directory.
 fn create_with_parents(dir: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = dir
         .ancestors()
@@ -322,8 +325,8 @@ impl File for RealFile {
         if have >= len {
             return Ok(());
         }
-        // Reserve first: running out of space must show before anything is written. The file keeps
-        // its length until then, so that a refusal leaves it as it was.
+        // Reserve the space first, so that a full disk is detected before anything is written.
+        // Reserving does not change the length, so a failure leaves the file unchanged.
         platform::reserve(&self.file, have, len - have)?;
         // Then write real zeros: on reserved but unwritten blocks every later fdatasync would have
         // to change metadata too.

@@ -17,12 +17,12 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// A thread that was begun. Dropping it leaves the thread alone.
+/// A handle to a spawned thread. Dropping it detaches the thread.
 pub struct Thread {
     ended: oneshot::Receiver<()>,
 }
 
-/// Begins a thread. A panic in it is reported where it happens, and ends nobody else.
+/// Spawns a thread. A panic is reported on that thread, and does not propagate to others.
 pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<Thread> {
     let (end, ended) = oneshot::channel();
     let work = move || {
@@ -39,23 +39,23 @@ pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<Thr
 }
 
 impl Thread {
-    /// Waits until it has ended.
+    /// Waits until the thread has exited.
     pub fn join(self) {
         #[cfg(feature = "sim")]
         if simulated::scheduler().is_some_and(|scheduler| scheduler.is_ending()) {
             return;
         }
-        // It never says anything; that it is gone is the answer.
+        // Nothing is ever sent on the channel. It closes when the thread exits.
         let _ = wait(self.ended);
     }
 
-    /// Waits until it has ended, but only so long; returns whether it has.
+    /// Waits at most `timeout` for the thread to exit, and returns whether it did.
     pub fn join_within(mut self, timeout: Duration) -> bool {
         wait_for(&mut self.ended, timeout).is_some()
     }
 }
 
-/// Does long work beside the task that awaits it. `None`: the runtime is shutting down.
+/// Runs blocking `work` on another thread. Returns `None` if the runtime is shutting down.
 pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     #[cfg(feature = "sim")]
     if simulated::scheduler().is_some() {
@@ -76,18 +76,18 @@ pub fn sleep(duration: Duration) {
     std::thread::sleep(duration);
 }
 
-/// Has this thread wait for what a task would await.
+/// Blocks the current thread until `future` completes.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     loop {
-        // Again and again, as nothing can wait for ever.
+        // Loop, because `poll_for` requires a finite timeout.
         if let Some(done) = poll_for(future.as_mut(), Duration::from_secs(3600)) {
             return done;
         }
     }
 }
 
-/// As [`wait`], but only so long.
+/// Like [`wait`], but returns `None` if the future is not woken within `timeout`.
 pub fn wait_for<F: Future + Unpin>(future: &mut F, timeout: Duration) -> Option<F::Output> {
     poll_for(Pin::new(future), timeout)
 }

@@ -9,7 +9,7 @@ use std::net::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The connections that the kernel holds until they are accepted.
+/// The maximum number of connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 4096;
 
 /// A [`Network`] that uses the operating system's resolver and TCP, with `TCP_NODELAY` set.
@@ -113,7 +113,7 @@ impl Socket for TcpStream {
     }
 
     fn shutdown(&self, how: Shutdown) {
-        // It may have been closed from the other side, and there is nothing to do about that.
+        // Ignore errors, because the other side may already have closed the connection.
         let _ = self.shutdown(how);
     }
 }

@@ -29,13 +29,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// The unit that is kept or lost as a whole, unless it is torn.
 pub const SECTOR_BYTES: usize = 512;
 
-/// One thing that goes wrong at the next fitting operation, once.
+/// A fault that occurs once, at the next operation that it applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// A sync of a file fails; its unsynced sectors then read as old or new content and count as
-    /// clean, so that a retry would succeed and save nothing.
+    /// A file sync fails. The unsynced sectors then read as old or new content and are marked
+    /// clean, so a retry succeeds without saving them.
     SyncFails,
-    /// A write fails with an IO error after a part of it.
+    /// A write fails with an I/O error after writing part of its data.
     WriteFails,
     /// A write is acknowledged and never happens.
     WriteIsLost,
@@ -43,18 +43,18 @@ pub enum Fault {
     WriteIsMisdirected(u64),
     /// A read succeeds but returns only half of the bytes that it could have.
     ShortRead,
-    /// A read fails with an IO error, after so many that do not.
+    /// A read fails with an I/O error, after this many successful reads.
     ReadFails(u64),
 }
 
-/// What [`SimDisk::lose_power`] leaves of data that was written and not synced.
+/// How [`SimDisk::lose_power`] treats data that was written but not synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// Everything stays: only the process died.
+    /// No data is lost, as if only the process had crashed.
     Nothing,
-    /// Everything that was not synced goes.
+    /// All unsynced data is lost.
     Unsynced,
-    /// Every other piece of 64 bytes stays: writes reached the disk out of order.
+    /// Every second 64-byte chunk survives, as if writes had reached the disk out of order.
     Torn,
 }
 
@@ -65,7 +65,7 @@ pub struct Latency {
     pub write_ns: u64,
     /// The cost of each sync of a file or a directory.
     pub sync_ns: u64,
-    /// Added to either with a uniform draw below this.
+    /// The exclusive upper bound of a uniformly random delay that is added to each cost.
     pub jitter_ns: u64,
 }
 
@@ -85,7 +85,7 @@ enum Node {
     File(u64),
 }
 
-/// A change of names, not yet durable.
+/// A change to a directory entry that is not durable yet.
 #[derive(Clone, Debug)]
 enum Change {
     Put(String, Node),
@@ -110,7 +110,7 @@ impl Change {
                 names.remove(name);
             }
             Self::Rename(from, to) => {
-                // A directory takes along what is in it.
+                // Renaming a directory also moves its contents.
                 let inside = format!("{from}/");
                 let moved =
                     |name: &String, _: &mut Node| *name == *from || name.starts_with(&inside);
@@ -133,13 +133,13 @@ struct State {
     names: BTreeMap<String, Node>,
     durable_names: BTreeMap<String, Node>,
     changes: Vec<Change>,
-    /// Handles of an earlier life of the machine do nothing any more.
+    /// Incremented on each crash, kill or restore, which invalidates all earlier file handles.
     life: u64,
     faults: Vec<Fault>,
     faults_done: u64,
-    /// How large the disk says it is.
+    /// The total size that the disk reports, in bytes.
     capacity: u64,
-    /// What files may take together.
+    /// The maximum total size of all files, in bytes.
     room: u64,
     latency: Latency,
     cost_ns: u64,
@@ -147,7 +147,7 @@ struct State {
     stop_after: Option<u64>,
 }
 
-/// What is durable on a disk, to put it back later: a replaced or rolled-back volume.
+/// A copy of a disk's durable state. Restoring it simulates a replaced or rolled-back volume.
 #[derive(Clone, Debug)]
 pub struct Image {
     inodes: BTreeMap<u64, Inode>,
@@ -197,7 +197,7 @@ impl SimDisk {
             .expect("nothing panics while it holds the disk")
     }
 
-    /// A second disk in the same state, drawing from another seed; open files stay with the first.
+    /// Returns an independent copy of the disk with a new seed. Open files stay with the original.
     pub fn fork(&self, seed: u64) -> Self {
         let mut state = self.lock().clone();
         state.rng = Tape::new(seed);
@@ -207,7 +207,7 @@ impl SimDisk {
         }
     }
 
-    /// As [`SimDisk::crash`], but nothing is drawn: what is left depends on `loss` alone.
+    /// Like [`SimDisk::crash`], but without randomness: the result depends only on `loss`.
     pub fn lose_power(&self, loss: Loss) {
         self.kill_process();
         if loss == Loss::Nothing {
@@ -222,7 +222,8 @@ impl SimDisk {
         }
     }
 
-    /// The process dies and the machine lives on: nothing is lost, open files are dead, locks free.
+    /// Simulates a process crash. No data is lost, open files become invalid, and locks are
+    /// released.
     pub fn kill_process(&self) {
         let mut state = self.lock();
         state.life += 1;
@@ -240,7 +241,7 @@ impl SimDisk {
         self.lock().faults.push(fault);
     }
 
-    /// Nothing that was injected and has not happened yet will.
+    /// Cancels all injected faults that have not occurred yet.
     pub fn forget_faults(&self) {
         self.lock().faults.clear();
     }
@@ -250,13 +251,13 @@ impl SimDisk {
         self.lock().faults_done
     }
 
-    /// How large the disk is; beyond it, allocating and growing fail.
+    /// Sets the disk's size. Writes and allocations fail if the files would exceed it.
     pub fn set_capacity(&self, bytes: u64) {
         let mut state = self.lock();
         (state.capacity, state.room) = (bytes, bytes);
     }
 
-    /// How much files may still grow, however large the disk is.
+    /// Sets how many more bytes the files can use, regardless of the disk's capacity.
     pub fn set_free_bytes(&self, bytes: u64) {
         let mut state = self.lock();
         state.room = state.used().saturating_add(bytes);
@@ -272,29 +273,30 @@ impl SimDisk {
         self.lock().latency = latency;
     }
 
-    /// Simulated time that operations took since the last call: the caller delays their completion.
+    /// Returns the simulated time that operations took since the last call. The caller delays their
+    /// completion by that time.
     pub fn take_cost_ns(&self) -> u64 {
         std::mem::take(&mut self.lock().cost_ns)
     }
 
-    /// Operations that changed something or synced, so far.
+    /// Returns the number of modifying or syncing operations so far.
     pub fn operations(&self) -> u64 {
         self.lock().operations
     }
 
-    /// After so many more operations every further one fails: the moment of a crash. A write that
-    /// it falls into takes place in part.
+    /// Schedules a crash: after `operations` more operations, every further one fails. If the first
+    /// one to fail is a write, it is partially applied.
     pub fn stop_after(&self, operations: u64) {
         let mut state = self.lock();
         state.stop_after = Some(state.operations + operations);
     }
 
-    /// The machine does not stop, whatever was said before.
+    /// Cancels a stop that [`SimDisk::stop_after`] scheduled.
     pub fn go_on(&self) {
         self.lock().stop_after = None;
     }
 
-    /// Whether the machine has stopped: every operation fails until the crash.
+    /// Returns whether the scheduled stop was reached. Operations then fail until the disk crashes.
     pub fn has_stopped(&self) -> bool {
         let state = self.lock();
         state
@@ -384,8 +386,8 @@ impl SimDisk {
         }
     }
 
-    /// Durable content of a file, whatever the page cache holds; `None` when it has no durable
-    /// name.
+    /// Returns a file's durable content, ignoring the page cache, or `None` if its name is not
+    /// durable.
     pub fn durable(&self, path: &str) -> Option<Vec<u8>> {
         let state = self.lock();
         match state.durable_names.get(path) {
@@ -412,7 +414,7 @@ impl SimDisk {
         }
     }
 
-    /// Puts an image in place of what is there: another node's volume, or an older state of it.
+    /// Replaces the disk's contents with `image`, such as another node's volume or an older state.
     pub fn restore(&self, image: &Image) {
         let mut state = self.lock();
         state.inodes.clone_from(&image.inodes);
@@ -423,7 +425,7 @@ impl SimDisk {
         state.life += 1;
     }
 
-    /// A digest of everything durable: equal histories have equal digests.
+    /// Returns a digest of all durable state. Identical runs produce identical digests.
     pub fn digest(&self) -> u32 {
         let state = self.lock();
         let mut crc = 0;
@@ -450,7 +452,7 @@ impl State {
     /// Counts an operation that changes or syncs something; fails once the machine has stopped.
     fn operate(&mut self, is_sync: bool) -> io::Result<()> {
         if self.stop_after.is_some_and(|stop| self.operations >= stop) {
-            // Counted, so that only the first one that fails takes place in part.
+            // Count the failure too, so that only the first failing operation is partially applied.
             self.operations += 1;
             return Err(failed("the machine has stopped"));
         }
@@ -508,7 +510,8 @@ impl State {
         Ok(())
     }
 
-    /// Frees the files that have no name, not even after a crash, and that nobody holds open.
+    /// Frees the files that have no open handle and no name, including names that a crash could
+    /// restore.
     fn free_unlinked(&mut self) {
         let pending = self.changes.iter().filter_map(|change| match change {
             Change::Put(_, node) => Some(node),

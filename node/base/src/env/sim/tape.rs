@@ -14,7 +14,7 @@ pub struct Tape {
 impl Tape {
     /// Creates a generator. The same `seed` always produces the same sequence.
     pub fn new(seed: u64) -> Self {
-        // Neighbouring seeds must not give neighbouring tapes.
+        // Scramble the seed, so that adjacent seeds do not produce similar sequences.
         let mut tape = Self {
             state: seed ^ 0x9e37_79b9_7f4a_7c15,
         };
@@ -33,7 +33,7 @@ impl Tape {
         low + self.below(high - low + 1)
     }
 
-    /// True `per_mille` times in a thousand.
+    /// Returns `true` with a probability of `per_mille` in 1000.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }

@@ -11,18 +11,19 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Who runs the threads of simulated nodes.
+/// Schedules the threads of simulated nodes.
 pub trait Scheduler {
     /// Starts a simulated thread named `name` that runs `work`.
     fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>);
-    /// The thread that runs now.
+    /// Returns the ID of the running thread.
     fn running(&self) -> ThreadId;
-    /// Runs others until somebody wakes this thread, or so much time has passed; returns whether it
-    /// was woken.
+    /// Runs other threads until this one is woken or `at_most` has passed. Returns whether it was
+    /// woken.
     fn rest(&self, at_most: Option<Duration>) -> bool;
     /// Makes a thread that is blocked in [`Scheduler::rest`] runnable again.
     fn wake(&self, thread: ThreadId);
-    /// Whether the process of the running thread is being ended: it joins nobody, as all end.
+    /// Returns whether the running thread's process is being killed. Joins then do not wait,
+    /// because all of its threads terminate.
     fn is_ending(&self) -> bool;
 }
 
@@ -34,7 +35,7 @@ thread_local! {
     static SCHEDULER: RefCell<Option<Rc<dyn Scheduler>>> = const { RefCell::new(None) };
 }
 
-/// From now on this thread of the operating system is a simulation's; `None`: it is its own again.
+/// Installs a simulation's scheduler on the current OS thread, or removes it if `None`.
 pub fn install(scheduler: Option<Rc<dyn Scheduler>>) {
     SCHEDULER.set(scheduler);
 }
@@ -44,11 +45,12 @@ pub fn scheduler() -> Option<Rc<dyn Scheduler>> {
     SCHEDULER.with_borrow(Clone::clone)
 }
 
-/// How long a thread rests before it looks again whether a lock is free; doubles.
+/// The initial delay between attempts to acquire a lock. It doubles after each attempt.
 const LOCK_REST: Duration = Duration::from_micros(10);
 const LOCK_REST_MAX: Duration = Duration::from_millis(1);
 
-/// Locks are held over waits only where a disk is slow, so looking now and then costs little.
+/// Polls `attempt` with backoff, or calls `locked` outside a simulation. Polling is cheap, because
+/// locks are held across waits only when a disk is slow.
 fn look_until<T>(mut attempt: impl FnMut() -> Option<T>, locked: impl FnOnce() -> T) -> T {
     let Some(scheduler) = scheduler() else {
         return locked();
@@ -67,8 +69,8 @@ fn look_until<T>(mut attempt: impl FnMut() -> Option<T>, locked: impl FnOnce() -
 #[derive(Debug, Default)]
 pub struct Mutex<T: ?Sized>(parking_lot::Mutex<T>);
 
-/// Holds a lock, but for the time of a wait for a [`Condvar`]. A thread that is ended there leaves
-/// the lock alone.
+/// Holds a lock, except while waiting on a [`Condvar`]. A thread that is killed during that wait
+/// does not touch the lock.
 pub struct MutexGuard<'a, T: ?Sized> {
     mutex: &'a Mutex<T>,
     held: Option<parking_lot::MutexGuard<'a, T>>,
@@ -147,7 +149,7 @@ pub struct Condvar {
     waiting: parking_lot::Mutex<VecDeque<ThreadId>>,
 }
 
-/// Why a wait for so long has ended.
+/// The result of [`Condvar::wait_for`], which reports whether it timed out.
 #[derive(Clone, Copy, Debug)]
 pub struct WaitTimeoutResult(bool);
 
@@ -196,7 +198,7 @@ impl Condvar {
         }
     }
 
-    /// Returns whether somebody has notified.
+    /// Waits for a notification, for `at_most` if that is set. Returns whether one arrived.
     fn rest<T: ?Sized>(&self, guard: &mut MutexGuard<'_, T>, at_most: Option<Duration>) -> bool {
         let held = guard.held.as_mut().expect("a wait ends before the next");
         let Some(scheduler) = scheduler() else {

@@ -6,10 +6,11 @@ use crate::env::resize_zeroed;
 use crate::env::sim::tape::Tape;
 use std::collections::BTreeSet;
 
-/// Decides what becomes of each unsynced sector, length and name.
+/// The source of decisions on whether each unsynced sector, length and name survives a crash.
 enum Choices {
     Drawn(Tape),
-    /// Each choice is one digit of a state's number; `states` is the product of the bases so far.
+    /// Each choice is one digit of `number` in a mixed radix. `states` is the product of the
+    /// radixes used so far.
     Counted {
         number: u64,
         states: u64,
@@ -34,7 +35,7 @@ impl Choices {
             return match tape.below(8) {
                 0 | 1 => 0,
                 2 => tape.below(new.len() as u64 + 1) as usize,
-                // Devices move words, and what is written in words is torn between two of them.
+                // Devices write whole words, so also tear at an 8-byte boundary.
                 3 => tape.below(new.len() as u64 / 8 + 1) as usize * 8,
                 _ => new.len(),
             };
@@ -49,7 +50,8 @@ impl Choices {
 }
 
 impl SimDisk {
-    /// Power is lost and comes back: only what a crash leaves is there, open files are dead.
+    /// Simulates a power loss. A random part of the unsynced state survives, and open files become
+    /// invalid.
     pub fn crash(&self) {
         let mut state = self.lock();
         let mut choices = Choices::Drawn(state.rng.clone());
@@ -59,9 +61,9 @@ impl SimDisk {
         }
     }
 
-    /// Every state that a power loss could leave now, each on a disk of its own. A sector is lost,
-    /// kept, or torn in the middle of what changed. Of more than `count_max` states, so many are
-    /// drawn.
+    /// Returns a separate disk for each state that a power loss could leave. A sector is lost,
+    /// kept, or torn in the middle of its changed bytes. If there are more than `count_max` states,
+    /// returns `count_max` random ones.
     pub fn crash_states(&self, count_max: u64) -> impl Iterator<Item = Self> {
         let counted = |number| {
             let (disk, mut choices) = (self.fork(number), Choices::Counted { number, states: 1 });
@@ -87,7 +89,7 @@ impl SimDisk {
 impl Inode {
     fn crash(&mut self, choices: &mut Choices) {
         let (old, new) = (self.durable.len(), self.pending.len());
-        // The length is metadata: it may land without the data, and the data without it.
+        // The length is metadata, so it can become durable without the data, and vice versa.
         let length = if old != new && choices.below(2) == 0 {
             new
         } else {
@@ -119,7 +121,8 @@ impl State {
         self.faults.clear();
     }
 
-    /// Changes that share names form a chain, of which a prefix survives; chains are independent.
+    /// Keeps a prefix of each chain of directory changes. Changes that share a name form a chain,
+    /// and chains are independent.
     fn crash_names(&mut self, choices: &mut Choices) {
         let changes = std::mem::take(&mut self.changes);
         let mut chains: Vec<(BTreeSet<String>, Vec<Change>)> = Vec::new();
@@ -144,7 +147,7 @@ impl State {
                 change.carry_out(&mut self.durable_names);
             }
         }
-        // A file whose directory did not survive is gone with it.
+        // A file is lost if its directory did not survive.
         let names = self.durable_names.clone();
         self.durable_names.retain(|name, _| {
             name.rsplit_once('/')

@@ -32,7 +32,7 @@ impl Inode {
         }
     }
 
-    /// The pages count as clean now, and hold either content.
+    /// Simulates a failed sync: dirty sectors are marked clean, and keep their old or new content.
     pub(super) fn fail_sync(&mut self, rng: &mut Tape) {
         resize_zeroed(&mut self.durable, self.pending.len());
         for sector in std::mem::take(&mut self.dirty) {
@@ -52,7 +52,7 @@ impl Inode {
         }
     }
 
-    /// What a power loss leaves that draws nothing.
+    /// Applies a power loss as `loss` specifies, without any random choice.
     pub(super) fn lose(&mut self, loss: Loss) {
         const PIECE: usize = 64;
         let mut after = self.durable.clone();
@@ -80,7 +80,7 @@ pub(super) struct SimFile {
 }
 
 impl SimFile {
-    /// The disk, while this handle is alive.
+    /// Locks the disk's state. Fails if a crash has invalidated this handle.
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.disk.lock();
         if state.life != self.life {
@@ -110,7 +110,7 @@ impl Drop for SimFile {
 }
 
 impl State {
-    /// Fails the read that a fault waits for.
+    /// Counts a read toward the pending `ReadFails` faults, and fails if one is due.
     fn read(&mut self) -> io::Result<()> {
         let now = |fault: &Fault| *fault == Fault::ReadFails(0);
         if self.take_fault(now).is_some() {
