@@ -38,7 +38,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let seen = kv.range(get.clone()).await?.into_inner().kvs.remove(0);
     println!("read: {}", seen.value.escape_ascii());
 
-    // Write only if nobody else has since we read.
+    // Write only if the key has not changed since we read it.
     let unchanged = Compare {
         key: KEY.into(),
         target: CompareTarget::Mod.into(),
@@ -57,7 +57,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     );
     println!("swapped again: {}", kv.txn(swap).await?.get_ref().succeeded);
 
-    // A watch that begins behind what we have read misses nothing.
+    // Start the watch right after the revision that we read, so that it misses no change.
     let create = WatchCreateRequest {
         key: KEY.into(),
         start_revision: seen.mod_revision + 1,
@@ -77,7 +77,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
 
-    // A key with a lease goes when that expires or is revoked.
+    // A key with a lease is deleted when the lease expires or is revoked.
     let mut leases = client::lease(channel);
     let id = leases
         .lease_grant(LeaseGrantRequest { ttl: 60, id: 0 })

@@ -7,20 +7,21 @@
 use crate::kubernetes;
 use serde_json::{Number, Value};
 
-/// Most values in one document: each takes hundreds of bytes here, and two where it is stored.
+/// The maximum number of values in one document. A value that is stored in two bytes can take
+/// hundreds of bytes in memory.
 pub(crate) const VALUES_MAX: usize = 100_000;
 
-/// The most spaces that may indent one document.
+/// The maximum total indentation of one document, in spaces.
 const INDENTATION_BYTES_MAX: usize = 4 << 20;
 
-/// A value that has been understood.
+/// A stored value that was parsed as JSON or as a Kubernetes object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
     value: Value,
     kind: Option<String>,
-    /// Stored JSON, with nothing changed but the space between its words.
+    /// The stored JSON with only its whitespace reformatted.
     laid_out: Option<String>,
-    /// `value` has lost nothing: no digit of a number, no field that is there twice.
+    /// Whether parsing into `value` lost nothing, such as digits of a number or a duplicate field.
     is_exact: bool,
 }
 
@@ -38,8 +39,8 @@ pub enum Unreadable {
 }
 
 impl Document {
-    /// `None` for a value that is neither JSON nor an object of Kubernetes. Such an object has the
-    /// revision of its last change as its `resourceVersion`.
+    /// Parses a stored value. Returns `None` if it is neither JSON nor a Kubernetes object. A
+    /// Kubernetes object gets `mod_revision` as its `resourceVersion`.
     pub fn read(stored: &[u8], mod_revision: i64) -> Result<Option<Self>, Unreadable> {
         let mut value = match stored {
             [b'k', b'8', b's', 0, envelope @ ..] => kubernetes::decode(envelope)?,
@@ -66,7 +67,7 @@ impl Document {
                 (lay_out(&text), is_whole && words(&text).all(is_kept))
             }
         };
-        // Only an API server gives out UIDs: a manifest that somebody keeps here stays as it is.
+        // Only an API server assigns UIDs, so a manifest that a user stored here is left unchanged.
         let is_object = value["apiVersion"].is_string() && value["metadata"]["uid"].is_string();
         let kind = value["kind"]
             .as_str()
@@ -84,18 +85,18 @@ impl Document {
         }))
     }
 
-    /// Of an object of Kubernetes.
+    /// Returns the `kind` of a Kubernetes object, or `None` for other documents.
     pub fn kind(&self) -> Option<&str> {
         self.kind.as_deref()
     }
 
-    /// All of it, indented.
+    /// Returns the complete document as indented JSON.
     pub fn json(&self) -> String {
         let laid_out = self.laid_out.clone();
         laid_out.unwrap_or_else(|| format!("{:#}\n", self.value))
     }
 
-    /// As `kubectl get -o yaml` shows it: without the record of who manages which field.
+    /// Returns the document as YAML. Like `kubectl get -o yaml`, it omits `managedFields`.
     pub fn yaml(mut self) -> String {
         if !self.is_exact {
             // JSON is YAML too.
@@ -110,7 +111,7 @@ impl Document {
     }
 }
 
-/// The signs, strings, numbers and names of valid JSON.
+/// Splits valid JSON into tokens: punctuation, strings, numbers and literals.
 fn words(mut rest: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         rest = rest.trim_ascii_start();
@@ -132,7 +133,7 @@ fn words(mut rest: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Whether a word says the same once it has been parsed. A float holds 15 digits for sure.
+/// Returns whether a token survives parsing without loss. A float always preserves 15 digits.
 fn is_kept(word: &str) -> bool {
     !word.starts_with(|first: char| first == '-' || first.is_ascii_digit())
         || word.len() <= 15 && !word.contains(['e', 'E'])
@@ -172,7 +173,7 @@ fn lay_out(text: &str) -> String {
     lines + "\n"
 }
 
-/// `None` for what is not JSON.
+/// Parses `text` as JSON. Returns `None` if it is not JSON.
 pub(crate) fn json(text: &[u8]) -> Result<Option<Value>, Unreadable> {
     if text.iter().filter(|byte| b",{[".contains(byte)).count() > VALUES_MAX {
         return Err(Unreadable::TooLarge);

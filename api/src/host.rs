@@ -1,8 +1,7 @@
 //! Validates the host part of an address, for all kinds of URLs and endpoints.
 
-/// Whether `text` can be the host of a URL: a name, an IPv4 address, or an IPv6 address in
-/// brackets. Whatever else stands there, such as a character that steers a terminal, is a mistake
-/// or an attack.
+/// Returns whether `text` can be the host of a URL: a name, an IPv4 address, or an IPv6 address in
+/// brackets. Anything else, such as a terminal control character, is a mistake or an attack.
 pub fn is_host(text: &str) -> bool {
     match text
         .strip_prefix('[')

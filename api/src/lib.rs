@@ -29,7 +29,7 @@ pub mod tls;
 pub mod units;
 pub mod yaml;
 
-/// Keys with their history, and changes of them.
+/// etcd's versioned key-value pairs and their change events.
 pub mod mvccpb {
     include!("gen/mvccpb.rs");
 }
@@ -54,26 +54,26 @@ pub mod v3electionpb {
     include!("gen/v3electionpb.rs");
 }
 
-/// Quorate's admin service: identity, membership, and changes of both.
+/// Quorate's admin service, which reads and changes identity and membership.
 pub mod admin {
-    /// Version 1 of it, `quorate.admin.v1`.
+    /// The `quorate.admin.v1` package.
     #[expect(clippy::too_many_lines, reason = "generated")]
     pub mod v1 {
         include!("gen/quorate.admin.v1.rs");
     }
 }
 
-/// The state of continuous backup, and kept snapshots.
+/// The status of continuous backup, and the retained snapshots.
 pub mod backup {
-    /// Version 1 of it, `quorate.backup.v1`.
+    /// The `quorate.backup.v1` package.
     pub mod v1 {
         include!("gen/quorate.backup.v1.rs");
     }
 }
 
-/// When revisions were made, and by whom.
+/// The time and author of each revision.
 pub mod history {
-    /// Version 1 of it, `quorate.history.v1`.
+    /// The `quorate.history.v1` package.
     pub mod v1 {
         include!("gen/quorate.history.v1.rs");
     }
@@ -81,7 +81,7 @@ pub mod history {
 
 /// Keyspaces, which confine clients to their own keys, leases and limits.
 pub mod keyspace {
-    /// Version 1 of it, `quorate.keyspace.v1`.
+    /// The `quorate.keyspace.v1` package.
     pub mod v1 {
         include!("gen/quorate.keyspace.v1.rs");
     }
@@ -89,24 +89,24 @@ pub mod keyspace {
 
 /// The versions of the members, and the feature level.
 pub mod upgrade {
-    /// Version 1 of it, `quorate.upgrade.v1`.
+    /// The `quorate.upgrade.v1` package.
     pub mod v1 {
         include!("gen/quorate.upgrade.v1.rs");
     }
 }
 
-/// What is in a store, who waits for what, and how it is: for the console and the command line.
+/// Inspection of a store's contents, waiting clients and health, for the console and the CLI.
 pub mod inspect {
-    /// Version 1 of it, `quorate.inspect.v1`.
+    /// The `quorate.inspect.v1` package.
     pub mod v1 {
         include!("gen/quorate.inspect.v1.rs");
     }
 }
 
-/// Spans, as a collector of OpenTelemetry takes them.
+/// The OTLP messages for exporting spans to an OpenTelemetry collector.
 pub mod otlp {
     include!("gen/otlp.rs");
 }
 
-/// The encoded descriptors of what a member serves, and of their imports: for gRPC reflection.
+/// The encoded descriptors of a member's services and their imports, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!("gen/descriptors.bin");

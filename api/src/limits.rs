@@ -3,17 +3,17 @@
 /// The largest client request a member accepts by default (`--max-request-bytes`), in bytes.
 pub const REQUEST_BYTES_MAX: usize = 1_572_864;
 
-/// What a message may exceed the request limit by on the wire, in bytes: room for everything that
-/// is not key or value.
+/// The number of bytes by which a message on the wire can exceed the request limit. It allows for
+/// everything other than keys and values.
 pub const REQUEST_OVERHEAD_BYTES: usize = 512 * 1024;
 
-/// The largest response a client accepts, in bytes. A list has no other bound than its `limit`.
+/// The largest response a client accepts, in bytes. Only a request's `limit` bounds a list.
 pub const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Operations in one transaction, by default (`--max-txn-ops`).
+/// The default maximum number of operations in one transaction (`--max-txn-ops`).
 pub const TXN_OPS_MAX: usize = 128;
 
-/// The etcd version whose behaviour is offered. Clients switch features by it.
+/// The etcd version whose behavior Quorate implements. Clients enable features based on it.
 pub const ETCD_VERSION: &str = "3.7.3";
 
 /// The cluster version that goes with [`ETCD_VERSION`].

@@ -10,17 +10,17 @@ use jiff::{Timestamp, civil};
 use std::fmt;
 use std::str::FromStr;
 
-/// A moment that somebody asks about.
+/// A point in time that a user specified, either relative or absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// So many milliseconds before now.
+    /// This many milliseconds before the current time.
     Ago(u64),
-    /// So many milliseconds after the beginning of 1970.
+    /// This many milliseconds after the Unix epoch.
     At(u64),
 }
 
 impl Moment {
-    /// Milliseconds since 1970, by what the clock shows now.
+    /// Returns the time in milliseconds since 1970. An age is subtracted from `now_ms`.
     pub fn unix_ms(self, now_ms: u64) -> u64 {
         match self {
             Self::Ago(ms) => now_ms.saturating_sub(ms),
@@ -152,7 +152,7 @@ fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) ->
     both.find(|it| zone.to_offset_info(*it).abbreviation() == name)
 }
 
-/// Milliseconds since 1970 as text, in UTC.
+/// Formats milliseconds since 1970 as a UTC timestamp.
 pub fn shown(unix_ms: u64) -> String {
     let time = i64::try_from(unix_ms).map(Timestamp::from_millisecond);
     match time {

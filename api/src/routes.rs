@@ -8,23 +8,23 @@ use crate::keyspace::v1::{Partition, Routes};
 use prost::bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// The most partitions of a keyspace, and the most endpoints of a partition.
+/// The maximum number of partitions in a keyspace, and of endpoints in a partition.
 pub const PARTITIONS_MAX: usize = 16;
-/// The most prefixes of all partitions together.
+/// The maximum number of prefixes, summed over all partitions.
 pub const PREFIXES_MAX: usize = 256;
 const PREFIX_BYTES_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 63;
 const ENDPOINT_BYTES_MAX: usize = 300;
-/// As a key, the smallest one. As the end of a range, no end.
+/// As a key, this is the smallest key. As a range end, it means that the range is unbounded.
 const ZERO: &[u8] = &[0];
 
-/// The errors that soon pass. The request had no effect.
+/// The messages of transient errors. A request that fails with one had no effect.
 const TRANSIENT: [&str; 3] = [
     "quorate: this keyspace is moving to another cluster; try again",
     "quorate: this keyspace has moved to another cluster; connect again",
     "quorate: this keyspace is changing the partition of this key; try again",
 ];
-/// The starts of the errors that end with the endpoints of another cluster.
+/// The prefixes of error messages that end with the endpoints of another cluster.
 const REDIRECTS: [&str; 2] = [
     "quorate: this keyspace has moved to another cluster",
     "quorate: this key belongs to partition ",

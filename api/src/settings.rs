@@ -52,8 +52,8 @@ pub fn known(name: &str) -> Option<&'static str> {
     NAMES.into_iter().find(|known| *known == name)
 }
 
-/// The file of these settings. The same settings give the same bytes. What is none of [`NAMES`] is
-/// left out, and a value ends with its line.
+/// Formats a settings file deterministically. Names that are not in [`NAMES`] are omitted, and each
+/// value is cut at its first line break.
 pub fn write(settings: &BTreeMap<String, String>) -> String {
     let mut text = String::from("# Settings that members take while they run, by flag name.\n");
     for (name, value) in settings {
@@ -65,7 +65,7 @@ pub fn write(settings: &BTreeMap<String, String>) -> String {
     text
 }
 
-/// What is in a file.
+/// Parses a settings file into its values by name.
 pub fn read(bytes: &[u8]) -> Result<BTreeMap<&'static str, String>, ReadError> {
     if bytes.len() > BYTES_MAX {
         return Err(ReadError::Long(bytes.len()));
@@ -90,7 +90,7 @@ pub fn read(bytes: &[u8]) -> Result<BTreeMap<&'static str, String>, ReadError> {
     Ok(settings)
 }
 
-/// What tells one file from another: lower-case hex, 16 letters.
+/// Returns the digest that identifies a file's content, as 16 lowercase hex digits.
 pub fn digest(bytes: &[u8]) -> String {
     let digest = Sha256::digest(bytes);
     let hex = digest.iter().take(8).map(|byte| format!("{byte:02x}"));

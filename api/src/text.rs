@@ -8,7 +8,7 @@ use std::io::{self, BufRead, Read};
 
 const CHUNK_BYTES: usize = 16 << 10;
 
-/// The reason why input is not text. The message continues a sentence that starts with its name.
+/// The reason why input is not text. Each message is meant to follow the name of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotText {

@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value};
 
-/// What the old version has once for all versions of a resource, if they agree on it.
+/// Fields that v1beta1 stores once if all versions of a resource agree, as (v1beta1, v1) names.
 const SHARED: [(&str, &str); 4] = [
     ("validation", "schema"),
     ("subresources", "subresources"),
@@ -12,12 +12,12 @@ const SHARED: [(&str, &str); 4] = [
     ("selectableFields", "selectableFields"),
 ];
 
-/// Turns a CustomResourceDefinition of v1beta1 into v1, and leaves all else alone.
+/// Converts a v1beta1 CustomResourceDefinition to v1. Any other object is left unchanged.
 pub(crate) fn as_served(object: &mut Value) -> Option<()> {
     let is_old = object["apiVersion"] == "apiextensions.k8s.io/v1beta1"
         && object["kind"] == "CustomResourceDefinition";
     let spec = object.get_mut("spec").filter(|_| is_old)?.as_object_mut()?;
-    // Each gets a copy of the schema, which anybody may have made large.
+    // Limit the versions, because each gets a copy of the schema, which can be very large.
     if spec.get("versions")?.as_array()?.len() > 8 {
         return None;
     }

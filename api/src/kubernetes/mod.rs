@@ -20,10 +20,10 @@ use schema::{Field, SCHEMA, Shape};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// Far deeper than any object, and far from the end of the stack.
+/// The maximum nesting depth. It is far above that of real objects, and far from a stack overflow.
 const DEPTH_MAX: usize = 48;
 
-/// What follows the four bytes that mark a stored object.
+/// Decodes a stored object from the bytes after its four-byte magic prefix.
 pub(crate) fn decode(envelope: &[u8]) -> Result<Value, Unreadable> {
     let envelope = Message::read(envelope)?;
     let about = Message::read(envelope.last(1).bytes())?;
@@ -91,7 +91,7 @@ impl<'a> Message<'a> {
         Err(Unreadable::TooLarge)
     }
 
-    /// A field that is not there is empty.
+    /// Returns the last occurrence of a field, or an empty value if it is absent.
     fn last(&self, number: u64) -> Wire<'a> {
         let last = self.0.get(&number).and_then(|all| all.last());
         last.copied().unwrap_or(Wire::Bytes(&[]))
@@ -99,7 +99,7 @@ impl<'a> Message<'a> {
 }
 
 struct Decoder {
-    /// Values that may still be made.
+    /// The number of further values that may be decoded.
     left: usize,
 }
 
@@ -161,7 +161,8 @@ impl Decoder {
                 value => drop(object.insert(field.name.to_owned(), value)),
             }
         }
-        // What a later version has added. It writes even what is empty.
+        // Show fields from later Kubernetes versions by number. Skip empty ones, which are stored
+        // too.
         for (number, all) in message.0 {
             self.spend(all.len())?;
             let shown = all.into_iter().map(|wire| match wire {
@@ -197,7 +198,7 @@ fn time(message: &Message<'_>) -> Result<Timestamp, Unreadable> {
     Timestamp::new(message.last(1).number(), nanos).or(Err(Unreadable::Malformed))
 }
 
-/// As Go sees it.
+/// Returns whether Go considers `value` empty.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Object(fields) => fields.is_empty(),

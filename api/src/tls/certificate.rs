@@ -13,24 +13,24 @@ use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
 
 const DAY_S: i64 = 86_400;
 
-/// The statements of one certificate.
+/// The parsed fields of one certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// Serial number, lower-case hex without separators.
     pub serial: String,
-    /// Whom it speaks of, as text (`CN=...`).
+    /// The subject's distinguished name, as text (`CN=...`).
     pub subject: String,
     /// The last common name of the subject, which etcd takes as the name of the user.
     pub common_name: Option<String>,
     pub issuer: String,
-    /// First second of validity, since 1970.
+    /// The start of the validity period, in seconds since 1970.
     pub not_before_s: i64,
     pub not_after_s: i64,
-    /// DNS names it is for; a leading `*.` stands for one label.
+    /// The DNS names that the certificate is valid for. A leading `*.` matches one label.
     pub dns_names: Vec<String>,
     pub ip_addresses: Vec<IpAddr>,
     pub is_ca: bool,
-    /// Whether its bearer may answer calls, and not only make them.
+    /// Whether the extended key usage allows server authentication.
     pub is_for_servers: bool,
 }
 
@@ -47,7 +47,7 @@ impl Certificate {
             match name {
                 GeneralName::DNSName(name) => dns_names.push((*name).to_owned()),
                 GeneralName::IPAddress(bytes) => ip_addresses.extend(address(bytes)),
-                // Of no use for a connection.
+                // Other kinds of names are not used to verify a host.
                 _ => {}
             }
         }
@@ -69,12 +69,12 @@ impl Certificate {
             dns_names,
             ip_addresses,
             is_ca: parsed.is_ca(),
-            // One that names no purpose is for all.
+            // A certificate without an extended key usage is valid for all purposes.
             is_for_servers: usage.is_none_or(|usage| usage.value.any || usage.value.server_auth),
         })
     }
 
-    /// Whether it is made out for `host`: a DNS name or an address, compared as TLS does.
+    /// Returns whether the certificate is valid for `host`, a DNS name or IP address, by TLS rules.
     pub fn covers(&self, host: &str) -> bool {
         if let Ok(address) = host.parse::<IpAddr>() {
             return self.ip_addresses.contains(&address);
@@ -106,11 +106,11 @@ pub fn bundle_hash(certificates: &[CertificateDer<'_>]) -> String {
     hex(&digest.finalize()[..16])
 }
 
-/// A moment in seconds since 1970 as `2026-11-21T14:25:54Z`.
+/// Formats seconds since 1970 as a UTC timestamp, such as `2026-11-21T14:25:54Z`.
 pub fn utc(seconds: i64) -> String {
     let (days, second) = (seconds.div_euclid(DAY_S), seconds.rem_euclid(DAY_S));
-    // Days are counted from 1 March of year 0, so that a leap day ends its year; 400 years have
-    // 146,097 days whatever they are.
+    // Count days from March 1 of year 0, so that a leap day is the last day of its year. Every
+    // 400-year period has 146,097 days.
     let shifted = days + 719_468;
     let (era, day) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
     let year_of_era = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
@@ -239,7 +239,7 @@ mod tests {
         for at in 0..der.len() {
             let mut damaged = der.to_vec();
             damaged[at] ^= 0x81;
-            // Whatever it says now, reading it ends.
+            // Any result is fine, as long as parsing terminates without a panic.
             let _ = Certificate::parse(&damaged);
         }
     }

@@ -25,7 +25,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::Service;
 
-/// Where systems keep the authorities that everybody trusts; the first that exists is used.
+/// The usual paths of the system's CA bundle. The first one that exists is used.
 const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -51,12 +51,12 @@ impl Pem {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Material {
-    /// Whom to trust; without it, the authorities of the system.
+    /// The CAs to trust. If `None`, the system's CAs are used.
     pub trusted_ca: Option<Pem>,
     pub identity: Option<(Pem, Pem)>,
     /// Name to expect in the member's certificate instead of the host dialled.
     pub server_name: Option<String>,
-    /// Take any certificate of the member: the connection is encrypted, but with whom is unknown.
+    /// Whether to accept any server certificate. The connection is encrypted but not authenticated.
     pub skip_verify: bool,
 }
 
@@ -67,7 +67,7 @@ pub struct ClientTls {
 }
 
 impl ClientTls {
-    /// Checks the files.
+    /// Builds the client configuration. Fails if a certificate, key or server name is invalid.
     pub fn new(material: &Material) -> Result<Self, FileError> {
         let provider = super::provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -113,7 +113,7 @@ impl ClientTls {
         endpoint.connect_with_connector_lazy(self.clone())
     }
 
-    /// A connection to `host` and `port` with nothing said on it yet.
+    /// Connects to `host` and `port` and completes the TLS handshake, without sending a request.
     pub async fn dial(self, host: String, port: u16) -> io::Result<TlsStream<TcpStream>> {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         let name = match &self.server_name {
@@ -164,8 +164,8 @@ fn trusted(material: &Material) -> Result<Trust, FileError> {
     Trust::new(&bundle.name, certificates)
 }
 
-/// Believes any certificate, as the user has asked for; that the other side holds its key is still
-/// checked.
+/// Returns a verifier that accepts any certificate, for users who disabled verification. It still
+/// checks that the server holds the certificate's key.
 pub fn any_certificate() -> Arc<dyn ServerCertVerifier> {
     Arc::new(AnyCertificate)
 }

@@ -15,7 +15,7 @@ use std::io::Read as _;
 use std::path::Path;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-/// Longest file that is read, bytes: the bundle of a whole operating system is a quarter of it.
+/// The maximum file size, in bytes. An operating system's CA bundle is about a quarter of this.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 pub const CERTIFICATES_MAX: usize = 1024;
 
@@ -38,7 +38,7 @@ pub enum FileError {
     )]
     NotPem {
         path: String,
-        /// What was looked for, in words.
+        /// A description of the expected content, such as "private key".
         wanted: &'static str,
         block: &'static str,
         why: String,
@@ -70,7 +70,7 @@ pub fn read(path: &Path) -> Result<Vec<u8>, FileError> {
         source,
     };
     let mut bytes = Vec::new();
-    // One byte more than allowed tells a file that is too long from one that just fits.
+    // Read one extra byte, to distinguish a file that is too long from one exactly at the limit.
     std::fs::File::open(path)
         .map_err(failed)?
         .take(FILE_BYTES_MAX + 1)
@@ -172,7 +172,7 @@ pub fn revocation_lists(
     Ok(found)
 }
 
-/// What every DER structure of ours begins with.
+/// The first byte of every DER structure that this module reads.
 const DER_SEQUENCE: u8 = 0x30;
 
 pub fn roots(
@@ -227,7 +227,7 @@ pub fn pair(
     Ok(CertifiedKey::new(chain, signing))
 }
 
-/// What a file without the wanted block holds, in a few words.
+/// Briefly describes the content of a file that lacks the expected block, for an error message.
 fn describe(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "it is empty".to_owned();

@@ -31,8 +31,8 @@ pub use trust::Trust;
 use rustls::crypto::CryptoProvider;
 use std::sync::{Arc, LazyLock};
 
-/// The cryptography behind every connection. Named everywhere, so that no process-wide default has
-/// to be installed and no other crate can choose one for us.
+/// Returns the cryptography provider for all connections. It is always passed explicitly, so no
+/// process-wide default is needed and no other crate can substitute its own.
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(p521::provider()));
     Arc::clone(&PROVIDER)

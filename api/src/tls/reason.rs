@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error, OtherError};
 use std::io;
 use std::sync::Arc;
 
-/// The kinds of failure. A closed list: it becomes the label of a metric.
+/// The kind of handshake failure. The list is fixed, because it is used as a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     Expired,
@@ -17,7 +17,7 @@ pub enum Reason {
     WrongName,
     Revoked,
     NoCertificate,
-    /// The certificate is genuine, but its bearer is not among those allowed.
+    /// The certificate is valid, but its holder is not on the allowlist.
     NotAllowed,
     /// The certificate is malformed, made for another purpose, or its signature is wrong.
     BadCertificate,
@@ -27,7 +27,7 @@ pub enum Reason {
     Incompatible,
     Timeout,
     Closed,
-    /// Anything else: the protocol was broken.
+    /// Any other failure, such as a protocol violation.
     Protocol,
 }
 
@@ -83,7 +83,7 @@ impl HandshakeFailure {
     }
 }
 
-/// The bearer of a genuine certificate is not among those allowed: the error of a verifier.
+/// The error that a verifier returns for a valid certificate whose holder is not on the allowlist.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct NotAllowed(pub String);
@@ -261,7 +261,7 @@ fn explain_unusable(error: &CertificateError) -> String {
     .to_owned()
 }
 
-/// A limit of validity beside the time here, so that people see which of the two is wrong.
+/// Formats a validity bound with the local clock's time, so that the user can see which is wrong.
 fn compared(limit: UnixTime, time: UnixTime) -> String {
     let shown = |time: UnixTime| utc(i64::try_from(time.as_secs()).unwrap_or(i64::MAX));
     format!("{} (the current time is {})", shown(limit), shown(time))
@@ -323,10 +323,10 @@ pub fn explain_io(error: &io::Error) -> HandshakeFailure {
     }
 }
 
-/// The verdict on our certificate, found in the text of an error as libraries above TLS hand it on.
+/// Finds a TLS alert that rejects our certificate in an error message from a higher-level library.
 ///
-/// With TLS 1.3 a caller learns of it only when he first reads. Such an alert ends a handshake:
-/// nothing that was sent on the connection was read by anybody.
+/// With TLS 1.3, a client learns of the rejection only on its first read. Such an alert aborts the
+/// handshake, so the server has read nothing that was sent on the connection.
 pub fn verdict_within(text: &str) -> Option<HandshakeFailure> {
     use AlertDescription as Alert;
     [
@@ -346,14 +346,14 @@ pub fn verdict_within(text: &str) -> Option<HandshakeFailure> {
     .map(|alert| explain(&alert))
 }
 
-/// Whether the verdict in such a text is about the time alone. Whoever shows a certificate that is
-/// valid here then knows that the clocks differ.
+/// Returns whether the alert in `text` rejects our certificate as expired or not yet valid. If the
+/// certificate is valid by the local clock, the two clocks differ.
 pub fn is_about_time(text: &str) -> bool {
     let alert = Error::AlertReceived(AlertDescription::CertificateExpired);
     text.ends_with(&alert.to_string())
 }
 
-/// The error of the TLS protocol within an error of the connection.
+/// Returns the TLS error that an I/O error wraps, if any.
 pub fn tls_error(error: &io::Error) -> Option<&Error> {
     error
         .get_ref()

@@ -1,5 +1,5 @@
-//! Tests who is admitted, and as which user. `cargo xtask compat certificates` compares many more
-//! chains with etcd.
+//! Tests which clients are admitted, and as which user. `cargo xtask compat certificates` compares
+//! many more chains with etcd.
 
 use super::{Certificate, Reason, Trust};
 use rcgen::{
