@@ -13,21 +13,21 @@ use rcgen::{
 };
 use std::time::Duration;
 
-/// How long before it is issued a certificate is valid, s: clocks of members may be behind ours by
-/// this much. A day is more than a clock is wrong that was set to local time.
+/// How far a certificate is backdated, in seconds, because members' clocks may lag behind ours. One
+/// day covers a clock that was set to local time instead of UTC.
 const CLOCK_SKEW_S: i64 = 86_400;
 
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
-    /// The library refused: a name that no certificate can hold, or no randomness.
+    /// `rcgen` failed, for example on an invalid name or for lack of randomness.
     #[error("cannot issue a certificate: {0}")]
     Issue(#[from] rcgen::Error),
-    /// What is kept of an authority cannot be read.
+    /// The stored CA cannot be parsed.
     #[error("{0}")]
     Kept(String),
 }
 
-/// A certificate and its key in PEM form, as a Secret keeps them.
+/// A certificate and its key in PEM form, as stored in a Secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Issued {
     /// The certificate.
@@ -36,26 +36,26 @@ pub struct Issued {
     pub key_pem: String,
 }
 
-/// Keys are for no log.
+/// Omits the contents, so that private keys never appear in logs.
 impl std::fmt::Debug for Issued {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Issued(..)")
     }
 }
 
-/// An authority with its key: signs certificates of one use of one cluster.
+/// A CA with its key. It signs either the peer or the client certificates of one cluster.
 #[derive(Debug)]
 pub struct Authority {
     kept: Issued,
-    /// What its certificate says.
+    /// The parsed CA certificate.
     pub facts: Certificate,
-    /// Digest that members report who trust this authority alone.
+    /// The bundle digest that a member reports when it trusts only this CA.
     pub bundle_hash: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// A new authority.
+    /// Generates a new CA that is valid for `life_s` seconds.
     pub fn create(
         names: &ClusterNames,
         of: Use,
@@ -64,7 +64,7 @@ impl Authority {
     ) -> Result<Self, IssueError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
-        // Two authorities of one cluster must differ in name: a leaf tells its signer by it.
+        // The CAs of a cluster need distinct names, because a leaf identifies its issuer by name.
         let (cluster, namespace) = (&names.cluster, &names.namespace);
         let mark: String = key.public_key_raw()[1..5]
             .iter()
@@ -82,7 +82,7 @@ impl Authority {
         })
     }
 
-    /// An authority as a Secret keeps it.
+    /// Parses a CA that was stored in a Secret.
     pub fn read(kept: Issued) -> Result<Self, IssueError> {
         let wrong = |why: String| {
             IssueError::Kept(format!(
@@ -107,7 +107,7 @@ impl Authority {
         })
     }
 
-    /// To be kept in a Secret.
+    /// Returns the certificate and key to store in a Secret.
     pub fn kept(&self) -> &Issued {
         &self.kept
     }
@@ -178,8 +178,9 @@ impl Authority {
     }
 }
 
-/// The first second of a certificate that is issued now for so long. When it is renewed counts from
-/// there, so that one of a short life must not begin long before it is issued: it would be due.
+/// Returns the backdated start of a certificate's validity. The renewal time is computed from it,
+/// so backdating is limited to half the lifetime. Otherwise a short-lived certificate would be due
+/// for renewal immediately.
 fn begins_s(now_s: i64, life_s: i64) -> i64 {
     now_s - CLOCK_SKEW_S.min(life_s / 2)
 }

@@ -2,17 +2,17 @@
 //!
 //! Must not know: keys, Secrets.
 
-/// What an authority is for.
+/// The purpose of a CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Use {
-    /// Members among themselves, and the admin service.
+    /// Connections between members, and the admin service.
     Peer,
-    /// The port of clients.
+    /// The client port.
     Client,
 }
 
 impl Use {
-    /// As it appears in names of Secrets and in logs.
+    /// Returns the label used in Secret names and logs.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Peer => "peer",
@@ -34,7 +34,7 @@ pub enum Holder {
     Client,
 }
 
-/// The names a cluster is reached by.
+/// The names under which a cluster is reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterNames {
     /// The object's name.
@@ -50,7 +50,7 @@ pub struct ClusterNames {
 }
 
 impl ClusterNames {
-    /// The common name of a holder: what `--admin-cert-allowed-cn` and auth compare.
+    /// Returns a holder's common name, which `--admin-cert-allowed-cn` and authentication check.
     pub fn common_name(&self, holder: Holder) -> String {
         let (cluster, namespace) = (&self.cluster, &self.namespace);
         match holder {
@@ -61,10 +61,10 @@ impl ClusterNames {
         }
     }
 
-    /// The DNS names and addresses of a holder, in order and without repetition.
+    /// Returns the DNS names and IP addresses of a holder, in order and without duplicates.
     ///
-    /// Members are named by a wildcard, so that scaling needs no new certificate. Nothing is
-    /// looked up backwards: an address that a pod has today is not among them.
+    /// A wildcard covers the members, so that scaling needs no new certificate. Pod IPs are not
+    /// included, because no reverse lookup is performed.
     pub fn alternatives(&self, holder: Holder) -> Vec<String> {
         let mut names = Vec::new();
         match holder {
@@ -73,10 +73,10 @@ impl ClusterNames {
                 for service in &self.client_services {
                     names.extend(self.forms(service));
                 }
-                // Clients that know every member, and forwarded ports.
+                // For clients that connect to individual members, and for port forwarding.
                 self.members(&mut names);
             }
-            // They call and are never called.
+            // These holders are only clients, so they need no server names.
             Holder::Operator | Holder::Client => {}
         }
         names
@@ -102,8 +102,8 @@ impl ClusterNames {
         names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     }
 
-    /// A Service, from its shortest name to its longest. The bare name is left out: it would be a
-    /// wildcard over a top-level domain, and in another namespace another Service.
+    /// Returns the DNS names of a Service, shortest first. The bare name is omitted: its wildcard
+    /// would cover a top-level domain, and it refers to another Service in other namespaces.
     fn forms(&self, service: &str) -> Vec<String> {
         let namespace = &self.namespace;
         let mut forms = vec![

@@ -47,7 +47,7 @@ pub fn common_signer<'a>(clusters: &[Authorities<'a>]) -> Option<&'a Authority> 
     common.iter().rfind(is_loaded).or(common.last()).copied()
 }
 
-/// Returns the part of a CA's subject that tells it from the other CAs of its pool.
+/// Returns the part of a CA's subject that distinguishes it from the other CAs of its pool.
 pub fn last_word(subject: &str) -> &str {
     subject.rsplit(' ').next().unwrap_or(subject)
 }

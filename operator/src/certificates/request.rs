@@ -14,12 +14,13 @@ const TOKEN_BYTES_MAX: usize = 128;
 pub struct Asked {
     pub request: Request,
     pub token: String,
-    /// How long those are given in each phase who cannot be asked, s; `None`: as usual.
+    /// The grace period per phase for clients that cannot be queried, in seconds. `None` selects
+    /// the default.
     pub grace_s: Option<i64>,
 }
 
 impl Asked {
-    /// Reads `leaf|ca,token=<any>[,grace=<duration>]`.
+    /// Parses `leaf|ca,token=<any>[,grace=<duration>]`.
     pub fn parse(text: &str) -> Result<Asked, String> {
         let wrong = || {
             format!("`{text}` is ignored; use leaf,token=<any> or ca,token=<any>[,grace=<time>]")
@@ -50,8 +51,8 @@ impl Asked {
         })
     }
 
-    /// The request, unless it was carried out already. Each is remembered beside what it makes: the
-    /// leaf, or the authority.
+    /// Returns the request, unless it has already been executed. The token of an executed request
+    /// is stored with the leaf or the CA that it produced.
     pub fn pending(
         &self,
         leaf_token: Option<&str>,

@@ -22,17 +22,17 @@
 //!
 //! Must not know: keys, Secrets, the clock.
 
-/// How far a change of the authority has come; kept as an annotation beside the authority.
+/// The phase of a CA rotation. It is stored as an annotation alongside the CA.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// One authority.
+    /// There is one CA, and no rotation is in progress.
     #[default]
     Stable,
-    /// A second one exists, and all are told to trust both.
+    /// A new CA exists, and the bundle contains both CAs.
     TrustBoth,
-    /// Leaves of the second one are handed out.
+    /// Leaves signed by the new CA are being distributed.
     NewLeaves,
-    /// All are told to trust the second one alone.
+    /// The bundle contains only the new CA.
     TrustNew,
 }
 
@@ -71,10 +71,10 @@ pub enum Trust {
     Next,
 }
 
-/// What an annotation on the object asks for, once.
+/// A one-time rotation that a user requests by annotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// A new leaf from the same authority.
+    /// A new leaf from the same CA.
     Leaf,
     Authority,
 }
@@ -95,32 +95,32 @@ pub struct LeafFacts {
     pub names_fit: bool,
 }
 
-/// A member that should have the files.
+/// A member that is expected to load the certificate files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberFacts {
     pub name: String,
-    /// Serial and bundle digest that it reports; `None` while it cannot be asked.
+    /// The leaf serial and bundle digest that it reports, or `None` if it cannot be queried.
     pub report: Option<(String, String)>,
 }
 
-/// Everything that decides, of one use.
+/// The inputs of the rotation state machine, for either the peer or the client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     pub now_s: i64,
     pub phase: Phase,
-    /// The authority; `None`: none was made yet.
+    /// The current CA, or `None` if none has been created yet.
     pub current: Option<AuthorityFacts>,
-    /// The one that replaces it; `None` in phase `Stable`.
+    /// The CA that will replace it. `None` in phase `Stable`.
     pub next: Option<AuthorityFacts>,
-    /// Digests of the three bundles: current alone, both, next alone. Empty where there is none.
+    /// Digests of the three bundles: current CA, both CAs, next CA. Empty if a CA is missing.
     pub hashes: [String; 3],
-    /// The leaf in the Secret of the members.
+    /// The leaf in the members' Secret.
     pub leaf: Option<LeafFacts>,
     /// Digest of the bundle in that Secret; empty without one.
     pub bundle: String,
     pub members: Vec<MemberFacts>,
-    /// A phase of a change of the authority is not left before, s since 1970: for those who take
-    /// the files and report to nobody.
+    /// The earliest time at which `TrustBoth` or `NewLeaves` may end, in seconds since 1970. This
+    /// is the grace period for clients, which do not report the files that they have loaded.
     pub held_until_s: i64,
     /// The keyspaces whose clients the next phase would reject.
     pub held_for: Vec<String>,
@@ -133,27 +133,26 @@ pub enum Step {
     CreateAuthority,
     CreateNext,
     WriteBundle(Trust),
-    /// Issue a leaf and write it to the Secret of the members, key and certificate at once.
+    /// Issue a leaf, and write its key and certificate to the members' Secret atomically.
     IssueLeaf(Signer),
     Enter(Phase),
-    /// Make the next authority the current one, forget the other, and write phase `Stable`: one
-    /// write.
+    /// In one write, make the next CA the current one, drop the old CA, and enter phase `Stable`.
     Finish,
-    /// Members have not taken the files yet, or others are given time (then nobody is named);
-    /// nothing to do but look again.
+    /// Wait and check again. Either `members` have not loaded the files yet, or a grace period is
+    /// running, in which case `members` is empty.
     Wait {
         members: Vec<String>,
-        /// What for: `leaf`, `bundle`, `time`, or the `keyspaces` that `members` then names.
+        /// The cause: `leaf`, `bundle`, `time`, or `keyspaces` (which `members` then lists).
         what: &'static str,
     },
-    /// Nothing until then, s since 1970.
+    /// Nothing is due before `until_s`, in seconds since 1970.
     Rest {
         until_s: i64,
     },
 }
 
 impl Step {
-    /// The step's name, for logs and events: bounded values.
+    /// Returns the step's name for logs and events. The set of names is fixed.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::CreateAuthority => "create-authority",
@@ -168,7 +167,7 @@ impl Step {
     }
 }
 
-/// When something with this validity is to be replaced: after two thirds of its life.
+/// Returns the renewal time of a certificate, which is after two thirds of its lifetime.
 pub const fn renew_at_s(not_before_s: i64, not_after_s: i64) -> i64 {
     not_before_s + (not_after_s - not_before_s) / 3 * 2
 }
@@ -179,10 +178,10 @@ pub fn next(facts: &Facts) -> Step {
     };
     match (facts.phase, &facts.next) {
         (Phase::Stable, None) => stable(facts, current),
-        // Made, and the phase not written: go on. Nobody trusts it yet.
+        // The next CA was created, but the phase was not written. No member trusts that CA yet.
         (Phase::Stable, Some(_)) => Step::Enter(Phase::TrustBoth),
-        // A phase without its authority: somebody removed it. Leaves of the current one are in use,
-        // or of one that is gone; starting afresh mends both.
+        // The next CA was removed during the rotation. The leaves in use are from the current CA or
+        // from the removed one, and returning to `Stable` repairs both cases.
         (Phase::TrustBoth | Phase::NewLeaves | Phase::TrustNew, None) => Step::Enter(Phase::Stable),
         (Phase::TrustBoth, Some(_)) => settle(
             facts,
@@ -212,7 +211,7 @@ pub fn next(facts: &Facts) -> Step {
 fn stable(facts: &Facts, current: &AuthorityFacts) -> Step {
     let due_s = renew_at_s(current.not_before_s, current.not_after_s);
     let requested = facts.request == Some(Request::Authority);
-    // The very first leaf is not held up by a request.
+    // A rotation request does not delay the first leaf.
     if facts.leaf.is_some() && (facts.now_s >= due_s || requested) {
         return Step::CreateNext;
     }
@@ -238,9 +237,9 @@ enum Awaited {
     Both,
 }
 
-/// Brings the Secret to what the phase wants, waits for the members, then goes on.
+/// Updates the Secret for the current phase, waits for the members, and then returns `then`.
 ///
-/// The bundle goes first: a leaf that is handed out must be one that everybody is told to trust.
+/// The bundle is written first, because a leaf must never be distributed before its CA.
 fn settle(
     facts: &Facts,
     (trust, signer, authority): (Trust, Signer, &AuthorityFacts),

@@ -15,47 +15,48 @@ use crate::seen::Seen;
 /// word of that CA's name.
 pub const ANNOTATION_DROP_CA: &str = "quorate.dev/drop-ca";
 
-/// A certificate that expires within this is told to people, s; of a short life, a sixth of it.
+/// How long before its expiry a certificate is reported as expiring, in seconds. For a short-lived
+/// certificate, one sixth of its lifetime applies instead.
 const EXPIRES_SOON_S: i64 = 7 * 86_400;
 
-/// How members come by what their pods must be told.
+/// Explains in a status message how members receive a change that needs a new pod.
 const WHEN_RESTARTED: &str = "The operator restarts members one at a time (with \
     spec.update.strategy Manual, delete their pods). These still need a restart";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Encryption {
-    /// The platform has none to give.
+    /// The platform does not provide certificates.
     NotOffered,
-    /// By use; what the spec disables is missing.
+    /// The certificates for each use. A use that the spec disables has no entry.
     Offered(Seen<BTreeMap<Use, UseView>>),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct UseView {
-    /// Of those that the operator keeps: what decides the next step. Where peers have their own,
-    /// this is about the admin port alone.
+    /// The rotation state of the operator-managed certificates. If the user provides the peer
+    /// certificates, this covers only the admin port.
     pub managed: Option<Facts>,
     pub provided: Option<Provided>,
-    /// Clients without encryption are to be served as well.
+    /// Whether clients without TLS must be served as well.
     pub plaintext: bool,
-    /// Members that run with a port in the clear that should be encrypted, by name.
+    /// The names of the members that still serve plaintext on a port that should use TLS.
     pub in_the_clear: Vec<String>,
-    /// Members that run with the certificates of another source than the one in force, by name.
+    /// The names of the members that still use certificates from a previous source.
     pub elsewhere: Vec<String>,
-    /// What is said of an authority that took the place of one that is gone, while applications may
-    /// not have noticed.
+    /// The message about a CA that has replaced a missing one. It is set while applications may not
+    /// have loaded the new CA.
     pub replaced: Option<String>,
-    /// Why members keep the source that they have, although the spec names another.
+    /// Why members keep their current certificate source, although the spec names another.
     pub kept: Option<Problem>,
     pub answered: usize,
-    /// One that did not, and why.
+    /// A member that did not respond, and the error.
     pub silent: Option<String>,
 }
 
-/// Certificates that somebody else keeps.
+/// Certificates that the user or cert-manager provides.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Provided {
-    /// Where they are, for people: `Secret orders-tls`.
+    /// Their location, for messages: `Secret orders-tls`.
     pub source: String,
     pub problem: Option<Problem>,
     /// The leaf, once it can be read.
@@ -69,19 +70,19 @@ pub struct ProvidedLeaf {
     pub bundle: String,
     pub not_before_s: i64,
     pub not_after_s: i64,
-    /// When the first authority of the bundle expires, s since 1970.
+    /// When the first CA of the bundle expires, in seconds since 1970.
     pub authority_not_after_s: i64,
 }
 
-/// Why certificates that somebody else keeps cannot be used.
+/// Why provided certificates cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Problem {
     Absent(String),
     /// Members would not trust each other.
     NotShared(String),
-    /// They expired, are issued for others, or make no sense.
+    /// They have expired, were issued for other names, or are malformed.
     Unusable(String),
-    /// Members must take other files first, which they do by themselves.
+    /// Members must load other files first, which they do automatically.
     Awaited(String),
 }
 
@@ -112,7 +113,7 @@ pub struct Expiry {
     pub authority_s: Option<i64>,
 }
 
-/// What `TLSReady` says: its status, its reason, and a sentence.
+/// The status, reason and message of the condition `TLSReady`.
 pub type Verdict = (Truth, Reason, String);
 
 impl UseView {
@@ -135,7 +136,7 @@ impl UseView {
         }
     }
 
-    /// Serial numbers that members use, in order, without repetition.
+    /// Returns the serial numbers that members use, sorted and without duplicates.
     pub fn serials(&self) -> Vec<String> {
         let reports = self
             .members()
@@ -156,7 +157,7 @@ impl UseView {
         }
     }
 
-    /// What is to be said of this use; `None` when all is well.
+    /// Returns the `TLSReady` verdict for this use, or `None` if there is nothing to report.
     pub fn verdict(&self, of: Use, now_s: i64) -> Option<Verdict> {
         if !self.in_the_clear.is_empty() {
             let text = format!(
@@ -258,7 +259,7 @@ impl Provided {
     }
 }
 
-/// What is under way with certificates that the operator keeps.
+/// Describes the issuance or rotation of operator-managed certificates that is in progress.
 fn rotation(of: Use, facts: &Facts) -> Option<Verdict> {
     let (label, phase) = (of.label(), facts.phase);
     match next(facts) {
@@ -268,7 +269,7 @@ fn rotation(of: Use, facts: &Facts) -> Option<Verdict> {
                 let mut all = facts.members.iter();
                 all.any(|member| member.name == *name && member.report.is_none())
             };
-            // In ordinary times a member that is down holds up nothing.
+            // Outside a CA rotation, a member that is down blocks nothing, so it is not reported.
             if phase == Phase::Stable && members.iter().all(silent) {
                 return None;
             }
