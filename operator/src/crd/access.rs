@@ -305,7 +305,7 @@ pub struct ClientSecretSpec {
 }
 
 impl ClientSecretSpec {
-    /// The Secrets that come of it.
+    /// Returns the names of the Secrets that this entry produces.
     pub fn secret_names(&self) -> Vec<String> {
         let suffixes: &[&str] = match self.format {
             ClientSecretFormat::ClusterAPI => &["-etcd", "-apiserver-etcd-client"],

@@ -81,7 +81,7 @@ pub enum KeyAccess {
 }
 
 impl AuthSpec {
-    /// The Secrets that it names, root's first.
+    /// Returns the names of the password Secrets, starting with the one for `root`.
     pub fn secret_names(&self) -> impl Iterator<Item = &String> {
         let of_users = self.users.iter().flatten().flat_map(|it| &it.secret_name);
         self.root_secret_name.iter().chain(of_users)

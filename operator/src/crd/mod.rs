@@ -34,7 +34,7 @@ pub use workload::*;
 
 pub const API_VERSION: &str = "quorate.dev/v1alpha1";
 pub const KIND: &str = "KvCluster";
-/// The finalizer that lets us apply the volume policy before the object goes.
+/// The finalizer that lets the operator apply the volume policy before the object is deleted.
 pub const FINALIZER: &str = "quorate.dev/cleanup";
 /// Annotation: replace one member in place, `ordinal=<n>,id=<member id>`.
 pub const ANNOTATION_REPLACE_MEMBER: &str = "quorate.dev/replace-member";
@@ -113,7 +113,7 @@ pub const RESERVED_CONFIG: [&str; 27] = [
     "settings-file",
     "trusted-ca-file",
 ];
-/// Settings of the node that a field of the spec is for, and which.
+/// Node flags that have a dedicated spec field, each with the path of that field.
 pub const CONFIG_WITH_FIELD: [(&str, &str); 13] = [
     ("auto-compaction-mode", "spec.autoCompaction.mode"),
     ("auto-compaction-retention", "spec.autoCompaction.retention"),
@@ -129,13 +129,13 @@ pub const CONFIG_WITH_FIELD: [(&str, &str); 13] = [
     ("console", "spec.console"),
     ("quota-backend-bytes", "spec.quotaBackendBytes"),
 ];
-/// The longest name of a cluster: revision labels of its pods add 18 characters, and the name of
-/// its CronJob adds 7 and can have 52.
+/// The maximum length of a cluster name. The revision labels of its pods add 18 characters. The
+/// name of its CronJob adds 7, and is limited to 52.
 pub const NAME_LENGTH_MAX: usize = 45;
-/// The most voting members: beyond, each write costs more than a further failure saves.
+/// The maximum number of voters. Beyond it, the cost per write outweighs the added fault tolerance.
 pub const REPLICAS_MAX: u32 = 7;
-/// The smallest quota, in bytes: less is used up by the first few writes.
+/// The smallest quota, in bytes. The first few writes would exhaust a smaller one.
 pub const QUOTA_BYTES_MIN: i64 = 1 << 20;
-/// The smallest volume, in bytes: what a new log and history allocate, with room for one more
+/// The smallest volume, in bytes. It holds the initial log and history files, plus one more
 /// segment.
 pub const STORAGE_BYTES_MIN: u64 = 64 << 20;

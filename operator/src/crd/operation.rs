@@ -112,7 +112,7 @@ struct Row {
     message: Option<String>,
 }
 
-/// What is wrong with a row.
+/// Why a `Row` cannot be converted into an operation.
 #[derive(Debug, thiserror::Error)]
 enum RowError {
     #[error("`{0}` is missing")]

@@ -7,7 +7,7 @@
 //! objects.
 
 pub(super) struct CelRule {
-    /// The schema node it stands at, by field names from the root; empty for the root.
+    /// The field path of the schema node that the rule applies to. Empty for the root.
     pub path: &'static [&'static str],
     pub rule: &'static str,
     pub message: &'static str,
@@ -74,7 +74,7 @@ pub(super) const RULES: &[CelRule] = &[
         "self.spec.version == oldSelf.spec.version || !has(self.status) || !has(self.status.version) || !has(self.status.version.feature) || (self.spec.version.split('.')[0] == self.status.version.feature.split('.')[0] && int(self.spec.version.split('.')[1]) - int(self.status.version.feature.split('.')[1]) in [0, 1])",
         "spec.version must be the feature version or the next minor version; upgrade one minor at a time",
     ),
-    // While no cluster is on record its volumes may be taken over, and afterwards nobody reads it.
+    // `bootstrap` can change until a cluster is recorded, so that volumes can still be adopted.
     // A pending restore can be corrected. Later, `restore` only prepares the manifest for the next
     // disaster, so a change that looks like a request to restore this cluster is rejected.
     rule(
@@ -267,12 +267,12 @@ pub(super) const RULES: &[CelRule] = &[
     ),
 ];
 
-/// Where members have their data, settings and certificates, no other volume may hide them.
+/// The error for a mount path that would hide a member's data, settings or certificates.
 pub const OWN_FOLDERS: &str =
     "must be a normalized path outside /var/lib/quorate and /etc/quorate; mount it elsewhere";
-/// Why client TLS is not switched on, and how it is.
+/// The error for enabling client TLS in one step. It describes the safe procedure.
 pub const TLS_ON: &str = "clients without TLS would be cut off; set plaintext to Allowed in the same change, move the clients when TLSReady is True, then set plaintext to Refused";
-/// Why client TLS is not switched off, and how it is.
+/// The error for disabling client TLS in one step. It describes the safe procedure.
 pub const TLS_OFF: &str = "clients with TLS would be cut off; set plaintext to Allowed first, move the clients when Ready is True, then set mode to Disabled";
 const HAS_SECRET: &str = "self.mode != 'Secret' || has(self.secretName)";
 const HAS_SECRET_MESSAGE: &str = "secretName is required with mode Secret";

@@ -16,14 +16,14 @@ use super::rules::{LIST_MAPS, RULES};
 use super::spec::KvCluster;
 use super::{backup_rules, reserved};
 
-/// Bounds of what has none of its own.
+/// Default limits for lists, maps and strings that declare none.
 const ITEMS_MAX: u64 = 64;
 const PROPERTIES_MAX: u64 = 64;
 const LENGTH_MAX: u64 = 1024;
 /// The syntax of a resource quantity that is not negative.
 const QUANTITY: &str = "^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$";
 const DNS_LABEL: &str = "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$";
-/// Fields whose types are Kubernetes' own: documented there.
+/// Fields with Kubernetes types. Their nested descriptions are removed; Kubernetes documents them.
 const EMBEDDED: [&str; 15] = [
     "initContainers",
     "sidecars",
@@ -42,7 +42,7 @@ const EMBEDDED: [&str; 15] = [
     "claims",
 ];
 
-/// Requests and limits of the node's container when the user says nothing.
+/// Returns the default requests and limits of the member's container.
 pub(super) fn default_resources() -> ResourceRequirements {
     let quantities = |pairs: &[(&str, &str)]| {
         let quantity =
@@ -150,7 +150,7 @@ fn descend<'a>(schema: &'a mut Value, path: &[&str]) -> Option<&'a mut Map<Strin
     node.as_object_mut()
 }
 
-/// Gives everything below a node a maximum.
+/// Sets a maximum size on every string, list and map at or below `node` that has none.
 fn bound(node: &mut Value) {
     let Some(map) = node.as_object_mut() else {
         return;
@@ -196,8 +196,8 @@ fn bound(node: &mut Value) {
     }
 }
 
-/// Appends the default to a field's description, because `kubectl explain` shows none. What is off,
-/// zero or empty goes without saying.
+/// Appends the default to a field's description, because `kubectl explain` does not show defaults.
+/// False, zero and empty defaults are omitted.
 fn say_default(field: &mut Map<String, Value>) {
     let default = match field.get("default") {
         Some(Value::String(text)) if !text.is_empty() => text.clone(),

@@ -105,7 +105,8 @@ pub struct KvClusterStatus {
 }
 
 impl KvClusterStatus {
-    /// The operator's records, and what of the rest is gone by while no member answers.
+    /// Returns the operator's record, including the last known state that the planner relies on
+    /// while no member responds.
     pub fn record(&self) -> Record {
         let quorum = self.quorum.clone().unwrap_or_default();
         let members = self.members.iter().filter(|row| row.role != "None");
@@ -133,7 +134,7 @@ impl KvClusterStatus {
         }
     }
 
-    /// Takes the operator's records over; the rest stays as it is.
+    /// Copies the operator's record into the status, and leaves the other fields unchanged.
     pub fn set_record(&mut self, record: &Record) {
         self.cluster_uuid = record.cluster_uuid;
         self.cluster_id = record.cluster_id;
@@ -369,7 +370,7 @@ mod tests {
 
     use super::*;
 
-    /// A whole record, as an operator has written it.
+    /// Returns a complete record, as the operator writes it.
     fn written() -> Value {
         json!({
             "clusterUUID": "8a3c1f9e-0000-4000-8000-000000000001",
