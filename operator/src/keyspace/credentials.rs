@@ -1,4 +1,4 @@
-//! Decides which certificates open a keyspace, and which CAs its clients still depend on.
+//! Decides which certificates can access a keyspace, and which CAs its clients still depend on.
 
 use kube::ResourceExt as _;
 use quorate_api::keyspace::v1::{self as pb, Stage};
@@ -32,7 +32,7 @@ pub(super) fn is_client_of(keyspace: &KvKeyspace, client: &str) -> bool {
     }
 }
 
-/// Returns the change that takes the access from certificates which a restore has revived.
+/// Returns the change that revokes obsolete certificates whose access a restore has brought back.
 ///
 /// `resource` must have been read after `stored`. `orphan` is the name in a Secret that
 /// `--cascade=orphan` has left behind.

@@ -55,7 +55,7 @@ impl Partition<'_> {
     fn release_copy(&self, cluster: &str, stored: &pb::Keyspace) -> Option<Call> {
         match self.keyspace.spec.when_deleted {
             RetentionPolicy::Delete => Some(removal(cluster, stored)),
-            // It serves nobody, and cannot be changed.
+            // A moved copy serves no clients, and cannot be changed.
             RetentionPolicy::Retain if stored.stage() == Stage::Moved => None,
             RetentionPolicy::Retain => Some(revocation(cluster, stored)),
         }

@@ -41,7 +41,7 @@ pub enum Outcome {
     Canceled,
     /// More steps are needed.
     Unfinished,
-    /// The move continues when this has passed.
+    /// The move is blocked temporarily, for the given reason.
     Waiting(String),
     /// A user must act. The text states the cause and the remedy.
     Failed(String),
@@ -192,7 +192,7 @@ fn fill(
     let is_final = stage != Stage::Active
         && progress.next.is_none()
         && progress.frozen_generation == from.generation;
-    // The marker of the leap takes the revision before `created_revision`.
+    // The entry that raises the revision by `LEAP` has the revision before `created_revision`.
     let below_revision = if progress.exact {
         i64::MAX
     } else {

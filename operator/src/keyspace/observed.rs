@@ -1,4 +1,4 @@
-//! What one pass over a keyspace has read.
+//! The state that one pass over a keyspace has observed.
 
 use std::collections::BTreeMap;
 
@@ -105,8 +105,8 @@ impl Observed {
         problem(rest.unwrap_or(Reason::Unreachable), message)
     }
 
-    /// Like [`Observed::stored`], for a cluster that is not the home of the partition. Its rest
-    /// was not requested for this keyspace, so it is a fault.
+    /// Like [`Observed::stored`], for a cluster other than the partition's home. If that cluster is
+    /// hibernated or a standby, it counts as unreachable, because this keyspace needs it.
     pub fn required(&self, name: &str) -> Result<Option<&pb::Keyspace>, Problem> {
         self.stored(name)
             .map_err(|problem| match problem.reason.is_at_rest() {

@@ -11,14 +11,14 @@ use super::plan::{Call, Decision, Problem, Reason, problem};
 use crate::crd::{KvKeyspace, PartitionSpec, PartitionStatus};
 use crate::ids::UnixMs;
 
-/// The time in which every node learns that a Service has other endpoints.
+/// The time allowed for every node to learn the new endpoints of a Service, in milliseconds.
 const REDIRECT_MS: i64 = 60_000;
 
 /// One partition with everything that a decision about it needs.
 pub(super) struct Partition<'a> {
     pub keyspace: &'a KvKeyspace,
     pub observed: &'a Observed,
-    /// The places of all partitions.
+    /// The placement of all partitions.
     pub places: &'a [PartitionStatus],
     pub spec: &'a PartitionSpec,
     pub place: &'a PartitionStatus,
@@ -31,7 +31,7 @@ impl<'a> Partition<'a> {
         (stored.stage() != Stage::Filling).then_some(stored)
     }
 
-    /// Returns whether the stored status already has this place.
+    /// Returns whether the stored status already has this placement.
     fn is_recorded(&self) -> bool {
         is_recorded(self.keyspace, std::slice::from_ref(self.place))
     }
@@ -74,7 +74,7 @@ impl<'a> Partition<'a> {
             Some(stored) if stored.stage() == Stage::Active => {
                 self.check_adopted(stored)?;
                 if stored.settings.as_ref() != Some(&settings) {
-                    // A table can be rejected, which must not hold up the settings.
+                    // The routing table may be rejected, so update the settings without it first.
                     routes = None;
                 } else if routes.is_none() {
                     return Ok(None);

@@ -69,7 +69,7 @@ pub(super) fn id_of(place: &PartitionStatus) -> u64 {
     id.and_then(Result::ok).unwrap_or_default()
 }
 
-/// Returns the state of each of `spec.partitions`. What was not read stays as it was recorded.
+/// Returns the state of each of `spec.partitions`. Values that could not be read are kept.
 pub fn placed(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus> {
     let specs = &keyspace.spec.partitions;
     let mut places = Vec::from_iter(specs.iter().map(|it| located(keyspace, it, observed)));
@@ -247,7 +247,7 @@ pub fn rediscovered(observed: &Observed) -> Vec<PartitionStatus> {
     names.into_iter().filter_map(find).collect()
 }
 
-/// Returns the name of the partition that a stored keyspace is.
+/// Returns the partition name of a stored keyspace.
 pub(super) fn name_of(row: &pb::Keyspace) -> Option<&String> {
     let routes = row.routes.as_ref().or(row.next_routes.as_ref());
     routes.map(|it| &it.partition)

@@ -76,7 +76,7 @@ pub fn status(
 /// The reason and the message of an event about something that a user may not have meant.
 pub type Warning = (&'static str, String);
 
-/// Returns the warnings about the places that are about to be recorded.
+/// Returns the warnings about the placements that are about to be recorded.
 pub fn warnings(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Warning> {
     let has_backup = |name: &str| {
         observed
