@@ -42,7 +42,7 @@ pub(super) fn check(document: &Tree, schema: &Value) -> Result<(), Wrong> {
     value(document, &schema, "")
 }
 
-/// What may be written into metadata by hand, or by whoever exports an object.
+/// Returns the schema of the metadata fields allowed in a handwritten or exported manifest.
 fn metadata() -> Value {
     let texts = json!({ "type": "object", "additionalProperties": { "type": "string" } });
     json!({
@@ -105,7 +105,7 @@ fn integer_or_string(tree: &Tree, schema: &Map<String, Value>, path: &str) -> Re
     }
 }
 
-/// What was found instead, and what to write.
+/// Returns the message for a value of the wrong type, including the expected type.
 fn mismatch(node: &Node, expected: &str) -> String {
     let wanted = match expected {
         "object" => "expected an object",
@@ -321,7 +321,7 @@ fn names(known: &Map<String, Value>) -> String {
     known.keys().cloned().collect::<Vec<_>>().join(", ")
 }
 
-/// The known name that a wrong one was probably meant to be.
+/// Returns the known name that is closest to a misspelled one, if any is close enough.
 fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a String>) -> Option<&'a String> {
     let limit = (wrong.chars().count() / 3).max(1);
     known
@@ -331,7 +331,7 @@ fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a String>) -> Option<&
         .map(|(_, name)| name)
 }
 
-/// How many characters must be inserted, dropped or changed to get from one to the other.
+/// Returns the Levenshtein distance between two strings.
 fn distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();

@@ -26,14 +26,14 @@ use crate::manifest::tree::{Node, Tree};
 use crate::record::Record;
 use crate::validate::{SettingsCheck, validate};
 
-/// The largest manifest, in bytes: what an object may be on Kubernetes, with room for comments.
+/// The maximum manifest size, in bytes. It fits a Kubernetes object and its comments.
 pub const MANIFEST_BYTES_MAX: usize = 1 << 20;
 
 const KEYSPACE_KIND: &str = "KvKeyspace";
 
 type Schema = Result<Value, serde_json::Error>;
 
-/// A schema takes longer to build than a manifest takes to check.
+/// The schemas are cached, because building one takes longer than checking a manifest.
 static CLUSTER_SCHEMA: LazyLock<Schema> = LazyLock::new(schema);
 static KEYSPACE_SCHEMA: LazyLock<Schema> = LazyLock::new(keyspace_schema);
 
@@ -49,11 +49,11 @@ const SERVER_METADATA: [&str; 6] = [
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestError {
     pub file: String,
-    /// Line, from 1; 0 when it is the whole file.
+    /// The line, counted from 1, or 0 if the error concerns the whole file.
     pub line: u64,
-    /// Column, from 1; 0 when it is the whole line or file.
+    /// The column, counted from 1, or 0 if the error concerns the whole line or file.
     pub column: u64,
-    /// The field, `spec.storage.size`; empty when it is the whole document.
+    /// The field path, such as `spec.storage.size`. Empty if the error concerns the whole document.
     pub path: String,
     pub problem: String,
 }
@@ -102,8 +102,8 @@ impl ManifestError {
     }
 }
 
-/// What the `KvCluster` of a manifest asks for, or everything that is wrong with it. `file` is only
-/// named in errors.
+/// Returns the desired state of a manifest's `KvCluster`, or its validation errors. `file` is used
+/// only in error messages.
 pub fn validated(file: &str, text: &str, settings: SettingsCheck) -> Result<Desired, String> {
     let cluster = parse(file, text).map_err(|error| error.to_string())?;
     validate(&cluster, &Record::default(), settings).map_err(|invalid| format!("{file}: {invalid}"))
@@ -322,7 +322,7 @@ fn documents(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
     Ok(objects)
 }
 
-/// The one document that is a `KvCluster`; documents of other kinds are left to others.
+/// Returns the only `KvCluster` document. Documents of other kinds are ignored.
 fn only_cluster(file: &str, documents: Vec<Tree>) -> Result<Tree, ManifestError> {
     let mut cluster: Option<Tree> = None;
     let mut others = BTreeSet::new();

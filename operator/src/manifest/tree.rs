@@ -24,7 +24,7 @@ pub(super) enum Node {
     Number(Number),
     Text(String),
     List(Vec<Tree>),
-    /// In the order of the file, each key with its place.
+    /// The fields in file order, each with the location of its key.
     Fields(Vec<(String, Location, Tree)>),
 }
 
