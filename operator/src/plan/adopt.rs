@@ -36,7 +36,7 @@ pub(super) fn begin(facts: &Facts, wanted: Option<ClusterUuid>) -> Result<Step, 
     Err(note(Reason::AdoptionRequired, message))
 }
 
-/// Takes a cluster over whose members run and agree on who they are.
+/// Completes an adoption once the running members report the expected cluster.
 pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, Note> {
     let refused = |message: String| note(Reason::AdoptionRequired, message);
     let membership = match &facts.observed.membership {

@@ -73,10 +73,10 @@ fn next(facts: &Facts) -> Result<Step, Note> {
     }
 }
 
-/// Chooses the identities, or takes them over. With an identity on record, everything that pods
-/// need is made before the first of them (H63).
+/// Chooses new cluster and member IDs, or adopts existing ones. Once they are recorded, every
+/// object that pods need is created before the first pod (H63).
 fn begin(facts: &Facts) -> Result<Step, Note> {
-    // `identity` has looked at these volumes; here it matters that they could be read at all.
+    // The `identity` rule has checked the volumes, but only if they could be read.
     if let Seen::Unknown(why) = &facts.observed.volumes {
         return Err(waiting(format!("The volumes could not be read: {why}.")));
     }
@@ -109,7 +109,7 @@ fn begin(facts: &Facts) -> Result<Step, Note> {
     }))
 }
 
-/// The first member's volume, or the step that makes it.
+/// Returns the first member's volume, or the next step toward creating it.
 fn volume<'a>(
     facts: &Facts<'a>,
     cluster_uuid: ClusterUuid,
@@ -133,7 +133,7 @@ fn volume<'a>(
         None => Ok(Err(Step::EnsureVolume { stamp, adopt: None })),
         // The StatefulSet would recreate the PVC with the class that the user has corrected.
         Some(volume) if is_wrong_class(volume) && has_set => Ok(Err(Step::DeleteSlots)),
-        // A volume that was never provided holds no data.
+        // A volume that was never provisioned holds no data.
         Some(volume)
             if is_wrong_class(volume)
                 || (volume.never_provided && volume.stamp.as_ref() != Some(&stamp)) =>
@@ -163,7 +163,7 @@ fn volume<'a>(
     }
 }
 
-/// The first node's word, once it runs on that volume.
+/// Returns the first node's report, once it runs on `volume`.
 fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note> {
     let (life, pod) = (facts.life(FIRST), facts.pod(FIRST));
     let running = life.filter(|life| matches!(life.state, LifeState::Running));
@@ -180,7 +180,7 @@ fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note
     }
 }
 
-/// Waits for the data, records the target of the instruction, and then sends it.
+/// Waits for the data, records the target of the bootstrap request, and then sends the request.
 fn instruct(
     facts: &Facts,
     cluster_uuid: ClusterUuid,
@@ -217,7 +217,7 @@ fn instruct(
     })
 }
 
-/// Latches nothing but the exact answer: this member, alone, in this cluster (H7).
+/// Records the bootstrap as done only if the cluster contains exactly the expected member (H7).
 fn verify(facts: &Facts, cluster_uuid: ClusterUuid, latch: &BootstrapRecord) -> Result<Step, Note> {
     let Some(membership) = facts.membership else {
         return Err(waiting(facts.unread()));

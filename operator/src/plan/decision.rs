@@ -8,20 +8,20 @@ use crate::condition::Reason;
 use crate::record::Operation;
 
 pub(super) enum Decision {
-    /// This rule has nothing to say.
+    /// The rule has nothing to do or to report.
     Pass,
     Act(Step),
-    /// Something is worth saying, and keeps no other rule from acting.
+    /// Reports a note without blocking other rules.
     Mention(Note),
-    /// Something is awaited or refused: only rules that never wait for this one may still act.
+    /// The rule is waiting or blocked. Only later rules that run during a wait may still act.
     Wait(Note),
-    /// No rule below may act.
+    /// No later rule may act.
     Halt(Note),
-    /// No rule below may act, except that slots whose volume is their own are kept running.
+    /// No later rule may act, except the one that restarts slots on their own volumes.
     Conflict(Note),
 }
 
-/// The operation is over, and nothing has to be waited for before the next.
+/// Ends the operation without a backoff.
 pub(super) fn end(operation: &Operation, outcome: Outcome) -> Decision {
     Decision::Act(Step::ClearIntent {
         id: operation.id.clone(),
@@ -30,11 +30,11 @@ pub(super) fn end(operation: &Operation, outcome: Outcome) -> Decision {
     })
 }
 
-/// Something that is awaited or refused, for people and for conditions.
+/// Explains a wait or a refusal, for users and for conditions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Note {
     pub reason: Reason,
-    /// A sentence: what, to which, and what to do.
+    /// Full sentences that state the problem, the affected object and the remedy.
     pub message: String,
 }
 
@@ -45,7 +45,7 @@ pub(super) fn note(reason: Reason, message: impl Into<String>) -> Note {
     }
 }
 
-/// Without a membership that can be trusted, nothing is decided.
+/// Returns the note for a rule that must wait because there is no trusted membership.
 pub(super) fn unread(facts: &Facts) -> Note {
     note(Reason::Unreachable, facts.unread())
 }

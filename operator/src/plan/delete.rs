@@ -48,7 +48,7 @@ fn next(facts: &Facts) -> Result<Step, Note> {
     if slots.count.is_some() {
         return Ok(Step::DeleteSlots);
     }
-    // Without a set that would stop it: the set was about to be recreated.
+    // Stop orphaned pods directly. They remain if the StatefulSet was about to be recreated.
     let orphans = slots.lives.iter().filter(|(_, life)| life.orphan);
     let mut running = orphans.filter(|(_, life)| life.state != LifeState::Stopping);
     if let Some((slot, life)) = running.next() {
@@ -91,7 +91,7 @@ fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, No
                 )));
             }
             VolumePolicy::Delete => return Ok(Step::DeleteVolume { slot, uid }),
-            // There is nothing on it to keep, and it would be in the way of a new cluster.
+            // It holds no data, and would block a new cluster with the same name.
             VolumePolicy::Retain if volume.never_provided && !volume.deleting => {
                 return Ok(Step::DeleteVolume { slot, uid });
             }

@@ -16,11 +16,11 @@ use crate::observed::{Growth, InstanceView, LifeState, Seen, VolumeView};
 use crate::quantity::show_bytes;
 use crate::record::{ExpandVolumes, Operation, OperationKind};
 
-/// How long the contents of a volume may take to grow while it is in use, before its user is
-/// stopped for it. Most platforms manage without.
+/// How long to wait for an online file system resize before restarting the pod, in milliseconds.
+/// Most platforms need no restart.
 const GROWS_IN_USE_MS: i64 = 120_000;
 
-/// A volume whose size can be spoken about, and both of its sizes.
+/// A volume whose requested size and capacity are both known, in bytes.
 struct Sized<'a> {
     slot: Slot,
     volume: &'a VolumeView,
@@ -33,13 +33,13 @@ impl Sized<'_> {
         self.requested >= wanted && self.capacity >= wanted
     }
 
-    /// What the volume has, or was promised, whichever is less: below it, a wish is one to shrink.
+    /// Returns the smaller of the request and the capacity. A size below it would be a shrink.
     fn floor(&self) -> u64 {
         self.requested.min(self.capacity)
     }
 }
 
-/// Volumes of this cluster in slots of the set, the lowest first.
+/// Returns this cluster's volumes in the StatefulSet's slots, in slot order.
 fn sized<'a>(facts: &Facts<'a>) -> Vec<Sized<'a>> {
     let (Seen::Known(volumes), Seen::Known(slots)) =
         (&facts.observed.volumes, &facts.observed.slots)
@@ -66,7 +66,7 @@ fn sized<'a>(facts: &Facts<'a>) -> Vec<Sized<'a>> {
         .collect()
 }
 
-/// What stands in the way of the size wanted, if anything does.
+/// Returns the obstacle that keeps the volumes from reaching the desired size, if there is one.
 fn obstacle(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
     let wanted = facts.desired.storage_bytes;
     let size = show_bytes(wanted);
@@ -85,7 +85,7 @@ fn obstacle(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
         .find_map(|volume| stuck(facts, volume, wanted))
 }
 
-/// Why a volume that is not done will not be by waiting.
+/// Returns why a volume cannot reach the desired size, or `None` if it only needs time.
 fn stuck(facts: &Facts, volume: &Sized, wanted: u64) -> Option<Note> {
     let (slot, size) = (volume.slot, show_bytes(wanted));
     let (pod, has) = (facts.pod(slot), show_bytes(volume.capacity));
@@ -123,27 +123,27 @@ fn stuck(facts: &Facts, volume: &Sized, wanted: u64) -> Option<Note> {
     }
 }
 
-/// Whether what runs in the slot began after its volume had grown: it has mounted it then.
+/// Returns whether the pod started after its volume had grown, and has therefore remounted it.
 fn has_mounted(life: &InstanceView, since: UnixMs) -> bool {
     life.began.is_some_and(|began| began > since)
 }
 
-/// It was remounted long enough ago, and what is on it is still as small.
+/// Returns whether the pod remounted the volume long enough ago for the resize to have finished.
 fn remount_had_no_effect(facts: &Facts, slot: Slot, since: UnixMs) -> bool {
     let mounted = facts.life(slot).filter(|life| has_mounted(life, since));
     let began = mounted.and_then(|life| life.began);
     began.is_some_and(|began| facts.observed.now >= began.plus(GROWS_IN_USE_MS))
 }
 
-/// The set names another size for the volumes it makes.
+/// Returns whether the StatefulSet's PVC template has a different size than the spec.
 fn template_is_due(facts: &Facts) -> bool {
     let slots = facts.observed.slots.known();
     let named = slots.and_then(|slots| slots.volume_bytes);
     named.is_some_and(|bytes| bytes != facts.desired.storage_bytes)
 }
 
-/// Asks for the size that the spec wants, whatever else is under way; and remounts a volume whose
-/// pod does not run anyway.
+/// Requests the desired size, even during another operation. Also remounts a volume whose pod is in
+/// a crash loop.
 pub(super) fn ask(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     // A restore may be failing because its volume is too small.
     if !facts.observed.record.is_bootstrapped() && restore::pending(facts).is_none() {
@@ -169,8 +169,8 @@ pub(super) fn ask(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     step.map_or(Decision::Pass, Decision::Act)
 }
 
-/// A process that crashes on a volume whose file system has not grown yet: its pod is recreated,
-/// and nothing is lost by it.
+/// Recreates a crash-looping pod whose file system has not grown yet. The pod is not serving, so
+/// this costs no availability.
 fn remount_crashed(facts: &Facts, volume: &Sized) -> Option<Step> {
     let Growth::Unmounted { since } = volume.volume.growth else {
         return None;
@@ -185,7 +185,7 @@ fn remount_crashed(facts: &Facts, volume: &Sized) -> Option<Step> {
     })
 }
 
-/// Begins, when the set still names another size.
+/// Starts an expansion if a volume is too small or the PVC template has a different size.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
     let count = facts.observed.slots.known().and_then(|slots| slots.count);
@@ -225,14 +225,14 @@ pub(super) fn resume(
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return waiting(format!("The pods could not be read: {why}.")),
     };
-    // Before everything else, and without asking anybody: nobody starts a pod that ends meanwhile.
+    // Recreate the StatefulSet first, with no gate. Until then, a deleted pod is not replaced.
     let Some(count) = slots.count else {
         let count = expand.slots.max(facts.bound().unwrap_or(0));
         return Decision::Act(Step::SetSlots { count, was: None });
     };
     let volumes = sized(facts);
-    // The intent holds no state of the membership: what a member needs goes first, what cannot be
-    // done holds nobody up, and the growth begins again by itself.
+    // The intent holds no membership state, so aborting is safe. A replacement has priority, and an
+    // impossible expansion must not block other work. The expansion restarts automatically.
     if replace::is_due(facts) || obstacle(facts, &volumes).is_some() {
         return end(operation, Outcome::Aborted);
     }
@@ -264,7 +264,7 @@ pub(super) fn resume(
     end(operation, Outcome::Done)
 }
 
-/// What one volume waits for, or the step that remounts it.
+/// Returns the reason to wait for one volume, or the step that remounts it.
 fn grow(facts: &Facts, volume: &Sized, wanted: u64, verdicts: &mut Vec<Verdict>) -> Decision {
     let (slot, size) = (volume.slot, show_bytes(wanted));
     let pod = facts.pod(slot);
@@ -277,8 +277,8 @@ fn grow(facts: &Facts, volume: &Sized, wanted: u64, verdicts: &mut Vec<Verdict>)
     }
 }
 
-/// The volume has grown and its file system has not: if that does not happen in use, its pod is
-/// restarted, behind the gate.
+/// Restarts the pod of an expanded volume if its file system is not resized online. The restart of
+/// a voter must pass the `STOP` gate.
 fn remount(facts: &Facts, slot: Slot, since: UnixMs, verdicts: &mut Vec<Verdict>) -> Decision {
     let pod = facts.pod(slot);
     let hint = format!("The file system on the volume of {pod} grows when it is next mounted.");
@@ -286,7 +286,7 @@ fn remount(facts: &Facts, slot: Slot, since: UnixMs, verdicts: &mut Vec<Verdict>
     let life = facts
         .life(slot)
         .filter(|life| life.state == LifeState::Running);
-    // Stopping one that has mounted it already would not help, and it might never come up.
+    // Restarting a pod that has already remounted the volume would not help, and might fail.
     let older = life.filter(|life| !has_mounted(life, since));
     let (true, Some(life)) = (late, older) else {
         return waiting(hint);
@@ -297,7 +297,7 @@ fn remount(facts: &Facts, slot: Slot, since: UnixMs, verdicts: &mut Vec<Verdict>
     {
         return Decision::Wait(note(refusal.reason, format!("{hint} {}", refusal.message)));
     }
-    // With one or two voters the node can only say no: the spec accepts the pause in service.
+    // With one or two voters, `CanStop` always fails. Such a spec accepts the interruption.
     let asking = member.filter(|_| facts.voters.len() > 2);
     Decision::Act(Step::StopSlot {
         slot,

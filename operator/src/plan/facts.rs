@@ -20,7 +20,7 @@ pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// The world of one pass.
+/// The inputs of one pass, and the values derived from them.
 pub struct Facts<'a> {
     pub desired: &'a Desired,
     pub observed: &'a Observed,
@@ -31,7 +31,7 @@ pub struct Facts<'a> {
     pub membership_problem: String,
     pub voters: BTreeSet<MemberId>,
     pub learners: BTreeSet<MemberId>,
-    /// Voters that answer, have caught up, are heard by the leader and have no stalled disk.
+    /// Voters that respond, have caught up, are in contact with the leader and have no disk stall.
     pub healthy: BTreeSet<MemberId>,
 }
 
@@ -73,13 +73,14 @@ impl<'a> Facts<'a> {
         facts
     }
 
-    /// Why there is no membership to decide by, as a sentence.
+    /// Returns a sentence that explains why there is no trusted membership.
     pub fn unread(&self) -> String {
         let why = &self.membership_problem;
         format!("The membership could not be read: {why}.")
     }
 
-    /// What a change of the membership is bound to; while it is unknown 0, which no leader accepts.
+    /// Returns the config index that a membership change must expect. If the membership is unknown,
+    /// returns 0, which no leader accepts.
     pub fn config_index(&self) -> u64 {
         let membership = self.membership;
         membership.map_or(0, |membership| membership.config_index)
@@ -110,7 +111,7 @@ impl<'a> Facts<'a> {
         self.membership?.members.get(&id)
     }
 
-    /// The member whose address leads to this slot.
+    /// Returns the member whose address refers to this slot.
     pub fn member_in(&self, slot: Slot) -> Option<MemberId> {
         let mut members = self.membership?.members.iter();
         members
@@ -118,12 +119,12 @@ impl<'a> Facts<'a> {
             .map(|(id, _)| *id)
     }
 
-    /// The node's own word on its state, if it answered.
+    /// Returns the state that the slot's node reported, if it responded.
     pub fn node(&self, slot: Slot) -> Option<&'a NodeState> {
         Some(&self.observed.nodes.get(&slot)?.known()?.state)
     }
 
-    /// The node in this slot says that it is this member of our cluster.
+    /// Returns whether the slot's node reports that it is this member of this cluster.
     pub fn is_joined(&self, slot: Slot, id: MemberId) -> bool {
         match self.node(slot) {
             Some(NodeState::Joined {
@@ -134,8 +135,8 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The member that answers from this volume: it runs on it, and says that it is the one whose
-    /// address leads here. What it says is worth more than what is written on the volume.
+    /// Returns the slot's member if it runs on this volume and confirms its identity. Its report
+    /// takes precedence over the volume's stamp.
     pub fn tenant(&self, slot: Slot, volume: &VolumeView) -> Option<MemberId> {
         let id = self.member_in(slot)?;
         let life = self.life(slot)?;
@@ -143,9 +144,9 @@ impl<'a> Facts<'a> {
         (runs_on_it && self.is_joined(slot, id)).then_some(id)
     }
 
-    /// The cluster that is this object's own, although none is on record: its volumes were made for
-    /// this very object, whose record was lost, or an earlier object of this name was deleted
-    /// without its members.
+    /// Returns the cluster that belongs to this object although none is recorded. Either the
+    /// volumes are stamped for this object and its record was lost, or an earlier object of this
+    /// name was deleted with its members orphaned.
     pub fn own_lost_cluster(&self) -> Option<ClusterUuid> {
         let owner = &self.observed.object.uid;
         let volumes = self.observed.volumes.known()?.values();
@@ -156,12 +157,12 @@ impl<'a> Facts<'a> {
         ours.map(|stamp| stamp.cluster_uuid)
     }
 
-    /// What the pod or process of a slot is called, whether it is there or not.
+    /// Returns the name of a slot's pod or process, whether or not it exists.
     pub fn pod(&self, slot: Slot) -> String {
         format!("{}-{slot}", self.observed.object.name)
     }
 
-    /// A slot's volume, as the subject of a sentence.
+    /// Returns the name of a slot's volume, for use as the subject of a sentence.
     pub fn claim(&self, slot: Slot, volume: &VolumeView) -> String {
         match &volume.name {
             Some(name) => format!("PVC {name}"),
@@ -169,7 +170,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The step has failed before, and its next try is not due yet.
+    /// Returns the step's earlier failure if its retry is not due yet.
     pub fn postponed(&self, step: &Step) -> Option<&'a Failed> {
         let mut failed = self.failed.iter();
         failed.find(|failed| failed.step == *step && self.observed.now < failed.again)
@@ -187,13 +188,13 @@ impl<'a> Facts<'a> {
         self.observed.slots.known()?.lives.get(&slot)
     }
 
-    /// Something in the slot still holds on to its volume.
+    /// Returns whether a pod or process in the slot may still use its volume.
     pub fn is_occupied(&self, slot: Slot) -> bool {
         self.life(slot)
             .is_some_and(|life| !matches!(life.state, LifeState::Dead(_)))
     }
 
-    /// One more than the highest slot with a member, by a known membership.
+    /// Returns one more than the highest slot with a member, or `None` without a membership.
     pub fn bound(&self) -> Option<u32> {
         let members = self.membership?.members.values();
         Some(
@@ -205,7 +206,7 @@ impl<'a> Facts<'a> {
         )
     }
 
-    /// Voters that live in slots below the size wanted.
+    /// Returns the number of voters in slots below `spec.replicas`.
     pub fn voters_in_range(&self) -> u32 {
         let wanted = |slot: &Slot| slot.0 < self.desired.replicas;
         let members = self
@@ -231,7 +232,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The incarnation that follows all that are known of a slot.
+    /// Returns one more than the highest known incarnation of a slot.
     pub fn next_incarnation(&self, slot: Slot) -> u64 {
         let stamp = self
             .volume(slot)
@@ -252,7 +253,7 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// The membership, unless it is unknown, of another cluster, or older than one already seen (H16).
+/// Returns the membership, unless it is unknown, foreign, or older than one already seen (H16).
 fn trusted(observed: &Observed) -> Result<&MembershipView, String> {
     let membership = match &observed.membership {
         Seen::Known(membership) => membership,

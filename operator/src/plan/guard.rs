@@ -16,7 +16,7 @@ use crate::ids::MemberId;
 pub struct Verdict {
     pub guard: &'static str,
     pub passed: bool,
-    /// The figures behind the answer.
+    /// The explanation of the result, with the relevant numbers.
     pub why: String,
 }
 
@@ -93,7 +93,7 @@ pub(super) const PROMOTE: &[Guard] = &[
     QUORUM_WITH,
     BUDGET_RAISED,
 ];
-/// Before a voter is chosen for removal.
+/// The gate for choosing a voter to remove.
 pub(super) const CHOOSE_VICTIM: &[Guard] = &[
     MEMBERSHIP_KNOWN,
     QUORUM_PRESENT,
@@ -108,12 +108,12 @@ pub(super) const REMOVE_VOTER: &[Guard] = &[
     LAST_TWO_ALIVE,
     SURVIVOR_LEADS,
 ];
-/// Before a voter that serves is restarted.
+/// The gate for restarting a serving voter.
 pub(super) const STOP: &[Guard] = &[MEMBERSHIP_KNOWN, SETTLED, QUORUM_WHILE_STOPPED];
-/// Before a learner is removed: it counts for nothing, but the change must commit.
+/// The gate for removing a learner. It has no vote, but the change needs a quorum to commit.
 pub(super) const REMOVE_LEARNER: &[Guard] = &[MEMBERSHIP_KNOWN, SETTLED, QUORUM_PRESENT];
 
-/// Asks the guards in order, stops at the first that fails, and notes every answer.
+/// Evaluates the guards in order, records each verdict, and stops at the first failure.
 pub(super) fn pass(
     gate: &[Guard],
     facts: &Facts,
@@ -167,7 +167,7 @@ fn quorum_present(facts: &Facts, _: MemberId) -> (bool, String) {
     }
 }
 
-/// The quorum of the configuration that would result, over those who are alive in it (H22).
+/// Checks that the healthy voters form a quorum of the configuration without `target` (H22).
 fn quorum_without(facts: &Facts, target: MemberId) -> (bool, String) {
     let alive = facts.healthy.iter().filter(|id| **id != target).count();
     let voters = facts.voters.iter().filter(|id| **id != target).count();
@@ -187,8 +187,8 @@ fn quorum_without(facts: &Facts, target: MemberId) -> (bool, String) {
     }
 }
 
-/// The quorum of the same configuration, without the one that is stopped (H36). One or two voters
-/// have no such quorum: then all must be well, and there is a pause in service.
+/// Checks that the other voters keep a quorum while `target` is stopped (H36). That is impossible
+/// with one or two voters. All must then be healthy, and service is interrupted.
 fn quorum_while_stopped(facts: &Facts, target: MemberId) -> (bool, String) {
     let voters = facts.voters.len();
     let others = facts.healthy.iter().filter(|id| **id != target).count();
@@ -279,7 +279,7 @@ fn caught_up(facts: &Facts, target: MemberId) -> (bool, String) {
     }
 }
 
-/// A drain may stop as many as the budget allows, and it is raised before there are more (H38).
+/// Checks that the disruption budget was raised, so that a drain cannot break the new quorum (H38).
 fn budget_raised(facts: &Facts, _: MemberId) -> (bool, String) {
     match facts.observed.budget_due {
         false => (true, "the disruption budget protects the quorum".to_owned()),

@@ -63,7 +63,7 @@ fn may_interrupt(facts: &Facts) -> bool {
     }
 }
 
-/// Sleeps, stays asleep, or wakes.
+/// Stops the pods, keeps them stopped, or wakes the cluster, depending on the spec.
 pub(super) fn resume(facts: &Facts, operation: &Operation, hibernate: &Hibernate) -> Decision {
     let slots = match &facts.observed.slots {
         Seen::Known(slots) => slots,

@@ -21,7 +21,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// The first conflict, in the order of slots; nodes come before volumes.
+/// Returns the first conflict in slot order. Nodes are checked before volumes.
 pub fn conflict(facts: &Facts) -> Option<Conflict> {
     let nodes = facts.observed.nodes.iter();
     let of_nodes = nodes.filter_map(|(slot, node)| Some((*slot, &node.known()?.state)));
@@ -66,8 +66,8 @@ fn of_node(facts: &Facts, slot: Slot, state: &NodeState) -> Option<Conflict> {
 }
 
 fn of_volume(facts: &Facts, slot: Slot, volume: &VolumeView) -> Option<Conflict> {
-    // A member that answers from a volume is worth more than what is written on it (H61), and what
-    // was never provided holds nobody's data.
+    // The report of a member that runs on the volume overrides the stamp (H61). A volume that was
+    // never provisioned holds no data.
     if facts.tenant(slot, volume).is_some() || volume.never_provided {
         return None;
     }
@@ -88,13 +88,13 @@ fn of_volume(facts: &Facts, slot: Slot, volume: &VolumeView) -> Option<Conflict>
     misplaced(facts, slot, volume, stamp)
 }
 
-/// A volume of a present member in another slot than its own: deleting it would lose a voter.
+/// Reports a current member's volume that is in the wrong slot. Deleting it would lose a voter.
 fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> Option<Conflict> {
     let gone = facts.membership.is_some() && facts.member(stamp.member).is_none();
     if stamp.slot == slot || gone {
         return None;
     }
-    // A copy, while the original is where it belongs, is no conflict: the slot has lost its own.
+    // A copy is not a conflict if the original is in place. This slot has just lost its volume.
     let home = facts
         .volume(stamp.slot)
         .ok()
@@ -115,7 +115,7 @@ fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> O
     })
 }
 
-/// Something of a cluster is here, and no cluster is on record.
+/// Returns the conflict, if any, for data of cluster `theirs` while no cluster is recorded.
 fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict> {
     if facts.own_lost_cluster() == Some(theirs) {
         return None;

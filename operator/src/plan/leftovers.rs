@@ -40,8 +40,8 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     above_bound(facts).map_or(Decision::Pass, Decision::Act)
 }
 
-/// A learner in a slot of ours that no operation speaks of and that cannot simply be promoted. One
-/// with a foreign address was added by somebody else: it is reported, not touched.
+/// Returns whether a learner in one of our slots has no operation and cannot be promoted. A learner
+/// with a foreign address was added outside the operator, and is only reported.
 fn is_abandoned(facts: &Facts, id: MemberId, slot: Option<Slot>) -> bool {
     let Some(slot) = slot else { return false };
     let spoken_of = facts.operation().and_then(|operation| operation.newcomer());
@@ -57,7 +57,7 @@ fn is_abandoned(facts: &Facts, id: MemberId, slot: Option<Slot>) -> bool {
     !promotable
 }
 
-/// Slots above what the members need, then the volumes that removed members left there.
+/// Removes the slots above the highest member, and then the volumes of removed members there.
 fn above_bound(facts: &Facts) -> Option<Step> {
     let bound = facts.bound()?;
     let slots = facts.observed.slots.known()?;

@@ -34,7 +34,7 @@ fn of_volumes(facts: &Facts) -> Option<Step> {
     due.next()
 }
 
-/// The stamp that a volume of this cluster is to carry. `None`: it is not known to be ours.
+/// Returns the stamp that a volume should have, or `None` if it is not known to be ours.
 fn stamp(facts: &Facts, cluster: ClusterUuid, slot: Slot, volume: &VolumeView) -> Option<Stamp> {
     let written = volume.stamp.as_ref();
     if let Some(member) = facts.tenant(slot, volume) {
@@ -42,7 +42,7 @@ fn stamp(facts: &Facts, cluster: ClusterUuid, slot: Slot, volume: &VolumeView) -
         let life = same.map_or_else(|| last_life(facts, slot, member), |stamp| stamp.incarnation);
         return Some(facts.stamp(cluster, slot, member, life));
     }
-    // One taken over from an earlier object of this name is owned by that object until now.
+    // An adopted volume still names the earlier KvCluster as its owner, so update the owner.
     let owner_uid = facts.observed.object.uid.clone();
     let written = written.filter(|stamp| stamp.cluster_uuid == cluster)?;
     Some(Stamp {
@@ -69,10 +69,10 @@ fn of_lives(facts: &Facts) -> Option<Step> {
     })
 }
 
-/// A life that still shows the role of a member that was removed: clients and budget must not count
-/// it (H38), not even until its slot is gone.
+/// Clears the role label of a pod whose member was removed. Clients and the disruption budget must
+/// not count that pod (H38), even briefly until its slot is removed.
 fn label_of_nobody(facts: &Facts) -> Option<Step> {
-    // Only a membership that is known can say so.
+    // Only a known membership can show that the member was removed.
     facts.membership?;
     let lives = &facts.observed.slots.known()?.lives;
     let labelled = lives.iter().filter(|(_, life)| life.role_label.is_some());

@@ -68,37 +68,36 @@ use decision::{Decision, end, note, unread};
 /// What to do now, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// The rule that decided, or else the first that had something to say, in the words of the
-    /// planner's order.
+    /// The name, as in `RULES`, of the rule that decided, or else of the first that added a note.
     pub rule: &'static str,
     /// The one effect of this pass; `None` when there is nothing to do or something to wait for.
     pub step: Option<Step>,
-    /// What is awaited or refused, most important first.
+    /// The reasons for waiting or refusing, most important first.
     pub notes: Vec<Note>,
-    /// The guards that were asked, in order, with their answers.
+    /// The guards that were evaluated, in order, with their results.
     pub verdicts: Vec<Verdict>,
     pub requeue: Requeue,
 }
 
-/// When to look again. A platform maps each to a time of its own.
+/// When to run the next pass. Each platform chooses the delays.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Requeue {
-    /// A step was taken: at once.
+    /// A step was applied, so run again immediately.
     Now,
-    /// Something is awaited (Kubernetes 2-5 s, local 100 ms).
+    /// A rule is waiting (Kubernetes 2-5 s, local 100 ms).
     Soon,
-    /// A refusal stands (Kubernetes 15 s, local 1 s).
+    /// A refusal blocks progress (Kubernetes 15 s, local 1 s).
     Refused,
     /// Nothing to do (Kubernetes 60 s, local 1 s).
     Idle,
 }
 
-/// Below which outcomes of earlier rules a rule still runs.
+/// When a rule still runs, depending on the decisions of earlier rules.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RunWhen {
-    /// Only when nothing is awaited.
+    /// Only if no earlier rule is waiting.
     Idle,
-    /// Also while something is awaited.
+    /// Also while an earlier rule is waiting.
     Waiting,
     /// Also when identities conflict.
     DespiteConflict,
@@ -124,9 +123,9 @@ const fn rule(
 
 /// The planner's order. The first rule that yields a step wins.
 ///
-/// An operation comes before everything that could begin another. What keeps members alive
-/// (`slots`, `restart`) never waits for an operation: an operation that waits for a dead voter
-/// would otherwise wait for ever.
+/// The current operation precedes every rule that could start another. The rules that keep members
+/// running (`slots`, `restart`) never wait for an operation, because the operation may itself be
+/// waiting for a dead voter.
 const RULES: &[Rule] = &[
     rule("deletion", RunWhen::Idle, delete::decide),
     rule("identity", RunWhen::Idle, identity::decide),
@@ -226,11 +225,11 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
     }
 }
 
-/// A step failed, and its next try is not due yet: what does not depend on it goes on (H65).
+/// Decides what may continue while a failed step waits for its retry (H65).
 ///
-/// The rules that never wait for others do not make others wait either, once the cluster exists;
-/// before, it is to begin with everything that it asks for. A cluster that is deleted or recovered
-/// has nothing else to do.
+/// Once the cluster exists, a rule that never waits for others does not block them either. Before
+/// that it does, so that the cluster starts with everything in its spec. During deletion or
+/// recovery, no other rule runs.
 fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
     let record = &facts.observed.record;
     let why = failed.why.trim_end_matches('.');
@@ -257,7 +256,7 @@ fn requeue(notes: &[Note]) -> Requeue {
     }
 }
 
-/// `spec.paused`: a recorded operation stays and is resumed from live facts afterwards.
+/// Halts the plan while `spec.paused` is set. A recorded operation is kept and resumes afterward.
 fn paused(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.desired.paused {
         return Decision::Pass;

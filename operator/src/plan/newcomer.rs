@@ -11,21 +11,21 @@ use crate::ids::{DirectoryId, MemberId, Slot, VolumeUid};
 use crate::observed::{LifeState, NodeState, NodeView, Refusing, Role, Seen};
 use crate::record::{Abort, Backoff, Newcomer, Operation, OperationKind};
 
-/// The pause after a learner was given up, doubling with each in a row.
+/// The backoff after a stuck learner, in milliseconds. It doubles with each consecutive one.
 const BACKOFF_MS: i64 = 30_000;
-/// The longest such pause.
+/// The maximum backoff, in milliseconds.
 const BACKOFF_MS_MAX: i64 = 1_800_000;
 
-/// What distinguishes the operations that bring a newcomer.
+/// The parameters in which scale-up and replacement differ when they add a member.
 pub(super) struct Arrival<'a> {
     pub operation: &'a Operation,
     pub newcomer: &'a Newcomer,
     pub abort: Option<Abort>,
-    /// The volume that the intent says is lost.
+    /// The volume that the intent records as lost.
     pub condemned: Option<&'a VolumeUid>,
-    /// The reason shown while it goes on.
+    /// The reason to report while the member is being added.
     pub reason: Reason,
-    /// Why it is not wanted any more, if it is not.
+    /// Set if the new member is no longer wanted, with the reason.
     pub unwanted: Option<Abort>,
 }
 
@@ -36,7 +36,7 @@ pub(super) fn resume(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdic
     let newcomer = arrival.newcomer;
     let member = facts.member(newcomer.member);
     if member.is_some_and(|member| member.role == Role::Voter) {
-        // Past the point of no return, whatever was wished meanwhile: scaling down may follow.
+        // A promotion is final, even if the spec has changed since. A scale-down may follow.
         return label(facts, newcomer.slot, Role::Voter)
             .unwrap_or_else(|| end(arrival.operation, Outcome::Done));
     }
@@ -80,7 +80,7 @@ pub(super) fn begin(facts: &Facts, slot: Slot) -> Newcomer {
     }
 }
 
-/// The gate, then the promotion.
+/// Promotes a learner if the `PROMOTE` gate passes.
 pub(super) fn promote(facts: &Facts, member: MemberId, verdicts: &mut Vec<Verdict>) -> Decision {
     let expected = facts.config_index();
     match pass(PROMOTE, facts, member, verdicts) {
@@ -89,7 +89,7 @@ pub(super) fn promote(facts: &Facts, member: MemberId, verdicts: &mut Vec<Verdic
     }
 }
 
-/// The platform's role label, where it has one and it is not right.
+/// Returns the step that corrects a slot's role label, if the platform has one and it is wrong.
 pub(super) fn label(facts: &Facts, slot: Slot, role: Role) -> Option<Decision> {
     let life = facts.life(slot)?;
     if !life.wants_role_label || life.role_label == Some(role) {
@@ -102,7 +102,7 @@ pub(super) fn label(facts: &Facts, slot: Slot, role: Role) -> Option<Decision> {
     }))
 }
 
-/// The node's word, once it runs on the newcomer's volume.
+/// Returns the node's report, once it runs on the new member's volume.
 fn node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeView, Note> {
     let wait = |message: String| Err(note(reason, message));
     let volume = facts.volume(slot).ok().flatten().map(|volume| &volume.uid);
@@ -119,7 +119,7 @@ fn node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeVie
     }
 }
 
-/// Whether to give up, decided once and written down before anything is undone.
+/// Returns why to abort, if at all. The caller records the reason before undoing anything.
 fn reason_to_abort(facts: &Facts, arrival: &Arrival) -> Option<Abort> {
     let newcomer = arrival.newcomer;
     let slot = newcomer.slot;
@@ -140,7 +140,7 @@ fn reason_to_abort(facts: &Facts, arrival: &Arrival) -> Option<Abort> {
             return Some(Abort::VolumeLost);
         }
     } else if node.is_some_and(|node| has_been(&node.state, newcomer.member)) {
-        // Joined, and not in a linearizable membership: it was a member and was removed.
+        // The node has joined but is not in the linearizable membership, so it was removed.
         return Some(Abort::Removed);
     }
     let late = facts.observed.now >= newcomer.deadline;
@@ -181,17 +181,17 @@ fn with_directory(operation: &Operation, directory: Option<DirectoryId>) -> Oper
     operation
 }
 
-/// Writes the directory down, then adds the learner.
+/// Records the data directory, and then adds the learner.
 fn add(facts: &Facts, arrival: &Arrival, node: &NodeView, verdicts: &mut Vec<Verdict>) -> Decision {
     let newcomer = arrival.newcomer;
     let slot = newcomer.slot;
     let ready = match &node.state {
         NodeState::Unjoined => true,
-        // A kept volume: its directory belongs to an ID that was removed and is displaced.
+        // A retained volume holds the directory of a removed member, which the join moves aside.
         NodeState::Removed { member, .. } | NodeState::Joined { member, .. } => {
             facts.member(*member).is_none()
         }
-        // The same, of an epoch that has ended.
+        // The same applies to a fenced directory from an earlier epoch.
         NodeState::Refusing {
             why: Refusing::Fenced,
             member: Some(member),
@@ -253,7 +253,7 @@ fn join(facts: &Facts, arrival: &Arrival, state: &NodeState) -> Decision {
     })
 }
 
-/// Undoes an arrival: the learner, then its slot, then its volume (3.5 steps 4 to 9).
+/// Rolls back the addition: removes the learner, its slot, and then its volume (3.5 steps 4 to 9).
 fn undo(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdict>) -> Decision {
     let newcomer = arrival.newcomer;
     if facts.member(newcomer.member).is_some() {
@@ -281,13 +281,13 @@ fn undo(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdict>) -> Decisi
     })
 }
 
-/// Frees the slot of a member that is gone, if it is above what the others need; then its volume.
+/// Removes a former member's slot and then its volume, unless a member has a higher slot.
 pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason) -> Decision {
     let wait = |message: String| Decision::Wait(note(reason, message));
     let (Some(bound), Seen::Known(slots)) = (facts.bound(), &facts.observed.slots) else {
         return wait("The pods could not be read.".to_owned());
     };
-    // Ordinals are contiguous: a slot below another member's stays until its turn comes.
+    // Ordinals are contiguous, so a slot stays until all members above it are removed.
     if slot.0 < bound {
         return Decision::Pass;
     }
@@ -324,7 +324,7 @@ pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason
     })
 }
 
-/// Only what may happen again by itself is followed by a pause.
+/// Returns the backoff after an abort. Only a stuck learner causes one, because that may recur.
 fn backoff(facts: &Facts, newcomer: &Newcomer, abort: Abort) -> Option<Backoff> {
     if abort != Abort::LearnerStuck {
         return None;

@@ -19,7 +19,8 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// The first object whose turn it is: one that the platform refuses holds the others up no longer.
+/// Returns the step for the first due object. An object that is waiting for a retry is skipped, so
+/// that it does not block the others.
 fn next(facts: &Facts, due: &[String]) -> Option<Step> {
     let mut steps = due
         .iter()
@@ -32,10 +33,10 @@ fn next(facts: &Facts, due: &[String]) -> Option<Step> {
     steps.find(is_free).or(Some(first))
 }
 
-/// Raises the set to what the members need (H33, H60). It is never lowered here.
+/// Scales the StatefulSet up to include every member (H33, H60). Never scales it down.
 ///
-/// While no member can be asked, perhaps because somebody stopped them all, the members last
-/// published say how far: a slot too many is harmless, a slot too few costs a voter.
+/// If no member responds, perhaps because all pods were stopped, the last published members
+/// determine the count. An extra slot is harmless, but a missing one costs a voter.
 pub(super) fn raise_slots(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let asleep = facts
         .operation()
@@ -64,11 +65,11 @@ pub(super) fn raise_slots(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     })
 }
 
-/// The set must have the slot; it is raised, never lowered.
+/// Returns the step that scales the StatefulSet up to include `slot`, if that is needed.
 pub(super) fn raise_to(facts: &Facts, slot: Slot) -> Option<Step> {
     let was = facts.observed.slots.known()?.count;
     (was.unwrap_or(0) < slot.count()).then(|| Step::SetSlots {
-        // A set that is recreated must keep the pods of all members.
+        // A recreated StatefulSet must keep the pods of all members.
         count: slot.count().max(facts.bound().unwrap_or(0)),
         was,
     })

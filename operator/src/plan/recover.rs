@@ -18,7 +18,7 @@ use crate::ids::{MemberId, Slot};
 use crate::observed::{LifeState, LogEnd, MembershipView, NodeState, NodeView, Refusing, Seen};
 use crate::record::Recovery;
 
-/// A recovery on record is continued; without one, a request for one is considered.
+/// Resumes a recorded recovery. If there is none, evaluates a request to start one.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     match (
         &facts.observed.record.recovery,
@@ -34,9 +34,9 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// What a recovery that was called off has left: lives that wait for an epoch that has not begun.
-/// Their data is of the present one and they would stay out of it. The template comes first, or
-/// they would begin as they are.
+/// Restarts pods that a canceled recovery has left waiting for an epoch that never started. Their
+/// data is from the current epoch, so they would remain fenced. The template is updated first, or
+/// they would restart with the same epoch.
 fn called_off(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let due = facts.observed.record.epoch_due();
     let lives = facts.observed.slots.known().map(|slots| &slots.lives);
@@ -58,7 +58,7 @@ fn called_off(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// What a human may choose, from what is known of each voter while no quorum answers.
+/// A voter that can be the survivor of a recovery.
 struct Candidate {
     slot: Slot,
     member: MemberId,
@@ -69,7 +69,7 @@ fn refuse(message: impl Into<String>) -> Decision {
     Decision::Mention(note(Reason::RecoveryRefused, message))
 }
 
-/// The request is refused with the reason, or the survivor is written down.
+/// Validates a recovery request, and either rejects it or records the survivor.
 fn begin(facts: &Facts, asked: &Result<RecoverRequest, String>) -> Decision {
     let record = &facts.observed.record;
     let request = match asked {
@@ -77,7 +77,7 @@ fn begin(facts: &Facts, asked: &Result<RecoverRequest, String>) -> Decision {
         Err(why) => return refuse(why.clone()),
     };
     if request.epoch < record.epoch {
-        // It was done, or is as old: repeating it is harmless.
+        // The request was already executed or is obsolete, so repeating it has no effect.
         return take_off(facts, &request.text).unwrap_or(Decision::Pass);
     }
     if !record.is_bootstrapped() {
@@ -141,12 +141,12 @@ fn write(facts: &Facts, request: &RecoverRequest, found: &Candidate) -> Decision
     }))
 }
 
-/// The member that is to survive: the one named, or the one whose log is furthest.
+/// Returns the survivor: the requested member, or else the one with the most up-to-date log.
 fn survivor(facts: &Facts, request: &RecoverRequest) -> Result<Candidate, String> {
     let Some(slot) = request.from else {
         let voters = facts.observed.record.last_voters();
         let found = voters.filter_map(|(slot, member)| candidate(facts, slot, member).ok());
-        // Of equals the lowest slot.
+        // The lowest slot wins a tie.
         let best = found.max_by_key(|found| (found.log, std::cmp::Reverse(found.slot)));
         return best.ok_or_else(|| {
             "No responding voter has its data, so none can be the survivor. Restore the volume \
@@ -164,7 +164,7 @@ fn survivor(facts: &Facts, request: &RecoverRequest) -> Result<Candidate, String
     candidate(facts, slot, member)
 }
 
-/// Whether the voter last seen in a slot can survive.
+/// Returns the slot's last known voter as a candidate, or why it cannot be the survivor.
 fn candidate(facts: &Facts, slot: Slot, member: MemberId) -> Result<Candidate, String> {
     let (_, words) = what_is_known(facts, slot, member);
     let node = facts.observed.nodes.get(&slot).and_then(Seen::known);
@@ -206,18 +206,18 @@ fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> De
     let begun = node.is_some_and(|node| node.epoch >= recovery.new_epoch);
     match facts.membership {
         Some(view) if view.epoch >= recovery.new_epoch => return finish(facts, recovery, view),
-        // The old quorum is there after all, and nobody has begun a new epoch.
+        // The old quorum has returned, and the survivor has not started the new epoch.
         Some(_) if !begun => return cancel(facts, recovery),
         _ => {}
     }
     if facts.desired.asks_to_abort(&recovery.token) && !begun {
         return cancel(facts, recovery);
     }
-    // A recovery may wait for long, and certificates do not.
+    // A recovery may take long, so certificates must still be renewed.
     if let Decision::Act(step) = certificates::decide(facts, verdicts) {
         return Decision::Act(step);
     }
-    // The template first: every life that begins from here on begins in the new epoch.
+    // Update the template first, so that every new pod starts in the new epoch.
     match objects::decide(facts, verdicts) {
         Decision::Pass => {}
         Decision::Wait(why) => return Decision::Halt(why),
@@ -233,7 +233,7 @@ fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> De
     if let Some(node) = node {
         return tell(facts, recovery, node);
     }
-    // It may have begun with a template that has been corrected since.
+    // The survivor may have started from a template that has since been corrected.
     match update::broken(facts, verdicts) {
         Decision::Act(step) => Decision::Act(step),
         _ => wait(facts, recovery, "is not responding yet".to_owned()),
@@ -275,7 +275,7 @@ fn cancel(facts: &Facts, recovery: &Recovery) -> Decision {
     })
 }
 
-/// The annotation goes once it is on record; from a file, which is the user's own, it does not.
+/// Removes the request's annotation, unless it is in the user's manifest file.
 fn take_off(facts: &Facts, text: &str) -> Option<Decision> {
     (!facts.observed.object.requests_stay).then(|| {
         Decision::Act(Step::DropRequest {
@@ -285,7 +285,7 @@ fn take_off(facts: &Facts, text: &str) -> Option<Decision> {
     })
 }
 
-/// The survivor answers as the only member of the new epoch.
+/// Completes the recovery once the survivor responds as the only member of the new epoch.
 fn finish(facts: &Facts, recovery: &Recovery, view: &MembershipView) -> Decision {
     let alone = view.members.len() == 1 && view.members.contains_key(&recovery.member);
     if !alone {
@@ -302,7 +302,7 @@ fn finish(facts: &Facts, recovery: &Recovery, view: &MembershipView) -> Decision
     }))
 }
 
-/// Lives of the old epoch end, the survivor's last, once all others are gone.
+/// Restarts the pods of the old epoch. The survivor stops last, after all others have terminated.
 fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
     let Seen::Known(slots) = &facts.observed.slots else {
         return Some(wait(
@@ -321,7 +321,7 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
         let leaving = life.state == LifeState::Stopping;
         if !leaving {
             let survives = **slot == recovery.slot;
-            // What another machine may still run could be serving with others (H59).
+            // A pod on another machine may still be serving the old epoch with its peers (H59).
             let others = old_lives.iter().any(|(at, _)| **at != recovery.slot);
             if survives && others && !recovery.force {
                 break;
@@ -333,7 +333,7 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
             }));
         }
     }
-    // The survivor stands last: while others are left, it has not been told to end.
+    // The survivor is not stopped while other old pods remain, so report those first.
     let (own, others): (Vec<_>, Vec<_>) = old_lives
         .into_iter()
         .partition(|(slot, _)| **slot == recovery.slot);
@@ -361,7 +361,7 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
     }
 }
 
-/// The survivor, fenced like all data of the old epoch, begins the new one.
+/// Instructs the survivor, which is fenced like all data of the old epoch, to start the new one.
 fn tell(facts: &Facts, recovery: &Recovery, node: &NodeView) -> Decision {
     let Some(cluster_uuid) = facts.cluster() else {
         return Decision::Pass;
@@ -398,13 +398,13 @@ fn tell(facts: &Facts, recovery: &Recovery, node: &NodeView) -> Decision {
     }
 }
 
-/// The data of a voter is gone for certain: it could never survive a recovery.
+/// Returns whether a voter has certainly lost its data, so that it can never be the survivor.
 pub fn has_lost_its_data(facts: &Facts, slot: Slot) -> bool {
     let is_empty = facts.node(slot) == Some(&NodeState::Unjoined);
     is_empty || (!facts.is_occupied(slot) && facts.volume(slot) == Ok(None))
 }
 
-/// Whether a voter is out for certain, and what is known of it: for people, and for the record.
+/// Returns whether a voter is certainly down, and a description for messages and for the record.
 pub fn what_is_known(facts: &Facts, slot: Slot, member: MemberId) -> (bool, String) {
     let said = |out: bool, what: &str| {
         (

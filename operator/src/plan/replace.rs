@@ -24,7 +24,7 @@ pub struct Evidence {
     pub replace: bool,
 }
 
-/// The lost members, by slot.
+/// Returns the evidence for each lost member, in slot order.
 pub fn evidence(facts: &Facts) -> Vec<Evidence> {
     let members = facts
         .membership
@@ -64,11 +64,11 @@ fn about(facts: &Facts, member: MemberId, slot: Slot) -> Option<Evidence> {
     by_exits(facts, slot).and_then(|what| found(what, repair.crash_loop))
 }
 
-/// The volume is gone or going, or is another member's.
+/// Returns the evidence if the volume is missing, being deleted, or stamped for another member.
 ///
-/// A member that answers has its data, whatever is written on its volume or missing there (H61).
-/// While something runs in the slot, only the node there can tell what a volume without a stamp
-/// holds, or whether one that is not found is really gone.
+/// A member that responds has its data, regardless of its volume's stamp (H61). While a pod runs in
+/// the slot, only its node can report what an unstamped volume holds, or whether a volume that was
+/// not found is really lost.
 fn by_volume(facts: &Facts, member: MemberId, slot: Slot) -> Option<String> {
     let volume = facts.volume(slot).ok()?;
     if volume.is_some_and(|volume| volume.deleting) {
@@ -112,7 +112,7 @@ fn by_node(facts: &Facts, member: MemberId, slot: Slot) -> Option<(String, Repai
     }
 }
 
-/// The process ends again and again, and not for want of memory.
+/// Returns the evidence if the process is in a crash loop that is not caused by OOM kills.
 fn by_exits(facts: &Facts, slot: Slot) -> Option<String> {
     let threshold = facts.desired.repair.crash_loop_threshold;
     let (ends, exit) = match &facts.life(slot)?.state {
@@ -128,18 +128,19 @@ fn by_exits(facts: &Facts, slot: Slot) -> Option<String> {
         .then(|| format!("its process exited {ends} times in a row, most recently with {exit}"))
 }
 
-/// A lost voter is to be replaced: an operation that can begin again makes way for that.
+/// Returns whether a lost voter must be replaced. Restartable operations yield to a replacement.
 pub(super) fn is_due(facts: &Facts) -> bool {
     let due = |lost: &Evidence| lost.replace && is_wanted(facts, lost);
     facts.voters.len() > 1 && evidence(facts).iter().any(due)
 }
 
-/// What is surplus is removed by scaling down; what is a learner, by the leftovers rule.
+/// Returns whether a lost member is a voter that the spec still wants. Scale-down removes surplus
+/// voters, and the `leftovers` rule removes learners.
 fn is_wanted(facts: &Facts, lost: &Evidence) -> bool {
     lost.slot.0 < facts.desired.replicas && facts.voters.contains(&lost.member)
 }
 
-/// Begins, with the first lost member that is still wanted.
+/// Starts replacing the first lost member that is still wanted.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() || facts.operation().is_some() {
         return Decision::Pass;
@@ -164,7 +165,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
             continue;
         }
         if facts.voters.len() == 1 {
-            // Growing is what helps, and must not wait for this.
+            // Only a scale-up can resolve this, so the note must not block it.
             let message = format!(
                 "{place} must be replaced, but it is the only voter: {what}. Raise spec.replicas \
                  to 3; it will be replaced once other members hold the data."
@@ -218,7 +219,7 @@ pub(super) fn resume(
     newcomer::resume(facts, &arrival, verdicts)
 }
 
-/// Evidence and gate once more, live, then the removal. Afterwards there is no way back.
+/// Checks the evidence and the gate again, and then removes the member. This is irreversible.
 fn remove(
     facts: &Facts,
     operation: &Operation,
@@ -255,7 +256,7 @@ fn remove(
     }
 }
 
-/// A member may lead although its volume is about to go: leadership moves on first.
+/// Transfers leadership first if the old member leads, which it can while its volume is deleted.
 fn transfer(facts: &Facts, operation: &Operation, replace: &Replace) -> Option<Decision> {
     let leader = facts
         .membership?

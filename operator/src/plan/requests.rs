@@ -34,7 +34,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     Decision::Pass
 }
 
-/// Requests to move leadership that are not over.
+/// Executes a pending request to transfer leadership.
 pub(super) fn lead(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let open = |request: &&Once| !is_recorded(facts, request);
     let wanted = facts.desired.once.iter().filter(open).find_map(|request| {
@@ -48,7 +48,7 @@ pub(super) fn lead(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     wanted.map_or(Decision::Pass, Decision::Act)
 }
 
-/// The member in a slot, if it could lead.
+/// Returns the slot's member if it is a healthy voter.
 fn candidate(facts: &Facts, slot: Slot) -> Option<MemberId> {
     let lives_there = |id: &&MemberId| facts.member(**id).is_some_and(|row| row.slot == Some(slot));
     facts.healthy.iter().find(lives_there).copied()
@@ -59,7 +59,7 @@ fn is_recorded(facts: &Facts, request: &Once) -> bool {
     past.any(|past| past.request == request.annotation && past.token == request.text)
 }
 
-/// What became of a request, once it is over.
+/// Returns the result of a request, or `None` while it is pending.
 fn result(facts: &Facts, request: &Once) -> Option<String> {
     match request.asks {
         Asks::Abort => {

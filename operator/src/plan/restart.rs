@@ -7,9 +7,9 @@ use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::ids::Slot;
 use crate::observed::{Death, InstanceView, LifeState, Seen};
 
-/// The pause before a slot that failed twice in a row is started again; doubles with each failure.
+/// The restart delay after two consecutive failures, in milliseconds. It doubles with each failure.
 const PAUSE_MS: i64 = 1_000;
-/// The longest pause, and the one after a refused data directory.
+/// The maximum delay, in milliseconds. It also applies after a rejected data directory.
 const PAUSE_MS_MAX: i64 = 30_000;
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
@@ -48,7 +48,7 @@ fn ended(life: &InstanceView, death: &Death) -> Decision {
     ))
 }
 
-/// A first end is followed at once.
+/// Returns the delay before a restart. The first restart has no delay.
 fn pause_ms(death: &Death) -> i64 {
     match death.failures {
         _ if death.data_refused => PAUSE_MS_MAX,
@@ -59,10 +59,10 @@ fn pause_ms(death: &Death) -> i64 {
     }
 }
 
-/// The slot's volume was made for this slot of this cluster, and its member is or is to be one.
+/// Returns whether the slot's volume is stamped for this slot and for a current or joining member.
 ///
-/// A volume without a stamp is started on as well: its node alone can tell whether it is empty, and
-/// a node with data of others changes nothing by running.
+/// An unstamped volume also qualifies. Only its node can report whether it is empty, and a node
+/// that starts on foreign data does not change it.
 fn runs_on_its_own(facts: &Facts, slot: Slot) -> bool {
     let Ok(Some(volume)) = facts.volume(slot) else {
         return false;

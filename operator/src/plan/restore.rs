@@ -154,7 +154,7 @@ fn start_over(facts: &Facts, latch: &BootstrapRecord) -> Decision {
         || facts
             .node(FIRST)
             .is_some_and(|it| *it != NodeState::Unjoined);
-    // `bootstrap` reports the former, and recreates the StatefulSet for the latter.
+    // `bootstrap` reports foreign data, and recreates the StatefulSet for a wrong StorageClass.
     if is_foreign || (volume.never_provided && volume.other_class.is_some()) {
         return Decision::Pass;
     }

@@ -8,7 +8,7 @@ use crate::ids::{MemberId, Slot};
 use crate::observed::Role;
 use crate::record::{Operation, OperationKind, ScaleDown};
 
-/// Begins, when there are more voters than wanted.
+/// Starts a scale-down if there are more voters than the spec wants.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let wanted = usize::try_from(facts.desired.replicas).unwrap_or(usize::MAX);
     if facts.voters.len() > wanted {
@@ -18,7 +18,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// Begins, when the size is right and a member lives above it; growth goes first.
+/// Starts removing a voter in a slot at or above `spec.replicas`. This rule runs after scale-up.
 pub(super) fn decide_out_of_range(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     begin(facts, verdicts)
 }
@@ -52,7 +52,7 @@ fn begin(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }))
 }
 
-/// Voters in slots that are no longer wanted.
+/// Returns the voters in slots that are no longer wanted.
 fn surplus<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a {
     let members = facts
         .membership
@@ -64,7 +64,7 @@ fn surplus<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a 
         .filter(|(slot, _)| slot.0 >= facts.desired.replicas)
 }
 
-/// A voter that is not alive goes first, then followers from the top, the leader last.
+/// Chooses the voter to remove: unhealthy first, then followers by descending slot, leader last.
 fn choose(facts: &Facts) -> Option<(Slot, MemberId)> {
     let leader = facts.membership?.leader;
     surplus(facts).max_by_key(|(slot, id)| {
@@ -85,14 +85,14 @@ pub(super) fn resume(
     if facts.member(down.victim).is_some() {
         return remove(facts, operation, down, verdicts);
     }
-    // The victim is absent from a linearizable membership: from here there is no way back.
+    // The member is absent from a linearizable membership, so the removal cannot be undone.
     match vacate(facts, down.slot, down.victim, Reason::ScalingDown) {
         Decision::Pass => end(operation, Outcome::Done),
         other => other,
     }
 }
 
-/// Leadership moves off the surplus, the gate holds, the victim is removed.
+/// Moves leadership to a remaining voter, checks the gate, and removes the chosen member.
 fn remove(
     facts: &Facts,
     operation: &Operation,
@@ -102,7 +102,7 @@ fn remove(
     let requested = facts.desired.asks_to_abort(&operation.id);
     let reverted = down.slot.0 < facts.desired.replicas;
     if reverted || requested {
-        // Nothing was changed yet: the spec wants this member again.
+        // Nothing has changed yet, so the operation can simply be dropped.
         return end(operation, Outcome::Aborted);
     }
     if let Some(decision) = transfer(facts, operation, down) {
@@ -118,8 +118,8 @@ fn remove(
     }
 }
 
-/// The gate does not hold. If another victim would pass it, or a lost member waits to be replaced,
-/// this intent must not stand in the way; nothing was changed yet.
+/// Handles a failed gate. Aborts the operation if removing another voter would pass the gate, or if
+/// a lost member must be replaced. This is safe, because nothing has changed yet.
 fn give_way(facts: &Facts, operation: &Operation, down: &ScaleDown, note: Note) -> Decision {
     let other = choose(facts).filter(|(_, id)| *id != down.victim);
     let better =

@@ -6,7 +6,7 @@
 use super::{Decision, Facts, Note, Reason, Verdict, note};
 use crate::observed::NodeView;
 
-/// Says whose settings are not those of the spec yet. Nothing waits for it.
+/// Reports a member that has not loaded the spec's settings yet. This blocks no other rule.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() {
         return Decision::Pass;

@@ -12,15 +12,15 @@ use crate::ids::{ClusterId, ClusterUuid, MemberId, Slot, SlotUid, UnixMs, Volume
 use crate::observed::{Role, Stamp};
 use crate::record::{Backoff, BootstrapRecord, Operation, Record, Recovery};
 
-/// One effect.
+/// One effect that a platform applies.
 ///
-/// What a platform owes for each of them is written at the variant. All of them are idempotent: the
-/// operator may die after the effect and before it learns of it.
+/// Each variant documents what a platform must guarantee. All steps are idempotent, because the
+/// operator may crash after an effect and before it learns the result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Put our finalizer on the object, under the object's UID.
+    /// Add the operator's finalizer, with the object's UID as a precondition.
     AddFinalizer,
-    /// Take our finalizer off the object; afterwards nothing of the cluster is ours.
+    /// Remove the operator's finalizer. Afterward, the operator no longer manages the cluster.
     DropFinalizer,
     /// Write a latch, compare-and-set. See [`Step::recorded`].
     Latch(Latch),
@@ -30,35 +30,35 @@ pub enum Step {
     ClearIntent {
         id: String,
         outcome: Outcome,
-        /// A pause before the next one, after an abort that may recur.
+        /// The delay before the next attempt, after an abort that may recur.
         backoff: Option<Backoff>,
     },
-    /// Write the recovery from a lost quorum down, compare-and-set.
+    /// Record a recovery from quorum loss, compare-and-set.
     WriteRecovery(Recovery),
-    /// Forget the recovery of that token, compare-and-set: it is called off.
+    /// Cancel the recovery with this token, compare-and-set.
     ClearRecovery {
         token: String,
         at: UnixMs,
     },
-    /// Write down what became of a request, compare-and-set.
+    /// Record the result of a request, compare-and-set.
     NoteRequest {
         annotation: &'static str,
         value: String,
         result: String,
         at: UnixMs,
     },
-    /// Take a request off the object, if it still says the same.
+    /// Remove a request's annotation, if it still has this value.
     DropRequest {
         annotation: &'static str,
         value: String,
     },
-    /// Apply one object other than the set of slots, by name.
+    /// Apply the named object. This never creates or scales the StatefulSet.
     EnsureObject {
         /// As named by [`Observed::objects_due`](crate::observed::Observed::objects_due).
         name: String,
     },
-    /// Carry out one step for the certificates that the operator keeps: a write to a Secret, under
-    /// the version that this pass saw. Never `Wait` or `Rest`.
+    /// Apply one step for the operator-managed certificates. It writes a Secret, conditional on the
+    /// version that this pass read. The step is never `Wait` or `Rest`.
     Certify {
         of: Use,
         step: certificates::Step,
@@ -70,54 +70,54 @@ pub enum Step {
         stamp: Stamp,
         adopt: Option<VolumeUid>,
     },
-    /// Delete the slot's volume of that UID. While something runs on it, it is only marked
-    /// (`deleting`) and goes when that has ended. Absent, or another UID: nothing is done.
+    /// Delete the slot's volume with this UID. A volume in use is only marked (`deleting`) until
+    /// its pod stops. Does nothing if the volume is absent or has another UID.
     DeleteVolume {
         slot: Slot,
         uid: VolumeUid,
     },
-    /// Mark a volume as kept after its cluster.
+    /// Mark a volume as retained after the deletion of its cluster.
     ReleaseVolume {
         slot: Slot,
         uid: VolumeUid,
     },
-    /// Ask for another size of the slot's volume of that UID. Another UID, or a volume that was
-    /// changed since it was read, is a conflict.
+    /// Request a new size for the slot's volume with this UID. It is a conflict if the UID differs
+    /// or the volume has changed since it was read.
     ResizeVolume {
         slot: Slot,
         uid: VolumeUid,
         bytes: u64,
     },
-    /// Make the set have slots `0..count`, creating it if need be: start what is missing, stop
-    /// gracefully what is above. `was` is what the decision rests on: another value is a conflict.
+    /// Create or scale the StatefulSet to slots `0..count`. Missing slots start, and higher ones
+    /// stop gracefully. It is a conflict if the current count differs from `was`.
     SetSlots {
         count: u32,
         was: Option<u32>,
     },
-    /// Delete the set with everything that runs in it, gracefully. Volumes stay.
+    /// Gracefully delete the StatefulSet and its pods. The volumes are kept.
     DeleteSlots,
-    /// Delete the set and nothing else: what runs in it goes on without it, until
-    /// [`Step::SetSlots`] makes a set that takes it over.
+    /// Delete only the StatefulSet. Its pods keep running, and are adopted when [`Step::SetSlots`]
+    /// creates a new one.
     OrphanSlots,
-    /// End the life of that UID, gracefully. A platform whose set starts slots again by itself will
-    /// do so; on others the planner follows with [`Step::RestartSlot`].
+    /// Gracefully stop the pod or process with this UID. If the platform does not restart it
+    /// automatically, the planner follows with [`Step::RestartSlot`].
     StopSlot {
         slot: Slot,
         uid: SlotUid,
-        /// The voter that lives there and serves: right before the effect a member is asked whether
-        /// it may stop (`CanStop`), and if not, nothing is done.
+        /// The serving voter in the slot. If set, the platform calls `CanStop` for it just before
+        /// the effect, and does nothing if the call denies the stop.
         asking: Option<MemberId>,
     },
-    /// Start a slot whose life of that UID has ended.
+    /// Restart a slot whose process with this UID has exited.
     RestartSlot {
         slot: Slot,
         uid: SlotUid,
     },
-    /// Make the platform's role label say that role.
+    /// Set the role label of the slot's pod.
     LabelSlot {
         slot: Slot,
         uid: SlotUid,
-        /// The role to show; `None` takes the label off.
+        /// The new role. `None` removes the label.
         role: Option<Role>,
     },
     /// Send the unjoined node in a slot the restore request that this pass has read.
@@ -152,9 +152,9 @@ pub enum Step {
         slot: Slot,
         cluster_uuid: ClusterUuid,
         member: MemberId,
-        /// Slots of members it can ask.
+        /// The slots of the voters that it can contact.
         seeds: Vec<Slot>,
-        /// The removed ID whose kept directory is moved aside.
+        /// The removed member whose retained directory is moved aside.
         displaces: Option<MemberId>,
     },
     Promote {
@@ -171,9 +171,9 @@ pub enum Step {
         member: MemberId,
         expected: u64,
     },
-    /// Have a member make users and roles what this pass has compared them with.
+    /// Have a member apply the users and roles that this pass compared with the cluster.
     DeclareAuth {
-        /// What differed, for people.
+        /// The differences, for messages.
         changes: Vec<String>,
     },
 }
@@ -187,17 +187,17 @@ pub enum RestoreMode {
     Force,
 }
 
-/// A latch: a fact that is written once and that the world cannot tell again.
+/// A fact that is recorded once, because it cannot be observed again later.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Latch {
-    /// The identities of a cluster that is to be created.
+    /// The IDs of a cluster that is about to be created.
     Identity {
         cluster_uuid: ClusterUuid,
         /// The first member, in state `Pending`.
         bootstrap: BootstrapRecord,
     },
-    /// The cluster is taken over from its volumes: it exists already, and its members are to be
-    /// started before they can be asked.
+    /// The cluster is being adopted from its volumes. It already exists, but its members must be
+    /// started before they can be queried.
     Adopting { cluster_uuid: ClusterUuid },
     /// The bootstrap instruction is about to be sent to this volume and directory.
     Issued(BootstrapRecord),
@@ -207,10 +207,10 @@ pub enum Latch {
         /// The first member, in state `Done`.
         bootstrap: BootstrapRecord,
         cluster_id: ClusterId,
-        /// The epoch: 1, or what an adopted cluster says.
+        /// The epoch: 1, or the one that an adopted cluster reports.
         epoch: u64,
     },
-    /// A lost quorum was recovered: the epoch has begun, and what was in flight is forgotten.
+    /// A recovery has started the new epoch. Any operation in progress is dropped.
     Recovered { epoch: u64, at: UnixMs },
 }
 
@@ -221,10 +221,10 @@ pub enum Outcome {
     Aborted,
 }
 
-/// A step that failed, and is left alone until its next try.
+/// A step that failed and is postponed until its retry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failed {
-    /// The step with all that it names: one that names anything else is another.
+    /// The step, including its arguments. A step with other arguments is not postponed.
     pub step: Step,
     pub why: String,
     pub times: u32,
@@ -232,7 +232,7 @@ pub struct Failed {
 }
 
 impl Step {
-    /// The step's name, for metrics and events: bounded values.
+    /// Returns the step's name for metrics and events. The set of names is fixed.
     pub fn name(&self) -> &'static str {
         match self {
             Step::AddFinalizer => "add-finalizer",
@@ -298,7 +298,7 @@ impl Step {
             }
             Step::Latch(Latch::Recovered { epoch, at }) => {
                 next.epoch = *epoch;
-                // Whatever was in flight was of members that are gone.
+                // An operation in progress concerned members of the old epoch, so it is dropped.
                 if let Some(done) = next.recovery.take() {
                     let result = format!(
                         "Epoch {epoch} started from member {}. Writes that were acknowledged \
@@ -331,7 +331,7 @@ impl Step {
                 outcome: _,
                 backoff,
             } => {
-                // Another operation than the one that ended is never cleared.
+                // Clear only the operation with this ID, never a later one.
                 if next
                     .operation
                     .as_ref()

@@ -4,13 +4,13 @@ use super::{Decision, Facts, Step};
 use crate::ids::MemberId;
 use crate::record::{Operation, TransferAttempt};
 
-/// How long one attempt to move leadership may take before the removal goes on without it.
+/// How long a leadership transfer may take before the removal continues, in milliseconds.
 const TRANSFER_MS: i64 = 2_000;
-/// Where the transfer is required, from when on it is tried again in the same term.
+/// The delay before a required transfer is retried in the same term, in milliseconds.
 const TRANSFER_AGAIN_MS: i64 = 10_000;
 
-/// Leadership leaves a member that is to go: one attempt per term, best effort, except that going
-/// from two to one needs it (H24, H25). The attempt is written down before it is made.
+/// Transfers leadership away from a departing member, with one best-effort attempt per term. Going
+/// from two voters to one requires the transfer (H24, H25). Each attempt is recorded first.
 pub(super) fn hand_over(
     facts: &Facts,
     from: MemberId,

@@ -14,14 +14,14 @@ use crate::record::{Operation, OperationKind, Restart, TransferAttempt, Update};
 
 /// How long one attempt to move leadership may take.
 const TRANSFER_MS: i64 = 5_000;
-/// After so many failed attempts the leader is stopped like anybody else; it hands over by itself.
+/// After this many failed transfers, the leader is stopped anyway. It hands over during shutdown.
 const TRANSFERS_MAX: u32 = 3;
 
-/// Outdated lives that do not serve, the dead first.
+/// Restarts an outdated pod that is not serving, starting with those that cannot run.
 ///
-/// One that runs may only lack a quorum. It makes way for the newest template once that has proved
-/// to run elsewhere: a bad one would take the last members with it. It also waits while another
-/// member restarts, because the quorum can return at any moment.
+/// A pod that runs may only lack a quorum. It is not restarted while the latest template fails to
+/// run elsewhere, because a bad template would take down the last members. It also waits while
+/// another member restarts, because the quorum can return at any moment.
 pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let Some(slots) = facts.observed.slots.known() else {
         return Decision::Pass;
@@ -79,11 +79,11 @@ fn unproven_template(facts: &Facts, slot: Slot, runs: &InstanceView) -> super::N
     note(Reason::UpdateStalled, message)
 }
 
-/// The rank of what is dead: nothing is lost by stopping it.
+/// The rank of a crash-looping or pending pod. Stopping it costs no availability.
 const DEAD: u8 = 0;
 
-/// The dead, then the starting, then the unready. `None`: it is on its way out, or the platform
-/// restarts it without us.
+/// Returns the restart order: crash-looping or pending, then starting, then running but not ready.
+/// Returns `None` for an instance that is already stopping or has exited.
 fn rank(state: &LifeState) -> Option<u8> {
     match state {
         LifeState::CrashLooping { .. } | LifeState::Pending(_) => Some(DEAD),
@@ -93,8 +93,8 @@ fn rank(state: &LifeState) -> Option<u8> {
     }
 }
 
-/// The platform finds it ready, or the leader finds it healthy: either is enough not to touch it,
-/// because the leader has heard of nobody right after an election.
+/// Returns whether the pod is ready or its member is healthy. Either is enough to leave it running,
+/// because a new leader has not heard from any member right after an election.
 fn serves(facts: &Facts, slot: Slot, life: &InstanceView) -> bool {
     let healthy = facts
         .member_in(slot)
@@ -102,7 +102,7 @@ fn serves(facts: &Facts, slot: Slot, life: &InstanceView) -> bool {
     life.ready || healthy
 }
 
-/// Both find it so, and have for as long as the spec asks.
+/// Returns whether the member is healthy and its pod has been ready for `minReadySeconds`.
 pub(super) fn is_settled(facts: &Facts, id: MemberId, life: &InstanceView) -> bool {
     let since = life.ready_since.unwrap_or(facts.observed.now);
     let long_enough =
@@ -110,7 +110,7 @@ pub(super) fn is_settled(facts: &Facts, id: MemberId, life: &InstanceView) -> bo
     facts.healthy.contains(&id) && life.ready && long_enough
 }
 
-/// The voters, by slot, with what runs there.
+/// Returns the voters in slot order, each with its pod.
 fn voters<'a>(facts: &'a Facts) -> Vec<(Slot, MemberId, Option<&'a InstanceView>)> {
     let members = facts
         .membership
@@ -128,7 +128,7 @@ fn revision<'a>(facts: &Facts<'a>) -> Option<&'a String> {
     facts.observed.slots.known()?.revision.as_ref()
 }
 
-/// Begins, when a pod has an older template.
+/// Starts an update if a voter's pod has an outdated template.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
     let (true, Some(revision)) = (free && !facts.desired.manual_update, revision(facts)) else {
@@ -166,8 +166,8 @@ pub(super) fn resume(
     let Some(membership) = facts.membership else {
         return Decision::Wait(unread(facts));
     };
-    // The intent holds no state of the membership: what a member needs goes first, and the update
-    // begins again by itself.
+    // The intent holds no membership state, so aborting is safe. A replacement has priority, and
+    // the update restarts automatically.
     if facts.desired.manual_update || replace::is_due(facts) {
         return end(operation, Outcome::Aborted);
     }
@@ -205,7 +205,7 @@ pub(super) fn resume(
         }
     }
     let due = voters.iter().filter(|(_, _, life)| due(life));
-    // Followers from the top, the leader last.
+    // Update followers from the highest slot down, and the leader last.
     let next = due.max_by_key(|(slot, id, _)| (membership.leader != Some(*id), *slot));
     let Some((slot, id, Some(life))) = next else {
         return end(operation, Outcome::Done);
@@ -218,8 +218,8 @@ pub(super) fn resume(
     stop(facts, (operation, update), (*slot, *id, life), verdicts)
 }
 
-/// A voter that the spec no longer wants, and that is lost or overdue. Nothing would replace it,
-/// and scaling down, which removes it, waits for the update.
+/// Returns whether the slot's voter is surplus, and is lost or overdue. It would not be replaced,
+/// and the scale-down that removes it waits for the update.
 fn is_given_up(facts: &Facts, update: &Update, slot: Slot) -> bool {
     let is_lost = || replace::evidence(facts).iter().any(|it| it.slot == slot);
     slot.0 >= facts.desired.replicas && (is_late(facts, update) || is_lost())
@@ -230,7 +230,7 @@ fn is_late(facts: &Facts, update: &Update) -> bool {
     at.is_some_and(|at| facts.observed.now >= at.deadline)
 }
 
-/// The gate, then the record of what is stopped, then the stop.
+/// Checks the gate, records which pod is being restarted, and then stops it.
 fn stop(
     facts: &Facts,
     (operation, update): (&Operation, &Update),
@@ -258,7 +258,7 @@ fn stop(
             },
         );
     }
-    // With one or two voters the node can only say no: the spec accepts the pause in service.
+    // With one or two voters, `CanStop` always fails. Such a spec accepts the interruption.
     let asking = (facts.voters.len() > 2).then_some(id);
     Decision::Act(Step::StopSlot {
         slot,
@@ -267,8 +267,8 @@ fn stop(
     })
 }
 
-/// Moves leadership to a member that is up to date; `None` when there is none, or it was tried
-/// often enough. The attempt is written down before it is made.
+/// Transfers leadership to an updated member, and records each attempt first. Returns `None` if
+/// there is no such member or the attempts are exhausted.
 fn transfer(
     facts: &Facts,
     operation: &Operation,
@@ -300,7 +300,7 @@ fn transfer(
     }
 }
 
-/// Nothing else is stopped while a restarted member does not serve.
+/// Returns the note for an update that is blocked until a restarted member serves.
 fn waiting_for(
     facts: &Facts,
     update: &Update,

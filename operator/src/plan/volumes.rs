@@ -11,9 +11,9 @@ use crate::ids::{ClusterUuid, Slot, VolumeUid};
 use crate::observed::{InstanceView, LifeState, NodeState, Pending, Stamp, VolumeView};
 use crate::record::Newcomer;
 
-/// Whether the slot's volume is the newcomer's, or the step towards that.
+/// Returns `Pass` if the slot has the new member's volume, or else the next step toward that.
 ///
-/// `condemned` is the volume that the intent says is lost.
+/// `condemned` is the volume that the intent records as lost.
 pub(super) fn fresh(
     facts: &Facts,
     cluster: ClusterUuid,
@@ -48,7 +48,7 @@ pub(super) fn fresh(
     }
 }
 
-/// A volume that goes as soon as nothing runs on it.
+/// Stops the pod that uses a volume that is being deleted, so that the deletion can complete.
 fn release(facts: &Facts, slot: Slot, volume: &VolumeView, reason: Reason) -> Decision {
     match facts.life(slot) {
         Some(life)
@@ -65,7 +65,7 @@ fn release(facts: &Facts, slot: Slot, volume: &VolumeView, reason: Reason) -> De
     }
 }
 
-/// The right volume is there; a life that began without it must begin again.
+/// Restarts a pod that was started without the slot's current volume.
 fn mounted(facts: &Facts, slot: Slot, volume: &VolumeView) -> Decision {
     let Some(life) = facts.life(slot) else {
         return Decision::Pass;
@@ -92,7 +92,7 @@ fn restart(slot: Slot, life: &InstanceView) -> Step {
     }
 }
 
-/// Another volume than the newcomer's is in the slot.
+/// Deletes, adopts or reports a volume in the slot that is not the new member's.
 fn displace(
     facts: &Facts,
     wanted: Stamp,
@@ -132,7 +132,7 @@ fn displace(
     Decision::Act(Step::DeleteVolume { slot, uid })
 }
 
-/// A volume without a stamp is in the newcomer's slot.
+/// Deletes, adopts or reports an unstamped volume in the new member's slot.
 fn claim_unstamped(
     facts: &Facts,
     wanted: Stamp,
@@ -153,7 +153,7 @@ fn claim_unstamped(
                 adopt: Some(uid),
             });
         }
-        // Ours, and of a former member: it has only lost its stamp.
+        // The volume belongs to a former member of this cluster, and has only lost its stamp.
         Some(
             NodeState::Joined {
                 cluster_uuid,
@@ -166,7 +166,7 @@ fn claim_unstamped(
         ) if *cluster_uuid == wanted.cluster_uuid && facts.member(*member).is_none() => {
             return Decision::Act(Step::DeleteVolume { slot, uid });
         }
-        // Only a node can tell whether it is empty, and none runs here yet.
+        // Only a node can report whether the volume is empty, so start one.
         _ => {
             if let Some(step) = raise_to(facts, slot) {
                 return Decision::Act(step);
