@@ -19,18 +19,18 @@ pub const CLUSTER: &str = "orders";
 /// Its namespace.
 pub const NAMESPACE: &str = "data";
 
-/// What goes wrong with the writing call of a certain number.
+/// A fault that is injected into one write request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// The operator dies before it, or the server is away: nothing is done.
+    /// The write has no effect, as if the operator crashed first or the server was down.
     Before,
-    /// The operator dies after it, or the answer is lost.
+    /// The write takes effect, but the operator crashes or the response is lost.
     After,
-    /// 409.
+    /// The write is rejected with 409.
     Conflict,
-    /// 429.
+    /// The write is rejected with 429.
     TooMany,
-    /// 503, and it was done all the same.
+    /// The write takes effect, but returns 503.
     DoneAnd503,
 }
 
@@ -53,16 +53,16 @@ pub struct Store {
     pub objects: Objects,
     /// Older states, the newest last.
     history: Vec<Objects>,
-    /// Older states are not kept, and so no read is stale.
+    /// If set, earlier states are not kept, so reads are never stale.
     pub keeps_no_history: bool,
-    /// Reads are served from the state so many writes ago.
+    /// The number of writes by which reads lag behind the current state.
     pub lag: usize,
     /// Grows with every change of an object.
     pub version: u64,
     uids: u64,
-    /// Writing calls of the operator so far.
+    /// The number of write requests that the operator has sent.
     pub writes: usize,
-    /// What happens to the writing call of that number.
+    /// The index of a write request, and the fault to inject into it.
     pub fault: Option<(usize, Fault)>,
     /// Reads of this resource fail.
     pub blind: Option<&'static str>,
@@ -72,9 +72,9 @@ pub struct Store {
     pub calls: BTreeSet<(String, String)>,
     /// The time of day, in seconds.
     pub clock: i64,
-    /// Somebody else edits as well: a size may be too small for a moment.
+    /// Set if the test also edits objects, so that a size may briefly be too small.
     pub edited: bool,
-    /// The garbage collector has not come round yet to objects that are deleted alone.
+    /// If set, the garbage collector delays the orphan deletion of a `KvCluster`.
     pub collector_waits: bool,
     /// A quota forbids pods.
     pub no_pods: bool,
@@ -82,7 +82,7 @@ pub struct Store {
     pub full: bool,
 }
 
-/// The server, shared.
+/// A shared handle to the simulated API server.
 #[derive(Clone, Default)]
 pub struct Api(Arc<Mutex<Store>>);
 
@@ -92,7 +92,7 @@ fn refuse<T>(code: u16, reason: &str) -> Result<T, (u16, String)> {
     Err((code, reason.to_owned()))
 }
 
-/// A path taken apart.
+/// A parsed request path.
 struct Target {
     collection: String,
     resource: String,
@@ -252,7 +252,7 @@ impl Store {
             "metadata": {"resourceVersion": version}}))
     }
 
-    /// Puts an object in, with what the server adds to it.
+    /// Creates an object, with the metadata and defaults that the API server adds.
     fn create(&mut self, to: &Target, mut object: Value) -> Answer {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let path = format!("{}/{name}", to.collection);
@@ -307,7 +307,7 @@ impl Store {
         }
     }
 
-    /// The live object, if what the change says of uid and version fits it.
+    /// Returns the live object if it matches the UID and resource version in `change`.
     fn fitting(&self, to: &Target, change: &Value) -> Answer {
         let Some(live) = self.objects.get(&path(to)) else {
             return refuse(404, "NotFound");
@@ -370,7 +370,7 @@ impl Store {
         self.get_new(to)
     }
 
-    /// What the API server asks of a claim that changes its size.
+    /// Applies the API server's checks to a change of a PVC's size.
     fn resizable(&self, before: &Value, after: &Value) -> Result<(), (u16, String)> {
         let size = |claim: &Value| bytes(&claim["spec"]["resources"]["requests"]["storage"]);
         let (old, new) = (size(before), size(after));
@@ -431,14 +431,14 @@ impl Store {
         }
         let mut live = live.clone();
         if body["propagationPolicy"] == "Orphan" {
-            // The garbage collector lets go of what it owns, then takes this off.
+            // The garbage collector orphans the dependents, and then removes this finalizer.
             live["metadata"]["finalizers"] = json!(["orphan"]);
         }
         self.mark_deleted(&path(to), &live);
         Ok(live)
     }
 
-    /// Begins the deletion of an object; pods and claims go when nothing holds them any more.
+    /// Starts deleting an object. Pods and PVCs remain until nothing uses them.
     pub fn mark_deleted(&mut self, path: &str, live: &Value) {
         let mut next = live.clone();
         if next["metadata"]["deletionTimestamp"].is_null() {
@@ -476,7 +476,7 @@ impl Store {
     }
 }
 
-/// Where objects of a resource in the namespace are.
+/// Returns the URL path of a resource's collection in [`NAMESPACE`].
 pub fn collection(resource: &str) -> String {
     let group = match resource {
         "statefulsets" => "/apis/apps/v1",
@@ -487,7 +487,7 @@ pub fn collection(resource: &str) -> String {
     format!("{group}/namespaces/{NAMESPACE}/{resource}")
 }
 
-/// Creates an object as somebody else than the operator.
+/// Creates an object as a client other than the operator, so no fault is injected.
 pub fn make(store: &mut Store, resource: &str, object: Value) {
     let to = target(&format!("{}/x", collection(resource)));
     store.create(&to, object).expect("the object is new");
@@ -505,7 +505,7 @@ pub fn create_cluster(store: &mut Store, spec: &Value) {
     make(store, "kvclusters", object);
 }
 
-/// A size in bytes.
+/// Parses a quantity into bytes. A missing quantity is 0.
 pub fn bytes(quantity: &Value) -> u64 {
     let text = quantity.as_str().unwrap_or("0");
     crate::quantity::bytes(text).expect("a size")

@@ -18,8 +18,8 @@ pub fn run(store: &mut Store) {
     resize(store);
 }
 
-/// The file that the pod's arguments name, by way of mount, volume and ConfigMap; `None` when that
-/// is not there.
+/// Returns the content of the pod's settings file, found through its mount, volume and ConfigMap.
+/// Returns `None` if any of them is missing.
 pub fn settings_of(store: &Store, pod: &Value) -> Option<String> {
     let container = &pod["spec"]["containers"][0];
     let args = container["args"].as_array()?.iter();
@@ -41,7 +41,7 @@ pub fn slot_of(pod: &str) -> u8 {
     slot.parse().expect("a slot")
 }
 
-/// Pods of sets that are gone, claims that nobody uses any more, objects whose owner is gone.
+/// Deletes objects whose owners no longer exist, and terminating PVCs that are no longer mounted.
 fn collect(store: &mut Store) {
     let uid = |object: &Value| object["uid"].as_str().unwrap_or_default().to_owned();
     let objects = store.objects.values();
@@ -80,7 +80,7 @@ fn is_mounted(store: &Store, claim: &str) -> bool {
     pod.is_some_and(|pod| !pod["status"]["podIP"].is_null())
 }
 
-/// Sets that are deleted and leave their pods alone.
+/// Completes the orphan deletion of StatefulSets, which keeps their pods.
 fn let_go(store: &mut Store) {
     for (name, set) in store.all("statefulsets") {
         if set["metadata"]["finalizers"] != json!(["orphan"]) {
@@ -96,7 +96,7 @@ fn let_go(store: &mut Store) {
     }
 }
 
-/// A cluster that is deleted and leaves everything alone.
+/// Completes the orphan deletion of the `KvCluster`, which keeps its dependents.
 fn let_go_of_cluster(store: &mut Store) {
     let path = format!("{}/{CLUSTER}", collection("kvclusters"));
     let Some(mut cluster) = store.objects.get(&path).cloned() else {
@@ -121,7 +121,7 @@ fn let_go_of_cluster(store: &mut Store) {
     store.put(&path, cluster);
 }
 
-/// The provisioner: a bound claim has a capacity, which follows what it asks for.
+/// Simulates the provisioner, which binds PVCs and grows their capacity to the requested size.
 fn resize(store: &mut Store) {
     for (name, mut claim) in store.all("persistentvolumeclaims") {
         let used = is_mounted(store, &name);
@@ -143,7 +143,7 @@ fn resize(store: &mut Store) {
     }
 }
 
-/// A quota forbids a pod, and the StatefulSet controller says so.
+/// Emits the StatefulSet controller's event for a pod that a quota forbids.
 fn forbid(store: &mut Store, set: &str, pod: &str) {
     let message = format!(
         "create Pod {pod} in StatefulSet {set} failed error: pods \"{pod}\" is forbidden: exceeded \
@@ -182,7 +182,7 @@ fn reconcile_sets(store: &mut Store) {
         }
         let owner = json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": name,
             "uid": set["metadata"]["uid"], "controller": true}]);
-        // Pods that its selector does not find any more are let go, and taken back when it does.
+        // Release the pods that the selector no longer matches, and adopt those that it matches.
         let selector = set["spec"]["selector"]["matchLabels"].as_object().cloned();
         for (pod, mut live) in store.all("pods") {
             let labels = &live["metadata"]["labels"];
@@ -209,7 +209,7 @@ fn reconcile_sets(store: &mut Store) {
                 continue;
             }
             if live.is_none() {
-                // Without a stamp: only the operator knows whose it is.
+                // The PVC has no stamp, because only the operator knows its owner.
                 let mut body = set["spec"]["volumeClaimTemplates"][0].clone();
                 body["metadata"]["name"] = json!(claim);
                 make(store, "persistentvolumeclaims", body);

@@ -14,15 +14,15 @@ use crate::reconcile::{Memory, reconcile};
 use crate::validate::SettingsCheck;
 use api::{Api, CLUSTER, NAMESPACE};
 
-/// What one process of the operator holds for the cluster.
+/// The state that one operator process keeps for the cluster.
 pub struct Operator {
     platform: Kubernetes,
     memory: Memory,
 }
 
-/// What a pass came to.
+/// The result of one pass.
 pub struct Pass {
-    /// The step that it planned: its name, and all of it.
+    /// The name and the debug representation of the planned step, if there is one.
     pub step: Option<(&'static str, String)>,
     /// The error from the step or from the pass itself, or `None` if nothing failed.
     pub failure: Option<String>,
@@ -31,7 +31,7 @@ pub struct Pass {
 }
 
 impl Operator {
-    /// Needs a Tokio runtime, on which the client keeps its queue of calls.
+    /// Creates an operator. Requires a Tokio runtime, which runs the client's request queue.
     pub fn new(api: &Api, settings: SettingsCheck) -> Operator {
         Operator {
             platform: Kubernetes::new(api.client(), NAMESPACE, CLUSTER, None, settings),
@@ -39,7 +39,7 @@ impl Operator {
         }
     }
 
-    /// Boxed, so that the caller does not compile the whole pass again.
+    /// Runs one pass. The future is boxed, so that the calling crate does not compile it again.
     pub fn pass(&mut self) -> Pin<Box<dyn Future<Output = Pass> + '_>> {
         Box::pin(async {
             match reconcile(&mut self.platform, &mut self.memory).await {
