@@ -14,10 +14,10 @@ use crate::ids::{MemberId, Slot, UnixMs};
 use crate::observed::{InstanceView, LifeState, NodeState, Observed, Pending, Role, Seen};
 use crate::plan::{Facts, Note, quorum};
 
-/// A pod that waits for its volume or its node this long has no trouble yet: every one does.
+/// How long a pod may be pending before it is reported, in milliseconds. Every pod starts pending.
 const PATIENCE_MS: i64 = 30_000;
 
-/// One condition before it gets its times.
+/// A condition without its transition time and observed generation.
 pub(super) struct Finding {
     pub type_: Type,
     pub status: Truth,
@@ -68,7 +68,7 @@ const TYPES: [Type; 7] = [
     Type::TlsReady,
 ];
 
-/// The conditions of a resource that was never valid: it waits for another spec.
+/// Returns the conditions of a resource whose spec was never valid.
 pub(super) fn render_invalid(
     observed: &Observed,
     invalid: &str,
@@ -190,7 +190,7 @@ pub(super) fn quorum_message(facts: &Facts) -> String {
     }
 }
 
-/// A member and where it lives.
+/// Formats a member's ID with its pod.
 fn place(facts: &Facts, id: MemberId) -> String {
     let slot = facts.member(id).and_then(|member| member.slot);
     match slot.map(|slot| (slot, facts.life(slot))) {
@@ -200,7 +200,7 @@ fn place(facts: &Facts, id: MemberId) -> String {
     }
 }
 
-/// A sentence, and the first trouble that the platform itself reports.
+/// Appends the first pod problem that the platform reports to `sentence`.
 pub(super) fn with_trouble(sentence: &str, inputs: &Inputs) -> String {
     match life_in_trouble(inputs) {
         Some((_, trouble)) => format!("{sentence} {trouble}"),
@@ -208,7 +208,7 @@ pub(super) fn with_trouble(sentence: &str, inputs: &Inputs) -> String {
     }
 }
 
-/// What speaks for a lost quorum: the leader's count, or the evidence of each voter.
+/// Explains a lost quorum with each voter's state, or else with the count of healthy voters.
 pub(super) fn lost_quorum_message(facts: &Facts, inputs: &Inputs) -> String {
     evidence::lost_quorum(facts, inputs).unwrap_or_else(|| quorum_message(facts))
 }
@@ -241,7 +241,7 @@ fn quorum_healthy(facts: &Facts, inputs: &Inputs) -> Finding {
     }
 }
 
-/// The first pod that the platform itself says is in trouble, in its own words.
+/// Returns the reason and the platform's message for the first pod with a problem.
 pub(super) fn life_in_trouble(inputs: &Inputs) -> Option<(Reason, String)> {
     let slots = inputs.observed.slots.known()?;
     let now = inputs.observed.now;
@@ -265,7 +265,7 @@ pub(super) fn life_in_trouble(inputs: &Inputs) -> Option<(Reason, String)> {
     troubled.or_else(refused)
 }
 
-/// A pod whose member is running has trouble only if another of its containers is not.
+/// Returns whether a sidecar is failing, which is the only problem a running member's pod can have.
 fn has_failing_sidecar(life: &InstanceView) -> bool {
     life.state == LifeState::Running && life.trouble.is_some() && !life.ready
 }
@@ -282,8 +282,8 @@ fn without_endpoints(inputs: &Inputs) -> Option<String> {
     lives.values().all(|life| !life.ready).then_some(message)
 }
 
-/// Pods wait for a volume and a node when they begin; an image that cannot be fetched is trouble at
-/// once.
+/// Returns whether a pending pod is still within its normal wait for a volume and a node. An image
+/// pull failure is reported immediately.
 fn is_young(life: &InstanceView, now: UnixMs) -> bool {
     let is_usual = life.state != LifeState::Pending(Pending::Image);
     is_usual
@@ -292,7 +292,7 @@ fn is_young(life: &InstanceView, now: UnixMs) -> bool {
             .is_some_and(|began| now < began.plus(PATIENCE_MS))
 }
 
-/// What members negotiate, and not what was asked for (H47).
+/// Derives `TLSReady` from the certificates that members actually use, not from the spec (H47).
 pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
     let type_ = Type::TlsReady;
     let desired = inputs.desired;
@@ -316,7 +316,7 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
     let verdicts = uses
         .iter()
         .filter_map(|(of, view)| view.verdict(*of, now_s));
-    // What is wrong comes before what is awaited.
+    // Report failures before waits.
     let worst = verdicts.min_by_key(|(status, _, _)| *status != Truth::False);
     if let Some((status, reason, message)) = worst {
         return finding(type_, status, reason, message);
@@ -330,7 +330,7 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
         (true, false) => "Peer and admin ports are encrypted, client ports are not",
         (false, _) => "Client ports are encrypted, peer and admin ports are not",
     };
-    // A request that was mistyped would otherwise be waited for in vain.
+    // Report a mistyped rotation request, or the user would wait for it in vain.
     let mistyped = desired
         .warnings
         .iter()
@@ -339,7 +339,7 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
     finding(type_, Truth::True, Reason::Ready, format!("{ports}.{more}"))
 }
 
-/// The first refusal that concerns volumes.
+/// The refusals that concern volumes.
 const REFUSED: [Reason; 6] = [
     Reason::StorageClassBlocked,
     Reason::StaleVolume,
@@ -358,7 +358,7 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
             return finding(type_, Truth::Unknown, Reason::Unreachable, message);
         }
     };
-    // Said first and until the last moment: what is on them goes with their pods (H62).
+    // Report terminating volumes first, because their data is lost when their pods stop (H62).
     let going = volumes
         .iter()
         .filter(|(slot, volume)| volume.deleting && homes(facts).any(|(home, _)| home == **slot));
@@ -422,7 +422,7 @@ fn homes<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a {
     current.chain(last.filter(|_| facts.membership.is_none()))
 }
 
-/// A member whose volume is not there, or not its own, or not provided yet.
+/// Describes the first member whose volume is missing, empty, foreign or not yet provisioned.
 fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
     let homes = homes(facts).map(|(slot, id)| (slot, Some(id)));
     let newcomer = inputs.record.operation.as_ref();

@@ -15,11 +15,11 @@ use crate::observed::LifeState;
 use crate::plan::{Facts, Reason, has_lost_its_data, quorum, what_is_known};
 use crate::record::OperationKind;
 
-/// Most characters that are said of one voter.
+/// The maximum length of one voter's description, in characters.
 const WORDS_MAX: usize = 220;
 
-/// Why a quorum cannot be there, voter by voter; `None` when there is one, or when that is not
-/// known.
+/// Explains, voter by voter, why there cannot be a quorum. Returns `None` if there is a quorum, or
+/// if its loss is not certain.
 pub(super) fn lost_quorum(facts: &Facts, inputs: &Inputs) -> Option<String> {
     let operation = inputs.record.operation.as_ref();
     let asleep = operation.is_some_and(|operation| {
@@ -38,7 +38,7 @@ pub(super) fn lost_quorum(facts: &Facts, inputs: &Inputs) -> Option<String> {
     if voters.is_empty() || left >= needed {
         return None;
     }
-    // Short enough that what to do, at the end, is never cut off.
+    // Truncate the descriptions, so that the remedy at the end is never cut off.
     let words: Vec<String> = found
         .into_iter()
         .map(|(_, words)| words.chars().take(WORDS_MAX).collect())
@@ -56,7 +56,7 @@ pub(super) fn needs_user(facts: &Facts, inputs: &Inputs) -> bool {
     let voters = || inputs.record.last_voters().map(|(slot, _)| slot);
     let able =
         voters().filter(|slot| !has_lost_its_data(facts, *slot) && !is_out_of_memory(facts, *slot));
-    // A recovery or a wait for `minOutage` is what the user has already done about it.
+    // During a recovery or the wait for `minOutage`, the user has already acted.
     let recovers =
         inputs.record.recovery.is_some() || noted(inputs, &[Reason::Recovering]).is_some();
     !recovers && able.count() < quorum(voters().count()) && lost_quorum(facts, inputs).is_some()
@@ -98,7 +98,7 @@ fn remedy(facts: &Facts, inputs: &Inputs, voters: &[(Slot, MemberId)]) -> String
     )
 }
 
-/// The request for a recovery, ready to be copied.
+/// Returns the command or manifest line that requests a recovery.
 fn request(inputs: &Inputs) -> String {
     let epoch = inputs.record.epoch;
     let request = format!("{ANNOTATION_RECOVER_QUORUM}=from=auto,epoch={epoch}");

@@ -32,7 +32,7 @@ pub(super) fn rows(
     slots.extend(members.filter_map(|member| member.slot));
     let known = facts.membership.is_some();
     if !known {
-        // Who lives where is kept while nobody can be asked; how they fare is not.
+        // While no member responds, keep the last known members, but not their health.
         slots.extend(previous.members.iter().map(|row| row.ordinal));
     }
     slots
@@ -52,7 +52,8 @@ fn row(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus, slot: Slot) -
         pod: life.map_or_else(|| facts.pod(slot), |life| life.label.clone()),
         role: "None".to_owned(),
         state: state(facts, slot).to_owned(),
-        // The platform's own check, which needs none of us to reach the member.
+        // Use the platform's readiness, which is known even if the operator cannot reach the
+        // member.
         ready: life.is_some_and(|life| life.ready),
         version: node.map(|node| node.version.clone()),
         endpoint: life.and_then(|life| life.endpoint.clone()),
@@ -88,7 +89,7 @@ fn row(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus, slot: Slot) -
         .filter(|stamp| stamp.member == id)
         .map(|stamp| stamp.incarnation);
     row.incarnation = stamped.or_else(|| last.and_then(|last| last.incarnation));
-    // Rounded up: while a cluster works, the exact figures are never the same twice.
+    // Round up, because the exact values change constantly under load.
     let lag = if member.caught_up {
         0
     } else {
@@ -99,7 +100,7 @@ fn row(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus, slot: Slot) -
     row
 }
 
-/// How a slot fares, in one word.
+/// Returns the one-word state of a slot.
 fn state(facts: &Facts, slot: Slot) -> &'static str {
     let Some(life) = facts.life(slot) else {
         return "Absent";

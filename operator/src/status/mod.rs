@@ -51,7 +51,7 @@ impl KvClusterStatus {
     }
 }
 
-/// Fields that change with every write of a client are refreshed at most this often (H55).
+/// The minimum refresh interval of fields that change with every write, in milliseconds (H55).
 const REFRESH_MS: i64 = 60_000;
 
 fn is_fresh(inputs: &Inputs, updated: Option<UnixMs>) -> bool {
@@ -59,16 +59,16 @@ fn is_fresh(inputs: &Inputs, updated: Option<UnixMs>) -> bool {
 }
 
 pub struct Inputs<'a> {
-    /// The resource, with the spec in force and its stored status.
+    /// The resource, with the last valid spec and its stored status.
     pub resource: &'a KvCluster,
-    /// What was asked for: the last valid spec.
+    /// The desired state of the last valid spec.
     pub desired: &'a Desired,
     pub observed: &'a Observed,
     pub record: &'a Record,
     pub plan: &'a Plan,
     /// The steps that had failed before.
     pub failed: &'a [Failed],
-    /// Why the newest spec is not the one in force.
+    /// Why the latest spec is invalid, if it is.
     pub invalid: Option<&'a str>,
     pub failure: Option<&'a str>,
 }
@@ -105,7 +105,7 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
         status.updated_replicas = i32::try_from(updated).ok();
         let sizes = membership.members.values();
         let largest = sizes.map(|member| member.db_size_bytes).max().unwrap_or(0);
-        // Whole mebibytes: a byte more is no news.
+        // Round up to mebibytes, so that small changes cause no status write.
         status.db_size = Some(show_bytes(largest.div_ceil(1 << 20) << 20));
     }
     status.ready = Some(format!(
@@ -131,7 +131,7 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
     status
 }
 
-/// The member runs the wanted version with the newest template.
+/// Returns whether the member runs the desired version with the latest template.
 fn is_updated(inputs: &Inputs, row: &MemberStatus) -> bool {
     let slots = inputs.observed.slots.known();
     let mut lives = slots.into_iter().flat_map(|slots| slots.lives.values());
@@ -139,7 +139,7 @@ fn is_updated(inputs: &Inputs, row: &MemberStatus) -> bool {
     row.version.as_ref() == Some(&inputs.desired.version) && !is_old
 }
 
-/// The status of a resource that was never valid: it says so, and keeps everything else.
+/// Returns the status of a resource whose spec was never valid. Unrelated fields are kept.
 pub fn render_invalid(resource: &KvCluster, observed: &Observed, invalid: &str) -> KvClusterStatus {
     let previous = resource.status.clone().unwrap_or_default();
     let mut status = previous.clone();
@@ -154,7 +154,7 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
     let last = previous.quorum.clone().unwrap_or_default();
     let count = |number: usize| i32::try_from(number).ok();
     let state = quorum_state(facts, inputs);
-    // How long a quorum has been missing does not begin again with what is known of why.
+    // A change between `False` and `Unknown` does not reset the start of the outage.
     let since = if (last.state == Truth::True) == (state == Truth::True) {
         last.since
     } else {
@@ -162,7 +162,7 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
     };
     let since = since.or(Some(inputs.observed.now));
     let Some(membership) = facts.membership else {
-        // The highest config index seen is kept: it unmasks stale answers later (H16).
+        // Keep the highest config index seen, in order to detect stale responses later (H16).
         return QuorumStatus {
             state: state.name().to_owned(),
             since,
@@ -227,8 +227,8 @@ fn storage(inputs: &Inputs) -> StorageStatus {
     }
 }
 
-/// What members use, and until when. Without peers in it, members talk in the clear: that is a
-/// latch.
+/// Returns the certificates in use and their expiry. A missing `peer` entry records that peer TLS
+/// is off, which cannot be changed later.
 fn certificates(uses: &BTreeMap<Use, UseView>) -> CertificatesStatus {
     let row = |of: Use| {
         let view = uses.get(&of)?;
@@ -250,7 +250,7 @@ fn certificates(uses: &BTreeMap<Use, UseView>) -> CertificatesStatus {
     }
 }
 
-/// One word for people; nothing is decided by it.
+/// Returns the one-word phase for display. No decision depends on it.
 fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
     let asleep = conditions::noted(inputs, &[Reason::Hibernated]).is_some();
     let exists = inputs.record.is_bootstrapped();

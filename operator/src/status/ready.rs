@@ -18,7 +18,7 @@ use crate::record::OperationKind;
 /// A reason and a sentence.
 type Said = (Reason, String);
 
-/// `True` when every member that the spec asks for is ready, and nothing is left to be done.
+/// Derives `Ready`, which is `True` when all desired members are ready and no work remains.
 pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
     let type_ = Type::Ready;
     // The spec asks for this state, so `kubectl wait` must not block until a wake or promotion.
@@ -67,7 +67,7 @@ pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
     }
 }
 
-/// The worst that keeps the cluster from being ready.
+/// Returns the most severe problem that keeps the cluster from being ready.
 fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     if let Some(said) = refusal(facts, inputs) {
         return Some(said);
@@ -114,7 +114,7 @@ fn restoring(facts: &Facts, inputs: &Inputs) -> Said {
     (Reason::Restoring, message)
 }
 
-/// Members that are wanted and not there, or there and not ready.
+/// Describes a replacement in progress, a wrong number of voters, or a voter that is not ready.
 fn missing(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     let (voters, wanted) = (facts.voters.len(), inputs.desired.replicas);
     let counted = format!("The cluster has {voters} voters, and the spec requests {wanted}.");
@@ -162,7 +162,7 @@ pub(super) fn unready_voter(facts: &Facts, inputs: &Inputs) -> Option<String> {
     })
 }
 
-/// What is still being done although every member is ready.
+/// Describes the work that remains although every member is ready.
 fn unfinished(inputs: &Inputs) -> Option<Said> {
     if let Some(operation) = &inputs.record.operation {
         let words = inputs.plan.notes.first().map(|note| note.message.clone());
@@ -198,7 +198,7 @@ pub(super) fn outdated_member(inputs: &Inputs) -> Option<String> {
     ))
 }
 
-/// An operation in the words of reasons.
+/// Returns the condition reason for an operation.
 fn doing(kind: &OperationKind) -> Reason {
     match kind {
         OperationKind::ScaleUp(_) => Reason::ScalingUp,
@@ -211,7 +211,7 @@ fn doing(kind: &OperationKind) -> Reason {
     }
 }
 
-/// What stands until somebody changes something.
+/// Returns a problem that persists until the user acts.
 fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     if let Some(invalid) = inputs.invalid {
         let message = format!("{invalid}\nThe last valid spec stays in effect.");
@@ -242,7 +242,7 @@ pub(super) fn foreign_member(facts: &Facts) -> Option<String> {
     ))
 }
 
-/// The step of this pass has failed, and not for the first time.
+/// Reports the step of this pass if it has failed repeatedly.
 fn failing(inputs: &Inputs) -> Option<Said> {
     let (why, step) = (inputs.failure?, inputs.plan.step.as_ref()?);
     let mut before = inputs.failed.iter();
@@ -256,7 +256,7 @@ fn failing(inputs: &Inputs) -> Option<Said> {
     })
 }
 
-/// `True` while something is done, or awaited that comes by itself.
+/// Derives `Reconciling`, which is `True` during a step or a wait that needs no user action.
 pub(super) fn reconciling(facts: &Facts, inputs: &Inputs) -> Finding {
     let type_ = Type::Reconciling;
     if let Some((reason, message)) = under_way(facts, inputs) {
@@ -307,7 +307,7 @@ fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     Some((reason, message))
 }
 
-/// `True` when nothing goes on and nothing will by itself: the reason says what is in the way.
+/// Derives `Stalled`, which is `True` when progress needs user action. The reason names the cause.
 pub(super) fn stalled(facts: &Facts, inputs: &Inputs) -> Finding {
     let type_ = Type::Stalled;
     if under_way(facts, inputs).is_none()
@@ -330,7 +330,7 @@ pub(super) fn stalled(facts: &Facts, inputs: &Inputs) -> Finding {
     finding(type_, Truth::False, Reason::NotStalled, message)
 }
 
-/// What so many voters are good for, all of them ready.
+/// Describes the fault tolerance of this many ready voters.
 fn tolerance(voters: usize) -> String {
     match voters {
         1 => "The only member is ready; it tolerates no failure.".to_owned(),
@@ -343,13 +343,14 @@ fn tolerance(voters: usize) -> String {
     }
 }
 
-/// Warnings that a message has room for; settings alone can raise dozens.
+/// The maximum number of warnings in a message. Settings alone can raise dozens.
 const WARNINGS_SHOWN_MAX: usize = 6;
-/// How much of a warning is shown, in characters: users' words may be in it.
+/// The maximum displayed length of a warning, in characters. A warning may quote user input.
 const WARNING_SHOWN_MAX: usize = 200;
 
-/// What validation warns of in the spec that is in force, in the order in which it was found: only
-/// `quorate operator check` would say it otherwise. It stands as long as the spec does: no event.
+/// Formats the validation warnings in the order they were found. Otherwise, only
+/// `quorate operator check` would show them. They are not events, because they last as long as the
+/// spec.
 fn advice(warnings: &[String]) -> String {
     if warnings.is_empty() {
         return String::new();

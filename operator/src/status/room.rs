@@ -11,7 +11,7 @@ use crate::plan::Facts;
 use crate::quantity::show_bytes;
 use crate::settings::history_bytes;
 
-/// A sentence for each thing that is full; `None` when there is room.
+/// Describes each exhausted resource, or returns `None` if no member is out of space.
 pub(super) fn shortage(facts: &Facts, inputs: &Inputs) -> Option<String> {
     let mut short: BTreeMap<Shortage, Vec<String>> = BTreeMap::new();
     for (slot, node) in &inputs.observed.nodes {
@@ -57,7 +57,7 @@ pub(super) fn stalled_disks(facts: &Facts, inputs: &Inputs) -> Option<String> {
     })
 }
 
-/// The field from which more quota comes.
+/// Names the spec fields to raise for a larger quota.
 fn more_quota(inputs: &Inputs, quota_bytes: u64) -> String {
     let spec = &inputs.resource.spec;
     let fits = history_bytes(inputs.desired.storage_bytes);
@@ -71,7 +71,7 @@ fn more_quota(inputs: &Inputs, quota_bytes: u64) -> String {
     }
 }
 
-/// Files of local members lie on a disk that is not ours to enlarge.
+/// Returns the remedy for a full disk. The operator cannot enlarge the disk of local members.
 fn more_disk(inputs: &Inputs) -> &'static str {
     match inputs.observed.object.namespace {
         Some(_) => "Raise spec.storage.size",
