@@ -23,10 +23,10 @@ use std::fmt::Write as _;
 const DAY_S: i64 = 86_400;
 const AUTHORITY_DAYS: i64 = 900;
 const LEAF_DAYS: i64 = 90;
-/// More steps than any change takes.
+/// An upper bound on the number of steps in any rotation.
 const STEPS_MAX: usize = 20;
 
-/// What a member has read.
+/// The certificate files in the Secret, or as a member has loaded them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Files {
     leaf: Option<LeafFacts>,
@@ -51,7 +51,7 @@ struct Model {
     secret: Files,
     members: BTreeMap<String, Member>,
     request: Option<Request>,
-    /// Days that outsiders are given in each phase, and the day the present one began.
+    /// The grace period of clients in each phase, in days. `since_s` is the start of the phase.
     grace_days: i64,
     since_s: i64,
 }
@@ -115,7 +115,7 @@ impl Model {
         }
     }
 
-    /// Carries one step out; false when there was nothing to carry out.
+    /// Applies one step. Returns false if the step only waits.
     fn apply(&mut self, step: &Step) -> bool {
         match step {
             Step::CreateAuthority => self.current = Some(self.make()),
@@ -159,7 +159,7 @@ impl Model {
         }
     }
 
-    /// Every leaf in use verifies against every bundle in use, while its authority lives.
+    /// Checks that every leaf in use verifies against every bundle in use. Expiry is not checked.
     fn check(&self) -> Result<(), String> {
         let running = || self.members.iter().filter(|(_, member)| member.up);
         for (shower, shown) in running() {
@@ -254,7 +254,7 @@ fn every_script_yields_its_recorded_rotation() {
     }
 }
 
-/// One move of the world.
+/// One random event in the model.
 #[derive(Clone, Debug)]
 enum Move {
     Step,
@@ -312,7 +312,7 @@ proptest! {
             let verdict = model.check();
             prop_assert!(verdict.is_ok(), "move {number}: {verdict:?}");
         }
-        // Left alone, with everybody up, it comes to rest with one authority.
+        // With no more faults and all members up, the rotation must settle on one CA.
         for _ in 0..4 * STEPS_MAX {
             NAMES.iter().for_each(|name| {
                 model.members.get_mut(*name).unwrap().up = true;

@@ -7,14 +7,14 @@ use crate::plan::quorum;
 use crate::tests::rng::Rng;
 use crate::tests::world::{Growing, World};
 
-/// Losing this slot's data leaves a quorum of voters with theirs.
+/// Returns whether a quorum of voters would still have their data if this slot lost its own.
 fn may_lose(world: &World, slot: Slot) -> bool {
     let Some(group) = &world.group else {
         return false;
     };
     let voters = world.voters();
     let lives_here = |id| group.members.get(id).is_some_and(|row| row.0 == Some(slot));
-    // What counts is the data, not whether its process happens to run.
+    // Count the voters that have their data, whether or not their processes run.
     let with_data = voters.iter().filter(|id| {
         let home = group.members.get(id).and_then(|row| row.0);
         let volume = home.and_then(|home| world.volumes.get(&home));
@@ -93,7 +93,7 @@ fn run(seed: u64) {
             match rng.below(6) {
                 // The operator dies before the effect.
                 0 => {}
-                // It is carried out twice: the first reply was lost.
+                // The step is applied twice, because the first response was lost.
                 1 => {
                     drop(world.apply(&step));
                     world.check();
@@ -128,7 +128,7 @@ fn run(seed: u64) {
         "members"
     );
     assert_eq!(world.count, Some(world.desired.replicas), "slots");
-    // A volume that lost its stamp is left to a human unless a newcomer needs its slot.
+    // A volume that lost its stamp is left to the user, unless a new member needs its slot.
     let stamped = world
         .volumes
         .values()

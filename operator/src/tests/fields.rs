@@ -16,13 +16,13 @@ use crate::tests::settings::member_settings;
 use crate::validate::{Invalid, validate};
 use serde_json::{Value, json};
 
-/// What this version does not do.
+/// Fields that this version always rejects.
 const REFUSED: &[&str] = &["backup.onDelete", "backup.schedule"];
 
 const BUCKET: &str = r#"{"backup": {"url": "s3://a/b", "credentials": {"ambient": true}}}"#;
 const DIRECTORY: &str = r#"{"backup": {"url": "file:///a"}}"#;
 
-/// Fields that are refused unless another is set, and that other one.
+/// Fields that are rejected unless another one is set, each with a spec that sets it.
 const NEEDS: &[(&str, &str)] = &[
     ("backup.caSecretName", BUCKET),
     (
@@ -77,7 +77,7 @@ const NEEDS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Fields whose effect neither the validated spec nor an object has, and the test that shows it.
+/// Fields that affect neither `Desired` nor a rendered object, each with the test that covers it.
 const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "auth.",
@@ -171,7 +171,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// Texts of fields that do not take any.
+/// Two valid values for each string field that does not accept arbitrary text.
 const TEXTS: &[(&str, [&str; 2])] = &[
     (
         "bootstrap.adopt.clusterUUID",
@@ -198,7 +198,7 @@ struct Leaf {
     specs: [Value; 2],
 }
 
-/// Everything that follows from a spec.
+/// The desired state, the rendered objects and the StatefulSet spec that a spec produces.
 type Outcome = (Desired, Vec<Object>, Value);
 
 #[derive(Debug, PartialEq)]
@@ -264,7 +264,7 @@ fn cluster_is_new_unless_the_spec_adopts_one() {
 }
 
 impl Leaf {
-    /// What becomes of the two specs, with more fields in both.
+    /// Compares the outcomes of the two specs, after merging `more` into both.
     fn verdict(&self, more: Option<&Value>) -> Verdict {
         let [one, other] = self.specs.clone().map(|mut spec| {
             if let Some(more) = more {
@@ -298,7 +298,7 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
     let cluster: KvCluster =
         serde_json::from_value(body).unwrap_or_else(|error| panic!("{spec}: {error}"));
     let mut desired = validate(&cluster, &Record::default(), member_settings)?;
-    // To warn of a field is not to do what it says.
+    // A warning about a field does not count as an effect.
     desired.warnings.clear();
     let names = Names {
         namespace: "data".to_owned(),
@@ -322,7 +322,7 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
     Ok((desired, objects, set))
 }
 
-/// The leaves below a node of the schema, with values of that node.
+/// Returns the leaves below a schema node. Their `specs` are values for that node.
 fn leaves(schema: &Value, path: &str) -> Vec<Leaf> {
     let below = |schema: &Value, path: String, wrap: &dyn Fn(Value) -> Value| -> Vec<Leaf> {
         let leaves = leaves(schema, &path).into_iter();
@@ -358,7 +358,7 @@ fn leaves(schema: &Value, path: &str) -> Vec<Leaf> {
     }]
 }
 
-/// The smallest value that a node takes.
+/// Returns the smallest valid value for a schema node.
 fn least(schema: &Value) -> Value {
     match schema["type"].as_str() {
         Some("object") => {
@@ -383,7 +383,7 @@ fn values(schema: &Value, path: &str) -> [Value; 2] {
     }
     match schema["type"].as_str() {
         Some("boolean") => [json!(false), json!(true)],
-        // Less than that is refused.
+        // A quota below 1 MiB is rejected.
         Some("integer") if path == "quotaBackendBytes" => [json!(1 << 20), json!(1 << 21)],
         Some("integer") => {
             let first = schema["minimum"].as_f64().unwrap_or(1.0) as i64;

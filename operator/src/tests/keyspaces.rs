@@ -207,7 +207,7 @@ fn an_invalid_spec_names_its_field_and_changes_nothing() {
     }
 }
 
-/// Returns the fixture after its first partition was told to move to pool-c, and the move's ID.
+/// Returns the fixture with its first partition moving to `pool-c`, and the ID of the move.
 fn moving(observed: &Observed) -> (KvKeyspace, u64) {
     let mut keyspace = stored_with(json!({}));
     "pool-c".clone_into(&mut keyspace.spec.partitions[0].cluster);

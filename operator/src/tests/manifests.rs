@@ -8,7 +8,7 @@ use crate::validate::{to_delete, validate};
 
 const HEAD: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {name: a}\n";
 
-/// Parses and validates; every error as one text.
+/// Parses and validates a manifest, and returns all errors as one string.
 fn check(text: &str) -> Result<KvCluster, String> {
     let cluster = parse("a.yaml", text).map_err(|error| error.to_string())?;
     validate(&cluster, &Record::default(), member_settings).map_err(|error| error.to_string())?;
@@ -369,7 +369,7 @@ fn cluster_names_that_kubernetes_would_refuse_are_refused() {
     }
     let longest = HEAD.replace("{name: a}", &format!("{{name: {}}}", "a".repeat(45)));
     assert!(check(&(longest + "spec: {}\n")).is_ok());
-    // One that an earlier version has accepted can still be deleted.
+    // A cluster whose name an earlier version accepted can still be deleted.
     let text = HEAD.replace("{name: a}", "{name: 1start}") + "spec: {}\n";
     let cluster = parse("a.yaml", &text).expect("the schema takes any name");
     assert_eq!(

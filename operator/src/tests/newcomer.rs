@@ -16,7 +16,7 @@ use crate::status::{Inputs, render, render_invalid};
 
 use crate::tests::world::World;
 
-/// What the platform says of a slot, beside what the world knows.
+/// The pod states and platform messages that override the model, by slot.
 type Troubles = BTreeMap<Slot, (LifeState, &'static str)>;
 
 fn resource(world: &World, status: Option<KvClusterStatus>) -> KvCluster {
@@ -58,7 +58,7 @@ fn status(world: &World, troubles: &Troubles, before: Option<KvClusterStatus>) -
     })
 }
 
-/// The status as people see it, and what is said when it takes the place of `before`.
+/// Formats the status as a user sees it, with the events for the change from `before`.
 fn show(before: &KvClusterStatus, after: &KvClusterStatus) -> String {
     let text = |text: Option<&String>| text.cloned().unwrap_or_default();
     let leader = after.leader.as_ref().map(|leader| &leader.pod);
@@ -100,7 +100,7 @@ fn check(name: &str, sentence: &str, shown: &str) {
     assert_eq!(shown, golden, "{}", path.display());
 }
 
-/// A world in which the first pod is there and does not begin.
+/// Returns a model in which the first pod exists and the cluster is not bootstrapped yet.
 fn beginning() -> World {
     let mut world = World::new(3);
     for _ in 0..100 {

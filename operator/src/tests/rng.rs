@@ -11,12 +11,12 @@ impl Rng {
         (mixed ^ (mixed >> 31)) % limit
     }
 
-    /// One of them.
+    /// Returns a random element.
     pub fn pick<T: Copy>(&mut self, of: &[T]) -> T {
         of[usize::try_from(self.below(of.len() as u64)).expect("small")]
     }
 
-    /// Once in so many times.
+    /// Returns true with a probability of one in `times`.
     pub fn once_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }

@@ -57,7 +57,7 @@ use goldenscript::{Command, Context, Runner};
 use crate::tests::world::restore::Bucket;
 use crate::tests::world::{Growing, World};
 
-/// The world, and a membership remembered to be served again.
+/// The model, and the membership that `remember` has saved for `stale`.
 struct Script(World, Option<MembershipView>);
 
 /// A step as a line of a script.
@@ -249,7 +249,7 @@ impl Script {
         Err(format!("no step {name} within 500 passes").into())
     }
 
-    /// A request for one thing, as by annotation: `ask lead slot=2 token=a`.
+    /// Adds a one-time request, as an annotation would: `ask lead slot=2 token=a`.
     fn ask(&mut self, what: &str, args: &Args) -> Result<(), Box<dyn Error>> {
         let value = |key: &str| args.value(key);
         let slot = Slot(value("slot").unwrap_or("0").parse()?);
@@ -309,7 +309,7 @@ impl Script {
     }
 }
 
-/// What follows a command's name.
+/// The arguments of a command.
 struct Args<'a> {
     positional: Vec<&'a str>,
     keyed: Vec<(&'a str, &'a str)>,
@@ -363,9 +363,9 @@ impl Runner for Script {
     }
 }
 
-/// Commands by who acts; `false` or `None`: it is not one of those.
+/// Command handlers, grouped by actor. Each returns `false` or `None` for an unknown command.
 impl Script {
-    /// The planner is asked, and time passes.
+    /// Handles the commands that run the planner or advance time.
     fn plan(&mut self, name: &str, args: &Args) -> Result<Option<String>, Box<dyn Error>> {
         let world = &mut self.0;
         match name {
@@ -387,7 +387,7 @@ impl Script {
         Ok(Some(String::new()))
     }
 
-    /// A human asks for something.
+    /// Handles the commands for a user's spec edits and requests.
     fn wish(&mut self, name: &str, args: &Args) -> Result<bool, Box<dyn Error>> {
         match name {
             "spec" => {
@@ -423,7 +423,7 @@ impl Script {
         Ok(true)
     }
 
-    /// What the platform is like from now on.
+    /// Handles the commands that change the platform's behavior.
     fn change_platform(&mut self, name: &str, args: &Args) -> Result<bool, Box<dyn Error>> {
         let world = &mut self.0;
         match name {
@@ -452,7 +452,7 @@ impl Script {
         Ok(true)
     }
 
-    /// Somebody else changes the set or the membership.
+    /// Handles the commands that change the cluster outside the operator.
     fn meddle(&mut self, name: &str, args: &Args) -> Result<bool, Box<dyn Error>> {
         let world = &mut self.0;
         match name {
@@ -487,7 +487,7 @@ impl Script {
         Ok(true)
     }
 
-    /// Something breaks, or is whole again.
+    /// Handles the commands that inject or heal faults.
     fn trouble(&mut self, name: &str, args: &Args) -> Result<bool, Box<dyn Error>> {
         let world = &mut self.0;
         match name {
@@ -539,7 +539,7 @@ impl Script {
     }
 }
 
-/// The recovery that a human asks for, well put or not.
+/// Returns the recovery request for the arguments. The argument `words` makes it malformed.
 fn recovery_asked(args: &Args) -> Result<Result<RecoverRequest, String>, Box<dyn Error>> {
     if args.value("words").is_some() {
         return Ok(Err("`words` is not understood".to_owned()));
@@ -580,7 +580,7 @@ fn bucket(state: &str) -> Result<Bucket, String> {
     })
 }
 
-/// Leadership moves by itself.
+/// Moves leadership to the slot's member, without the operator.
 fn lead(world: &mut World, slot: Slot) -> Result<(), &'static str> {
     let group = world.group.as_mut().ok_or("no cluster")?;
     let member = group.members.iter().find(|(_, row)| row.0 == Some(slot));
@@ -589,7 +589,7 @@ fn lead(world: &mut World, slot: Slot) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Certificates of peers that somebody else keeps.
+/// Returns the state of user-provided peer certificates.
 fn provided(missing: bool) -> Encryption {
     let problem = Problem::Absent("Secret mine does not exist.".to_owned());
     let view = UseView {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Stands in for the check that the binary brings along.
+/// Replaces the settings check that the binary provides.
 pub fn member_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
     let refused = settings.iter().find(|(_, value)| *value == "refused");
     match refused {

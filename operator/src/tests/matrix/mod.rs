@@ -3,7 +3,7 @@
 //! `rows.rs` is the table, and `cargo xtask fix` writes it to `docs/fault-matrix.md`. `cargo xtask
 //! faults` disables each guard in turn and checks that its tests fail.
 
-// The words for faults and the kinds of seeds are for the document.
+// The fault descriptions and the seed kinds are used only for the generated document.
 #[allow(dead_code, reason = "compiled again by examples/fault_matrix.rs")]
 mod rows;
 

@@ -2,7 +2,7 @@
 //!
 //! Compiled twice: into the tests, and into the example that prints the document.
 
-/// Hazards of the catalogue.
+/// The number of hazards in the catalog.
 pub const HAZARDS: u8 = 87;
 
 /// One hazard.
@@ -10,17 +10,17 @@ pub struct Row {
     pub hazard: u8,
     /// What could happen.
     pub what: &'static str,
-    /// What keeps it from happening.
+    /// The mechanism that prevents it.
     pub guard: &'static str,
-    /// What is done to provoke it.
+    /// The faults that trigger it.
     pub faults: &'static [Fault],
     pub proofs: &'static [Proof],
 }
 
-/// A test, and the guard without which it fails.
+/// A test, and the injected bug that makes it fail.
 pub struct Proof {
     pub test: Test,
-    /// `None`: the guard is in another crate, or in the shape of the code.
+    /// `None` if the guard is in another crate, or in the structure of the code.
     pub bug: Option<&'static str>,
 }
 
@@ -36,9 +36,9 @@ pub enum Test {
 /// A seed of one of the two random tests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Seed {
-    /// Of the planner's histories (`QUORATE_PLAN_SEED`).
+    /// A seed of the planner's random test (`QUORATE_PLAN_SEED`).
     Plan(u64),
-    /// Of the histories on Kubernetes (`QUORATE_PASS_SEED`).
+    /// A seed of the random test on Kubernetes (`QUORATE_PASS_SEED`).
     Pass(u64),
 }
 
@@ -86,7 +86,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// In words.
+    /// Returns the fault's description for the generated document.
     pub fn words(self) -> &'static str {
         match self {
             Fault::CrashAtEffect => "crash before or after an effect",
@@ -193,8 +193,8 @@ const ANY_CALL: &str = "cluster_survives_a_fault_at_any_call_to_a_member";
 const MARKS_COME_BACK: &str = "h61_removed_labels_and_stamps_are_restored";
 const READ_FAILS: &str = "failed_read_is_neither_an_absence_nor_a_success";
 
-/// The first seed of the random tests that finds a planted bug. Whoever changes how a seed is drawn
-/// makes these numbers mean other histories: `cargo xtask faults --seeds` finds them anew.
+/// The first seed of the random tests that finds each injected bug. Any change to the tests' random
+/// draws invalidates these numbers. `cargo xtask faults --seeds` finds new ones.
 pub const SEEDS: &[(&str, Seed)] = &[
     ("SameIdOnNewDisk", Seed::Plan(1)),
     ("SlotsBeforeMembership", Seed::Plan(0)),

@@ -28,18 +28,18 @@ pub struct Life {
     pub began: UnixMs,
     pub volume: Option<u64>,
     pub dead: Option<Death>,
-    /// The template it began with.
+    /// The template revision that it started with.
     pub revision: u32,
     pub label: Option<Role>,
-    /// No set owns it.
+    /// Whether no StatefulSet owns it.
     pub orphan: bool,
-    /// The epoch it was told to take part in.
+    /// The epoch that it was started with.
     pub epoch: u64,
     /// When it was told to stop.
     pub stopping: Option<UnixMs>,
-    /// The settings it has in force.
+    /// The settings that it has loaded.
     pub settings: SettingsView,
-    /// It carries the labels by which it is found.
+    /// Whether it has the labels that select it.
     pub labelled: bool,
     pub restore: Option<restore::Request>,
 }
@@ -53,34 +53,34 @@ pub struct Volume {
     pub directory: u64,
     pub requested: u64,
     pub capacity: u64,
-    /// The life that is to end before the capacity is what was requested, and since when.
+    /// The UID of the pod that must restart before a resize completes, and the time of the resize.
     pub mounted_by: Option<(u64, UnixMs)>,
-    /// Whose data it holds.
+    /// The cluster and member whose data it holds.
     pub joined: Option<(ClusterUuid, MemberId)>,
     /// The revision that was restored into it.
     pub restored: Option<i64>,
-    /// Of which epoch.
+    /// The epoch of its data.
     pub epoch: u64,
-    /// It carries the labels by which it is found.
+    /// Whether it has the labels that select it.
     pub labelled: bool,
 }
 
 /// How a platform's volumes grow.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Growing {
-    /// At once, in use.
+    /// They grow immediately, while in use.
     Online,
-    /// Once their user has begun anew.
+    /// They grow when their pod restarts.
     Remounted,
-    /// Not even then.
+    /// They do not grow even after a restart.
     Stubborn,
     /// Their class does not allow it.
     Refused,
     /// Whether their class allows it cannot be read.
     Unknown,
-    /// It goes wrong.
+    /// The expansion fails.
     Failing,
-    /// It takes for ever.
+    /// The expansion never finishes.
     Slow,
 }
 
@@ -110,48 +110,48 @@ pub struct World {
     pub stale: Option<MembershipView>,
     pub now: i64,
     pub drawn: u64,
-    /// The newest template; `None`: a platform without templates, labels and a set that starts
-    /// slots again by itself.
+    /// The latest template revision. `None` models a platform without templates, labels or
+    /// automatic restarts.
     pub revision: Option<u32>,
     /// Volumes have sizes, which they change in this way. `None`: a platform without sizes.
     pub growing: Option<Growing>,
-    /// The size in the set's template.
+    /// The size in the StatefulSet's PVC template, in bytes.
     pub template_bytes: Option<u64>,
-    /// A new set takes over the lives of the one before.
+    /// Whether a new StatefulSet adopts orphaned pods.
     pub adopts: bool,
-    /// Templates whose process ends at once.
+    /// The template revisions whose process exits immediately.
     pub bad: BTreeSet<u32>,
-    /// Slots whose volume is tied to a machine that is gone.
+    /// Slots whose volume is bound to a node that no longer exists.
     pub stranded: BTreeSet<Slot>,
-    /// The leader refuses to hand over.
+    /// Whether the leader rejects leadership transfers.
     pub jammed: bool,
-    /// What the platform says of certificates.
+    /// The certificate state that the platform reports.
     pub encryption: Encryption,
-    /// Slots whose log ends early.
+    /// Slots whose log is shorter than the others.
     pub behind: BTreeSet<Slot>,
-    /// Slots on a machine that cannot be reached: what is stopped there does not end.
+    /// Slots on an unreachable node, whose pods never finish terminating.
     pub stuck: BTreeSet<Slot>,
-    /// The slots that cannot be reached cannot be reached by the others either.
+    /// Whether the `unreachable` slots are also partitioned from their peers.
     pub parted: bool,
-    /// Slots that do not take new settings, and what they say about it.
+    /// Slots that do not load new settings, each with the error that it reports, if any.
     pub deaf: BTreeMap<Slot, Option<String>>,
-    /// Slots whose member refuses writes for want of room.
+    /// Slots whose member rejects writes because it is out of space.
     pub short: BTreeMap<Slot, Shortage>,
     /// The slot whose disk does not complete writes.
     pub stalled_disk: Option<Slot>,
-    /// Steps of these names are refused, and what had failed when they were last planned.
+    /// The names of the steps that the platform rejects. `failed` records those failures.
     pub refused: BTreeSet<String>,
     pub failed: Vec<Failed>,
-    /// Names of objects around the set that differ from what they should be.
+    /// The names of the supporting objects that differ from the spec.
     pub objects_due: Vec<String>,
-    /// Whether requests stay, as in a file.
+    /// Whether request annotations are never removed, as in a manifest file.
     pub requests_stay: bool,
     pub archive: restore::Archive,
     bootstraps: u32,
     homes: BTreeMap<MemberId, u64>,
 }
 
-/// What a life reports that has taken the newest settings.
+/// Returns the report of a node that has loaded the latest settings.
 fn taken(desired: &Desired) -> SettingsView {
     SettingsView {
         digest: Some(desired.settings.clone()),
@@ -239,7 +239,7 @@ impl World {
         !voters.is_empty() && alive >= quorum(voters.len())
     }
 
-    /// What the platform's own controllers and the cluster do by themselves.
+    /// Runs the platform's controllers and the cluster's own activity, such as elections.
     pub fn settle(&mut self) {
         self.lives
             .retain(|slot, life| slot.0 < self.count.unwrap_or(0) || life.dead.is_none());
@@ -540,7 +540,7 @@ impl World {
         })
     }
 
-    /// One pass: observe, plan (twice: equal worlds give equal steps), publish what is kept.
+    /// Runs one pass: observes, plans twice to check determinism, and updates the record.
     pub fn pass(&mut self) -> Plan {
         let observed = self.observe();
         let decided = plan(&self.desired, &observed, &self.failed);
@@ -578,7 +578,7 @@ impl World {
         decided
     }
 
-    /// Carries a step out as a platform and its nodes would, or refuses it.
+    /// Applies or rejects a step, as a platform and its nodes would.
     pub fn apply(&mut self, step: &Step) -> Result<(), String> {
         self.refuse(step)?;
         if let Some(record) = step.recorded(&self.record) {
@@ -651,7 +651,7 @@ impl World {
         result
     }
 
-    /// Steps of refused names fail, and are not tried again at once.
+    /// Fails a step whose name is in `refused`, and postpones its retry.
     fn refuse(&mut self, step: &Step) -> Result<(), String> {
         self.failed.retain(|failed| failed.step != *step);
         if !self.refused.contains(step.name()) {
@@ -667,7 +667,7 @@ impl World {
         Err(why)
     }
 
-    /// What the leader answers; and nobody who serves is stopped without being asked about.
+    /// Simulates `CanStop`, and asserts that no serving voter is stopped without that check.
     fn ask_to_stop(&self, slot: Slot, asking: Option<MemberId>) -> Result<(), String> {
         let voters = self.voters();
         let serving = self.joined(slot).filter(|id| voters.contains(id));
@@ -751,7 +751,7 @@ impl World {
         Ok(())
     }
 
-    /// What a fenced node does; and nobody of the old epoch may still run, unless it was forced.
+    /// Starts a new epoch on a fenced node. Asserts that the old one has stopped, unless forced.
     fn recover(&mut self, slot: Slot, uuid: ClusterUuid, epoch: u64) -> Result<(), String> {
         let told = self.lives.get(&slot).map_or(0, |life| life.epoch);
         let forced = self.record.recovery.as_ref().is_some_and(|it| it.force);
@@ -942,7 +942,7 @@ impl World {
         Ok(())
     }
 
-    /// What must hold after every event.
+    /// Asserts the invariants that must hold after every event.
     pub fn check(&self) {
         let Some(group) = &self.group else { return };
         let learners = group
@@ -957,7 +957,7 @@ impl World {
             .as_ref()
             .map(|operation| &operation.kind);
         let asleep = matches!(operation, Some(OperationKind::Hibernate(_)));
-        // Without a set nothing is shrunk: the pods live on.
+        // A missing StatefulSet is not a scale-down, because its pods keep running.
         if !asleep && !self.deleting && self.count.is_some() {
             let top = group
                 .members
@@ -973,7 +973,7 @@ impl World {
         }
     }
 
-    /// Passes until nothing more happens; time moves while something is awaited.
+    /// Runs passes until the planner is idle. Time advances while it waits.
     pub fn converge(&mut self, passes_max: u32) -> Result<(), String> {
         let mut last = String::new();
         for _ in 0..passes_max {
@@ -990,7 +990,7 @@ impl World {
         Err(last)
     }
 
-    /// Somebody else adds a learner.
+    /// Adds a learner outside the operator.
     pub fn intrude(&mut self, slot: Option<Slot>) {
         if let Some(group) = &mut self.group {
             group
@@ -1000,7 +1000,7 @@ impl World {
         }
     }
 
-    /// Somebody else removes the member in this slot.
+    /// Removes the slot's member outside the operator.
     pub fn expel(&mut self, slot: Slot) {
         if let Some(group) = &mut self.group {
             let there = group.members.iter().find(|(_, row)| row.0 == Some(slot));
@@ -1012,14 +1012,14 @@ impl World {
         }
     }
 
-    /// Somebody deletes a volume, which goes when nothing runs on it any more.
+    /// Deletes a volume outside the operator. It remains until no pod uses it.
     pub fn condemn(&mut self, slot: Slot) {
         if let Some(volume) = self.volumes.get_mut(&slot) {
             volume.deleting = true;
         }
     }
 
-    /// Somebody takes labels and stamp off.
+    /// Removes a slot's labels and stamp.
     pub fn unmark(&mut self, slot: Slot) {
         if let Some(volume) = self.volumes.get_mut(&slot) {
             (volume.stamp, volume.labelled) = (None, false);
@@ -1029,7 +1029,7 @@ impl World {
         }
     }
 
-    /// A process ends.
+    /// Kills a slot's process.
     pub fn kill(&mut self, slot: Slot) {
         let now = UnixMs(self.now);
         if let Some(life) = self.lives.get_mut(&slot) {
@@ -1043,7 +1043,7 @@ impl World {
         }
     }
 
-    /// The data is gone; with `stamp`, so is the stamp.
+    /// Erases a slot's data. If `stamp` is set, also removes the stamp.
     pub fn wipe(&mut self, slot: Slot, stamp: bool) {
         let directory = self.draw();
         if let Some(volume) = self.volumes.get_mut(&slot) {
