@@ -60,7 +60,7 @@ pub(super) fn check_client_secrets(cluster: &str, spec: &KvClusterSpec, found: &
     }
 }
 
-/// The names of a list, and root.
+/// Rejects duplicate and reserved names in a list. Returns its names, plus `root`.
 fn names<'a>(
     list: &str,
     all: impl Iterator<Item = &'a str>,

@@ -9,11 +9,11 @@ use crate::crd::{CONFIG_WITH_FIELD, GIVEN_FLAGS, KvClusterSpec, RESERVED_CONFIG}
 use crate::settings::{Settings, auto_compaction, quota};
 use std::collections::BTreeMap;
 
-/// What is said of a flag that the operator renders.
+/// The error message for a flag that the operator sets.
 const SET_BY_US: &str = "is set by the operator; remove it";
 
-/// The variables of the pods: a member does not start with one that stands for a flag it is given,
-/// and what has a field of its own is pushed over any variable.
+/// Rejects `ETCD_` variables for flags that the operator sets. A member does not start if a flag is
+/// set both ways, and a dedicated spec field would override the variable.
 pub(super) fn check_env(spec: &KvClusterSpec, found: &mut Findings) {
     for (index, variable) in spec.env.iter().enumerate() {
         let Some(flag) = variable.name.strip_prefix("ETCD_") else {
@@ -30,14 +30,14 @@ pub(super) fn check_env(spec: &KvClusterSpec, found: &mut Findings) {
     }
 }
 
-/// The settings that are the user's, by the word of the program that will get them: each field by
-/// itself, so that the one that is wrong is named, and then all together.
+/// Validates the user's settings with the node's own check. Each field is checked separately first,
+/// so that an error names the field, and then all are checked together.
 pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut Findings) {
     if spec.config.keys().any(|key| not_in_config(key).is_some()) {
         return;
     }
     let quota = match spec.quota_backend_bytes {
-        // It is refused already, in words that fit the field.
+        // A negative quota has already been rejected with a more specific message.
         Some(..0) => Settings::new(),
         Some(_) | None => quota(spec),
     };
@@ -65,8 +65,7 @@ pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut F
     }
 }
 
-/// The one key of `spec.config` that is refused with the same words when it is alone, if there is
-/// one; otherwise the field.
+/// Returns the path of the `spec.config` key that causes the same error alone, or else `path`.
 fn culprit(path: &str, part: &Settings, why: &str, settings: SettingsCheck) -> String {
     let alone = |(key, value): &(&String, &String)| {
         let one = BTreeMap::from([((*key).clone(), (*value).clone())]);
@@ -78,9 +77,9 @@ fn culprit(path: &str, part: &Settings, why: &str, settings: SettingsCheck) -> S
     }
 }
 
-/// Why a setting has no place in `spec.config`.
+/// Returns why a flag is not allowed in `spec.config`, or `None` if it is allowed.
 pub(super) fn not_in_config(key: &str) -> Option<String> {
-    // Members take the names of older releases too.
+    // Members also accept the `experimental-` names of older releases.
     let name = key.strip_prefix("experimental-").unwrap_or(key);
     if RESERVED_CONFIG.contains(&name) {
         return Some(SET_BY_US.to_owned());

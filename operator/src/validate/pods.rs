@@ -11,7 +11,7 @@ use crate::crd::{
 };
 use crate::quantity::amount;
 
-/// The prefix of a label's or an annotation's name, which is a DNS name.
+/// Returns whether the text is a valid prefix of a label or annotation key, which is a DNS name.
 fn is_prefix(text: &str) -> bool {
     let is_part = |part: &str| {
         let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
@@ -23,7 +23,7 @@ fn is_prefix(text: &str) -> bool {
     text.len() <= 253 && text.split('.').all(is_part)
 }
 
-/// A label's value, and what follows the prefix in a name.
+/// Returns whether the text is a valid label value, or a valid key without its prefix.
 fn is_word(text: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let ends = [text.chars().next(), text.chars().next_back()];
@@ -149,7 +149,7 @@ pub(super) fn check_volumes(spec: &KvClusterSpec, found: &mut Findings) {
     }
 }
 
-/// Whether a volume mounted there hides nothing of the members' own.
+/// Returns whether a mount path is normalized and outside the members' own directories.
 fn is_free(path: &str) -> bool {
     let mut parts = path.split('/');
     let is_plain = parts.next() == Some("") && parts.all(|part| !matches!(part, "" | "." | ".."));

@@ -13,7 +13,7 @@ use crate::crd::{
 use crate::quantity::duration_ms;
 use crate::record::Record;
 
-/// The least life of a certificate: members take minutes to read a new one.
+/// The minimum certificate lifetime, in milliseconds. Members take minutes to load a new one.
 const CERTIFICATE_LIFE_MS_MIN: i64 = 10 * 60 * 1000;
 const CERT_MANAGER_LIFE_MS_MIN: i64 = 60 * 60 * 1000;
 
@@ -36,7 +36,7 @@ pub(super) fn check_certificates(resource: &KvCluster, record: &Record, found: &
             found.refuse(format!("spec.tls.{of}.duration"), problem);
         }
     }
-    // Half of the members would not understand the other half.
+    // Peer TLS cannot be switched, because members with and without it cannot communicate.
     let status = resource.status.as_ref();
     let seen = status.and_then(|status| status.certificates.as_ref());
     let wanted = spec.peer.mode != TlsMode::Disabled;
@@ -46,7 +46,7 @@ pub(super) fn check_certificates(resource: &KvCluster, record: &Record, found: &
             create a new cluster and copy the data";
         found.refuse("spec.tls.peer.mode", problem);
     }
-    // While members are restarted one by one, clients of one kind would find only some of them.
+    // During the rolling restart, each client could reach only the members in its own TLS mode.
     let before = seen.map(|seen| seen.client.as_ref());
     let cut_off = match (before, spec.client.mode != TlsMode::Disabled) {
         (Some(None), true) if spec.client.plaintext == Plaintext::Refused => Some(TLS_ON),
@@ -67,7 +67,7 @@ pub(super) fn check_certificates(resource: &KvCluster, record: &Record, found: &
     }
 }
 
-/// Fields that say whose certificates are used.
+/// The fields that refer to externally provided certificates.
 const TLS_REFERENCES: [&str; 3] = ["issuerRef", "secretName", "caSecretName"];
 
 pub(super) fn check_security(spec: &KvClusterSpec, found: &mut Findings) {
@@ -97,7 +97,7 @@ pub(super) fn check_security(spec: &KvClusterSpec, found: &mut Findings) {
             }
             TlsMode::Secret | TlsMode::CertManager => {}
             TlsMode::Disabled => found.warn(format!("{path}.mode: traffic is not encrypted")),
-            // Whoever provides certificates must not be given others unasked.
+            // A user who names certificates must not silently get operator-managed ones instead.
             TlsMode::OperatorManaged => {
                 for (field, _) in TLS_REFERENCES.into_iter().zip(has).filter(|(_, has)| *has) {
                     let problem = "has no effect with mode OperatorManaged; set mode to Secret \
