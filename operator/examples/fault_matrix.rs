@@ -3,7 +3,7 @@
 //!
 //! `cargo xtask fix` writes the document, CI compares it, and `cargo xtask faults` runs the proofs.
 
-// The kinds of seeds are for rows to come as well.
+// Some seed kinds may be unused, because they are also meant for future rows.
 #[allow(dead_code, reason = "the same file serves the tests")]
 #[path = "../src/tests/matrix/rows.rs"]
 mod rows;

@@ -80,57 +80,57 @@ named! {
         ScalingUp,
         ScalingDown,
         Repairing,
-        /// Members are restarted with the newest template.
+        /// Members are being restarted with the latest template.
         Updating,
-        /// A restarted member does not serve; no other is stopped.
+        /// A restarted member is not serving, so no other member is stopped.
         UpdateStalled,
-        /// The cluster is going to sleep or waking.
+        /// The cluster is entering or leaving hibernation.
         Hibernating,
         Hibernated,
         Deleting,
         Paused,
-        /// What a decision needs could not be read.
+        /// State that a decision depends on could not be read.
         Unreachable,
         QuorumLost,
-        /// The change asked for would leave too few voters.
+        /// The requested change would leave too few voters.
         WouldLoseQuorum,
-        /// A new member was given up; the next try comes later.
+        /// Adding a member was aborted, and will be retried after a backoff.
         LearnerStuck,
-        /// A member or a volume is of another cluster.
+        /// A member or a volume belongs to another cluster.
         ClusterIdMismatch = "ClusterIDMismatch",
-        /// A volume is not the one that belongs here.
+        /// A volume belongs to another cluster or another member.
         StaleVolume,
-        /// It cannot be known whether the first member acknowledged writes.
+        /// The operator cannot determine whether the first member acknowledged writes.
         BootstrapLost,
-        /// Volumes of this cluster exist and its records do not.
+        /// Volumes with cluster data exist, but the status has no record of that cluster.
         AdoptionRequired,
         /// A member is lost and the policy is to report it.
         MemberLost,
         CrashLooping,
         Resizing,
         ResizeFailed,
-        /// Volumes are to grow, and their class does not let them.
+        /// The volumes must grow, but their StorageClass does not allow expansion.
         NotExpandable,
-        /// Volumes are to grow, and whether their class lets them could not be read.
+        /// The volumes must grow, but it is unknown whether their StorageClass allows that.
         ExpansionUnknown,
-        /// The spec asks for less than the volumes have.
+        /// The spec requests a smaller size than the volumes have.
         ShrinkRefused,
         /// Members are replaced so that their volumes have the StorageClass of the spec.
         ChangingStorageClass,
         /// The StorageClass cannot be changed until the user does something.
         StorageClassBlocked,
-        /// Certificates that somebody else provides are not there or cannot be used.
+        /// Externally provided certificates are missing or unusable.
         CertificatesMissing,
-        /// Members keep their certificates for peers: with those that the spec names, they would
-        /// refuse each other.
+        /// Members keep their current peer certificates, because they would reject each other with
+        /// those that the spec names.
         CertificatesRefused,
-        /// Members have not taken the newest settings yet.
+        /// Members have not loaded the latest settings yet.
         SettingsPending,
-        /// A member cannot use the newest settings.
+        /// A member cannot use the latest settings.
         SettingsRefused,
-        /// Whether users and roles are as declared is not known yet.
+        /// It is not known yet whether users and roles match the spec.
         AuthPending,
-        /// A Secret that the spec names for a user holds no password that can be used.
+        /// A Secret that the spec names for a user contains no usable password.
         PasswordMissing,
         Recovering,
         RecoveryRefused,
@@ -199,8 +199,8 @@ impl Reason {
         matches!(self, Reason::Paused | Reason::Hibernated | Reason::Standby)
     }
 
-    /// It stands until somebody changes something. Other refusals may end by themselves, when
-    /// members come back.
+    /// Returns whether this is a refusal that only a user can resolve. Other refusals may clear
+    /// automatically when members recover.
     pub fn needs_somebody(self) -> bool {
         let may_end = [
             Reason::WouldLoseQuorum,
@@ -210,7 +210,7 @@ impl Reason {
         self.is_refusal() && !may_end.contains(&self)
     }
 
-    /// A refusal stands until somebody or something changes; otherwise it is a matter of time.
+    /// Returns whether progress is blocked until something changes, rather than just taking time.
     pub fn is_refusal(self) -> bool {
         matches!(
             self,

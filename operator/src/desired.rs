@@ -19,27 +19,27 @@ pub struct Desired {
     pub when_deleted: VolumePolicy,
     pub when_scaled: VolumePolicy,
     pub repair: Repair,
-    /// Status and deletion only.
+    /// If set, the operator only updates the status and handles deletion.
     pub paused: bool,
-    /// A human stops slots that are to be restarted; the operator only reports.
+    /// If set, the user restarts outdated pods, and the operator only reports them.
     pub manual_update: bool,
     /// How long a member must have been ready before the next is stopped, in milliseconds.
     pub min_ready_ms: i64,
     /// How long a member may take to serve again before the update counts as stalled, in
     /// milliseconds.
     pub progress_deadline_ms: i64,
-    /// Stop every slot, keep volumes and membership.
+    /// If set, every pod is stopped. The volumes and the membership are kept.
     pub hibernate: bool,
     pub once: Vec<Once>,
-    /// A human asks for the recovery from a lost quorum; in error, what is wrong with the words.
+    /// A user's request to recover from quorum loss, or the error if it cannot be parsed.
     pub recover_request: Option<Result<RecoverRequest, String>>,
-    /// How long no quorum must have answered before a recovery begins, in milliseconds.
+    /// How long the quorum must have been lost before a recovery starts, in milliseconds.
     pub min_outage_ms: i64,
-    /// Digest of the settings that members are to have in force while they run.
+    /// Digest of the settings that members must load at runtime.
     pub settings: String,
     pub tls_peer: bool,
     pub tls_client: bool,
-    /// What is allowed and worth saying, each naming its field.
+    /// Warnings about a valid spec. Each names its field.
     pub warnings: Vec<String>,
 }
 
@@ -60,11 +60,11 @@ impl Desired {
     }
 }
 
-/// A human's request for one thing: carried out once, written down, then taken off the object.
+/// A one-time request by annotation. It is executed, recorded, and then removed from the object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Once {
     pub annotation: &'static str,
-    /// The request verbatim; repeating it verbatim asks for nothing new.
+    /// The annotation's value. Repeating the same value has no effect.
     pub text: String,
     pub asks: Asks,
 }
@@ -72,16 +72,16 @@ pub struct Once {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Asks {
     Replace(ReplaceRequest),
-    /// Let the member in this slot lead.
+    /// Transfer leadership to the member in this slot.
     Lead(Slot),
-    /// Abort the operation whose ID is the text.
+    /// Abort the operation whose ID is [`Once::text`].
     Abort,
     /// Promote this standby with the data that it has. The UUID keeps a request that stays in a
     /// manifest from affecting a later restore.
     ForcePromotion(ClusterUuid),
 }
 
-/// How a cluster that does not exist yet comes to be.
+/// How a cluster is created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bootstrap {
     New,
@@ -109,38 +109,38 @@ pub enum VolumePolicy {
 pub enum RepairPolicy {
     /// Replace it in place, under a new ID.
     Replace,
-    /// Say so and wait for a human.
+    /// Report the loss and wait for the user.
     Report,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Repair {
-    /// The volume is gone, empty, or not this member's.
+    /// The policy for a volume that is missing, empty, or belongs to another member.
     pub lost_volume: RepairPolicy,
-    /// The volume is tied to a machine that is gone.
+    /// The policy for a volume that is bound to a node that no longer exists.
     pub node_gone: RepairPolicy,
     pub crash_loop: RepairPolicy,
-    /// From how many ends in a row on that is a crash loop.
+    /// The number of consecutive exits that counts as a crash loop.
     pub crash_loop_threshold: u32,
     /// How long a learner may take to catch up, in milliseconds.
     pub learner_deadline_ms: i64,
 }
 
-/// A human's request to replace one member. The ID makes repeating it harmless.
+/// A user's request to replace one member. The member ID makes it idempotent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplaceRequest {
     pub slot: Slot,
     pub member: MemberId,
 }
 
-/// A human's request to recover from a lost quorum. The epoch makes repeating it harmless.
+/// A user's request to recover from quorum loss. The epoch makes it idempotent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoverRequest {
-    /// The slot whose member is to survive; `None` for the one whose log is furthest.
+    /// The slot of the surviving member. `None` selects the member with the most up-to-date log.
     pub from: Option<Slot>,
     /// The epoch whose quorum is lost.
     pub epoch: u64,
-    /// Lives that do not end are not waited for, at the risk that they still serve.
+    /// If set, the recovery does not wait for old pods to terminate, although they may still serve.
     pub force: bool,
     pub text: String,
 }

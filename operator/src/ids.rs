@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 pub struct Slot(pub u32);
 
 impl Slot {
-    /// How many slots a set needs to contain this one.
+    /// Returns the number of slots that a StatefulSet needs in order to include this one.
     pub fn count(self) -> u32 {
         self.0.saturating_add(1)
     }
@@ -59,11 +59,11 @@ impl fmt::Display for MemberId {
 #[error("`{text}` is not {expected}")]
 pub struct IdError {
     pub text: String,
-    /// What was wanted, with an article.
+    /// The expected kind of value, with its article: "a cluster UUID".
     pub expected: &'static str,
 }
 
-/// A number of sixteen hexadecimal digits or fewer.
+/// Parses a number of at most sixteen hexadecimal digits.
 fn from_hex(text: &str, expected: &'static str) -> Result<u64, IdError> {
     // `from_str_radix` alone would accept a sign.
     let digits = text.len() <= 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -102,7 +102,7 @@ impl FromStr for ClusterId {
     }
 }
 
-/// Gives an ID its written form, for [`Serialize`] and [`Deserialize`].
+/// Implements the string conversions that [`Serialize`] and [`Deserialize`] use for an ID.
 macro_rules! written {
     ($name:ident, $text:expr) => {
         impl TryFrom<String> for $name {
@@ -151,8 +151,8 @@ impl FromStr for ClusterUuid {
     }
 }
 
-/// Defines a name the platform gives to one life of a thing, so that a later thing in the same
-/// place is never mistaken for it.
+/// Defines a UID type. A UID identifies one instance of a resource, so that a recreated resource
+/// with the same name is never mistaken for it.
 macro_rules! uid {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

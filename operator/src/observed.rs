@@ -16,29 +16,29 @@ use crate::ids::{
 use crate::record::{Record, RestorePoint};
 pub use crate::seen::Seen;
 
-/// Everything one pass saw, and what the pass may use up: the time and fresh random numbers.
+/// Everything that one pass observed, plus the current time and fresh random numbers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Observed {
     /// The `KvCluster` object (or manifest file), read live.
     pub object: ObjectView,
-    /// What the operator itself wrote down earlier: latches and the operation in flight.
+    /// The state that the operator has persisted: latches and the operation in progress.
     pub record: Record,
     pub slots: Seen<SlotsView>,
-    /// The volume of each slot, also of slots above the present count; absent from a known map
-    /// means that there is none.
+    /// The volume of each slot, including slots above the current count. A slot that is absent from
+    /// a known map has no volume.
     pub volumes: Seen<BTreeMap<Slot, VolumeView>>,
-    /// What the node in each slot says of itself. A slot that is missing here was not asked, which
-    /// counts as unknown.
+    /// The state that each slot's node reports. A slot without an entry was not queried, and counts
+    /// as unknown.
     pub nodes: BTreeMap<Slot, Seen<NodeView>>,
     /// The membership by a linearizable read. Before bootstrap it is `Unknown`.
     pub membership: Seen<MembershipView>,
-    /// Names of the other objects (services, certificates…) whose live content differs from what
-    /// the spec renders to, in the order in which they are to be applied; the set's template only
-    /// when nothing that its pods need does.
+    /// The names of the supporting objects (Services, certificates…) that differ from the rendered
+    /// spec, in the order in which they must be applied. The StatefulSet's template is listed only
+    /// once every object that its pods need is up to date.
     pub objects_due: Seen<Vec<String>>,
-    /// The budget that keeps drains from stopping too many members is not what the size asks for.
+    /// Whether the PodDisruptionBudget must be updated for the cluster's size.
     pub budget_due: bool,
-    /// The certificates of ports that are to be encrypted.
+    /// The certificates of the ports that use TLS.
     pub encryption: Encryption,
     pub auth: AuthView,
     pub restore: RestoreSource,
@@ -51,40 +51,40 @@ pub struct Observed {
 pub struct ObjectView {
     /// The object's UID; for a manifest file, an ID chosen when it was first seen.
     pub uid: ObjectUid,
-    /// The namespace it is in; a manifest file is in none.
+    /// The object's namespace. `None` for a manifest file.
     pub namespace: Option<String>,
     pub name: String,
     /// Generation of the spec; for a file, a counter of its accepted versions.
     pub generation: i64,
     pub deleting: bool,
-    /// It is being deleted alone: what belongs to it is to stay and to go on running.
+    /// Whether it is deleted with `--cascade=orphan`, so that its dependents keep running.
     pub orphans: bool,
-    /// Our finalizer is on the object. A platform without finalizers says `true` until
-    /// `Step::DropFinalizer` was applied.
+    /// Whether the object has the operator's finalizer. A platform without finalizers reports
+    /// `true` until `Step::DropFinalizer` has been applied.
     pub finalizer: bool,
     /// The KvKeyspaces that have a partition in it. They are read only during its deletion.
     pub keyspaces: Seen<Vec<String>>,
     /// Whether it may be deleted although it has keyspaces, because another one will replace it.
     pub is_replaced: bool,
-    /// Requests in annotations stay where they are: a manifest file is the user's own.
+    /// Whether request annotations are never removed, because they are in the user's manifest file.
     pub requests_stay: bool,
     /// A newer version of the spec exists and cannot be read; the text names file, line and field.
     /// The pass works with the last good version.
     pub unreadable: Option<String>,
 }
 
-/// Users and roles, beside what the spec declares.
+/// How the cluster's users and roles compare with the spec.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AuthView {
-    /// They are left to clients.
+    /// The spec does not declare them, so clients manage them.
     Undeclared,
-    /// A password is not to be had; the text says why, and what to do.
+    /// A password is unavailable. The text states the cause and the remedy.
     PasswordMissing(String),
-    /// What is to be changed, in a member's words: "add user ada".
+    /// The required changes, as a member describes them: "add user ada".
     Differences(Seen<Vec<String>>),
 }
 
-/// The request that `spec.bootstrap.restore` and its Secrets amount to.
+/// The restore request that is built from `spec.bootstrap.restore` and its Secrets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RestoreSource {
     /// The spec has no restore, or the cluster exists.
@@ -98,17 +98,17 @@ pub enum RestoreSource {
 /// The scheduled verification of the archive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verification {
-    /// It is not wanted and nothing of it exists, or the platform runs none.
+    /// Verification is disabled and its objects do not exist, or the platform does not support it.
     Off,
     Idle(VerificationStatus),
     /// A run is in progress, which hides the outcome of the one before it.
     Running(VerificationStatus),
 }
 
-/// Random numbers a pass may use up. They come from outside so that the planner has none.
+/// Random values for one pass. The platform supplies them, so that the planner stays pure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Entropy {
-    /// For a member that is to be added. Not zero.
+    /// The ID for a new member. Never zero.
     pub member_id: MemberId,
     pub cluster_uuid: ClusterUuid,
     pub operation_id: u64,
@@ -116,26 +116,26 @@ pub struct Entropy {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SlotsView {
-    /// How many slots the set is to have: slots `0..count` run. `None`: the set does not exist.
+    /// The StatefulSet's replica count: slots `0..count` run. `None` if it does not exist.
     pub count: Option<u32>,
-    /// Why the platform could not begin what is to run in a slot, for people.
+    /// Why the platform could not create a pod or process, for status messages.
     pub refused: Option<String>,
-    /// An earlier object of this name was deleted without it, and nobody has taken it over yet.
+    /// Whether a deleted KvCluster of this name orphaned the StatefulSet, and it is not adopted
+    /// yet.
     pub left: bool,
-    /// What runs, or ran last, in each slot. A slot may be missing although it is below the count:
-    /// then nothing was started in it yet.
+    /// The current or most recent instance in each slot. A slot below the count has no entry if
+    /// nothing has been started in it yet.
     pub lives: BTreeMap<Slot, InstanceView>,
-    /// The template that lives begun now would have. `None` where the platform has no templates, or
-    /// has not taken the newest one in yet.
+    /// The template revision that a new pod would get. `None` if the platform has no templates, or
+    /// has not processed the latest one yet.
     pub revision: Option<String>,
-    /// The size that the set gives to volumes it makes by itself, in bytes. `None` where a set
-    /// makes none.
+    /// The size in the StatefulSet's PVC template, in bytes. `None` if there is no such template.
     pub volume_bytes: Option<u64>,
     /// The set's PVC template names another StorageClass than the spec.
     pub other_class: bool,
 }
 
-/// One life of a slot: a pod or a process.
+/// One instance of the pod or process in a slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InstanceView {
     pub uid: SlotUid,
@@ -143,43 +143,43 @@ pub struct InstanceView {
     pub began: Option<UnixMs>,
     pub ready: bool,
     pub ready_since: Option<UnixMs>,
-    /// It began with another template than [`SlotsView::revision`]; `false` where that is not
-    /// known.
+    /// Whether it was started from a template other than [`SlotsView::revision`]. `false` if that
+    /// is unknown.
     pub outdated: bool,
-    /// The epoch it was told to take part in when it began; `None` when nothing was said.
+    /// The epoch that it was started with, or `None` if none was specified.
     pub epoch: Option<u64>,
     pub volume: Option<VolumeUid>,
-    /// How it is shown to people: a pod's name, or `slot 0`.
+    /// Its name in messages: the pod's name, or `slot 0`.
     pub label: String,
-    /// Client address, for people.
+    /// The client address, for display.
     pub endpoint: Option<String>,
-    /// The role the platform's label carries; `None` also where a platform has no such label.
+    /// The value of its role label. `None` if the label is unset or the platform has none.
     pub role_label: Option<Role>,
-    /// The role label exists on this platform and must follow the membership.
+    /// Whether this platform has a role label, which must then match the membership.
     pub wants_role_label: bool,
-    /// It carries the labels by which it is found. A platform without labels says `true`.
+    /// Whether it has the labels that select it. Always `true` on a platform without labels.
     pub labelled: bool,
-    /// What the platform says keeps it from running, for people.
+    /// Why it is not running, as the platform reports it. Used in messages.
     pub trouble: Option<String>,
     /// The machine it runs on, where there are several.
     pub host: Option<String>,
-    /// No set owns it: nobody would start it again, or stop it with the set.
+    /// Whether no StatefulSet owns it. It would then be neither recreated nor stopped with one.
     pub orphan: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LifeState {
-    /// Being started; it cannot be asked yet.
+    /// It is starting and cannot be queried yet.
     Starting,
-    /// Not started, for a reason that may go away by itself.
+    /// It has not started, for a reason that may be temporary.
     Pending(Pending),
     Running,
     Stopping,
-    /// Its process has ended, and the platform will not start it again by itself.
+    /// Its process has exited, and the platform does not restart it automatically.
     Dead(Death),
-    /// Its process ends again and again, and the platform starts it again by itself.
+    /// Its process keeps exiting, and the platform restarts it automatically.
     CrashLooping {
-        /// How often it was started since it last stayed up.
+        /// The number of restarts since it last ran stably.
         restarts: u32,
         exit: String,
         /// It was killed for using too much memory, which is no evidence of a bad disk.
@@ -192,7 +192,7 @@ pub enum Pending {
     Unschedulable,
     /// Its volume does not exist (kubernetes/kubernetes#74374).
     VolumeMissing,
-    /// Its volume is asked for and not there yet.
+    /// Its PVC exists but is not bound yet.
     VolumeUnbound,
     Image,
     /// Anything else: quota, admission, a mount that fails.
@@ -202,35 +202,34 @@ pub enum Pending {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Death {
     pub since: UnixMs,
-    /// How often in a row it ended without having stayed up.
+    /// The number of consecutive exits without a stable run in between.
     pub failures: u32,
-    /// Exit code or signal, for people.
+    /// The exit code or signal, for messages.
     pub exit: String,
-    /// It refused its data directory (exit code 4): starting it again will not help by itself.
+    /// Whether it rejected its data directory (exit code 4). A restart alone will not fix that.
     pub data_refused: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumeView {
-    /// Which volume. An unstamped directory has a UID as well.
+    /// The volume's UID. An unstamped directory has one as well.
     pub uid: VolumeUid,
-    /// Whom it belongs to; `None` when nobody stamped it.
+    /// The volume's owner, or `None` if it has no stamp.
     pub stamp: Option<Stamp>,
-    /// Its deletion was asked for and waits for its user to go.
+    /// Whether its deletion was requested. The deletion completes when nothing uses the volume.
     pub deleting: bool,
-    /// Its labels and annotations are up to date. A platform without labels says `true`.
+    /// Whether its labels and annotations are up to date. Always `true` without label support.
     pub labelled: bool,
-    /// The platform has never provided it: nothing can be on it.
+    /// Whether it was never provisioned, so that it cannot hold data.
     pub never_provided: bool,
-    /// It is marked as kept after its cluster
-    /// (`Step::ReleaseVolume`).
+    /// Whether `Step::ReleaseVolume` has marked it as retained after the deletion of its cluster.
     pub released: bool,
     pub capacity_bytes: Option<u64>,
-    /// The size that was asked for, in bytes; `None` until the platform has made the volume, and
-    /// where sizes are not asked for.
+    /// The requested size, in bytes. `None` until the volume is provisioned, and on platforms
+    /// without size requests.
     pub requested_bytes: Option<u64>,
     pub growth: Growth,
-    /// It is tied to a machine that no longer exists.
+    /// Whether it is bound to a node that no longer exists.
     pub node_gone: bool,
     /// Set if the spec names another StorageClass than the volume has.
     pub other_class: Option<OtherClass>,
@@ -245,24 +244,24 @@ pub struct OtherClass {
     pub obstacle: Option<String>,
 }
 
-/// Whether a volume can grow, and how far it is with that.
+/// Whether a volume can be expanded, and the progress of its expansion.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Growth {
-    /// Nothing is known that would keep it from growing.
+    /// There is no known obstacle to expansion.
     Possible,
     Refused(String),
-    /// Whether it may grow could not be read.
+    /// The operator could not determine whether expansion is allowed.
     Unknown(String),
     UnderWay,
-    /// It has grown, and what is on it grows when it is next mounted, or by itself.
+    /// The volume has grown. Its file system is resized online or at the next mount.
     Unmounted {
         since: UnixMs,
     },
-    /// The platform tried and failed; its own words.
+    /// The expansion failed with this message from the platform.
     Failed(String),
 }
 
-/// Whom a volume belongs to. Written before the volume is first used.
+/// The owner of a volume. It is written before the volume is first used.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Stamp {
@@ -270,7 +269,7 @@ pub struct Stamp {
     pub owner_uid: ObjectUid,
     pub slot: Slot,
     pub member: MemberId,
-    /// Which life of the slot this is; grows when its volume is replaced.
+    /// The slot's incarnation, which increases whenever its volume is replaced.
     pub incarnation: u64,
 }
 
@@ -289,13 +288,13 @@ impl fmt::Display for Stamp {
 }
 
 impl Stamp {
-    /// Whether the stamp is of this object (a recreated object of the same name is another).
+    /// Returns whether this object owns the volume. A recreated object has a different UID.
     pub fn is_owned_by(&self, owner: &ObjectUid) -> bool {
         self.owner_uid == *owner
     }
 }
 
-/// What a node says of itself over the admin service.
+/// The state that a node reports through the admin service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeView {
     pub state: NodeState,
@@ -309,9 +308,9 @@ pub struct NodeView {
     /// It serves linearizable reads.
     pub ready: bool,
     pub settings: SettingsView,
-    /// The certificate in force on each of its ports that is encrypted, by the port's name.
+    /// The active certificate of each TLS port, by port name.
     pub certificates: BTreeMap<String, PortCertificate>,
-    /// Why it refuses writes that add data; `None` while it does not.
+    /// Why it rejects writes that add data, or `None` if it accepts them.
     pub shortage: Option<Shortage>,
     /// Writes to its disk have stopped completing.
     pub is_disk_stalled: bool,
@@ -336,7 +335,7 @@ pub struct RestoreView {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Shortage {
-    /// The history has the size that its quota allows.
+    /// The stored data has reached its quota.
     Quota { bytes: u64 },
     /// The disk of its data directory is nearly full.
     Disk { bytes: u64 },
@@ -344,29 +343,29 @@ pub enum Shortage {
     Memory { bytes: u64 },
 }
 
-/// The settings that a node takes while it runs, as far as it says.
+/// The state of the settings that a node reloads at runtime.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SettingsView {
-    /// Digest of the file in force; `None` when it began without one.
+    /// The digest of the loaded settings file, or `None` if the node started without one.
     pub digest: Option<String>,
-    /// Why the file as it is now is not in force, in its own words.
+    /// The node's error message, if it could not load the current file.
     pub problem: Option<String>,
 }
 
-/// The certificate in force on one port of a node.
+/// The active certificate on one port of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PortCertificate {
     pub serial: String,
-    /// Digest of the certificates it trusts; empty when it asks callers for none.
+    /// The digest of the trusted CAs. Empty if the port does not request client certificates.
     pub bundle: String,
 }
 
-/// The last entry of a member's log. The later one holds all that a quorum may have acknowledged to
-/// either.
+/// The last entry of a member's log. Of two logs, the one with the greater `LogEnd` contains every
+/// committed entry of the other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct LogEnd {
     pub term: u64,
-    /// Its index; 0 when nothing is known.
+    /// The entry's index, or 0 if it is unknown.
     pub index: u64,
 }
 
@@ -378,35 +377,35 @@ pub enum NodeState {
         cluster_uuid: ClusterUuid,
         member: MemberId,
     },
-    /// It was the member of that ID, was removed, and stays out.
+    /// It was this member, has been removed, and no longer participates.
     Removed {
         cluster_uuid: ClusterUuid,
         member: MemberId,
     },
-    /// It belongs to that member and does not take part.
+    /// It holds this member's data, but does not participate.
     Refusing {
         cluster_uuid: Option<ClusterUuid>,
         member: Option<MemberId>,
         why: Refusing,
-        /// The node's own words, for people.
+        /// The node's explanation, for status messages.
         message: String,
     },
 }
 
-/// Why a node with data does not take part.
+/// Why a node with data does not participate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusing {
-    /// Its directory is an older copy of itself: it has forgotten votes and entries (H4).
+    /// Its directory was rolled back to an older copy, so it has lost votes and entries (H4).
     RolledBack,
     Fenced,
-    /// It will take part by itself: restoring, or repairing from its peers.
+    /// It is restoring, or repairing from its peers, and will then participate automatically.
     Busy,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Role {
     Voter,
-    /// Only receives.
+    /// Receives the log, but does not vote.
     Learner,
 }
 
@@ -414,7 +413,7 @@ pub enum Role {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MembershipView {
     pub cluster_uuid: ClusterUuid,
-    /// Log index of the newest configuration entry; changes are compare-and-set on it.
+    /// The log index of the latest configuration entry. Changes are compare-and-set on it.
     pub config_index: u64,
     /// Grows with each quorum recovery.
     pub epoch: u64,
@@ -430,14 +429,14 @@ pub struct MembershipView {
 /// One member, as the leader sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberView {
-    /// The slot its address leads to; `None` when the address is not one of this cluster's slots.
+    /// The slot that its address refers to, or `None` if the address is outside this cluster.
     pub slot: Option<Slot>,
     pub role: Role,
-    /// What it holds is within the leader's bound of what is committed.
+    /// Whether its log is within the leader's allowed lag of the commit index.
     pub caught_up: bool,
-    /// The leader heard from it within two election timeouts (the leader hears from itself).
+    /// Whether the leader has heard from it within two election timeouts. True for the leader.
     pub in_contact: bool,
-    /// Entries it lacks.
+    /// The number of log entries by which it lags.
     pub lag: u64,
     pub db_size_bytes: u64,
 }

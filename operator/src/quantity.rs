@@ -10,7 +10,7 @@ pub fn bytes(text: &str) -> Option<u64> {
     units::bytes(text).filter(|_| is_quantity)
 }
 
-/// A quantity in billionths.
+/// Parses a Kubernetes quantity, and returns its value in billionths.
 pub fn amount(text: &str) -> Option<i128> {
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.');
     let (number, suffix) = text.split_at(digits.unwrap_or(text.len()));
@@ -30,7 +30,7 @@ pub fn amount(text: &str) -> Option<i128> {
     Some(mantissa.checked_mul(scale)? / divisor)
 }
 
-/// A size as people read it: `1.5Gi`.
+/// Formats a size for display, as in `1.5Gi`.
 pub fn show_bytes(bytes: u64) -> String {
     for (suffix, unit) in [("Pi", 50), ("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)] {
         if bytes >= 1 << unit {
@@ -44,7 +44,7 @@ pub fn show_bytes(bytes: u64) -> String {
     bytes.to_string()
 }
 
-/// Milliseconds of a duration such as `15m`, `1h30m` or `90s`; `None` when it is none.
+/// Parses a duration such as `15m`, `1h30m` or `90s` into milliseconds.
 pub fn duration_ms(text: &str) -> Option<i64> {
     units::duration_ms(text)?.try_into().ok()
 }

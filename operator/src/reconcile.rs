@@ -14,11 +14,11 @@ use crate::record::Record;
 use crate::status::{self, Inputs};
 use crate::validate::{FieldError, Invalid, SettingsCheck, to_delete, validate};
 
-/// What turns observation and steps into reads and effects. None of it branches on the spec.
+/// Performs the reads and effects of a pass. A platform makes no decisions based on the spec.
 pub trait Platform {
     type Error: std::error::Error;
 
-    /// The platform's own objects as a pass read them: effects are bound to their UIDs and
+    /// The platform's objects as a pass read them. Effects are conditional on their UIDs and
     /// versions.
     type Live;
 
@@ -27,25 +27,25 @@ pub trait Platform {
     /// Reads the cluster's object, live. `None`: it does not exist (any more).
     async fn read(&self) -> Result<Option<KvCluster>, Self::Error>;
 
-    /// Returns what other resources have against a spec, which is then invalid.
+    /// Returns a conflict with other resources that makes the spec invalid, if there is one.
     async fn objection(&self, _cluster: &KvCluster) -> Result<Option<FieldError>, Self::Error> {
         Ok(None)
     }
 
-    /// Reads everything else, live, and changes nothing. `cluster` has the spec in force.
+    /// Reads all other state, live, and changes nothing. `cluster` has the last valid spec.
     async fn observe(&mut self, cluster: KvCluster)
     -> Result<Observation<Self::Live>, Self::Error>;
 
-    /// Applies one step. After an error the outcome may be unknown: the next pass reads the world
-    /// again and assumes nothing.
+    /// Applies one step. After an error, the outcome may be unknown, so the next pass observes
+    /// everything again.
     async fn apply(
         &mut self,
         observation: &mut Observation<Self::Live>,
         step: &Step,
     ) -> Result<(), Self::Error>;
 
-    /// Whether a step failed only because it came too early: a learner still catches up, another
-    /// change is under way. That is progress and no failure; the step is planned again.
+    /// Returns whether a step failed only because it came too early, as when a learner is catching
+    /// up or another change is in progress. It is planned again and does not count as a failure.
     fn is_retryable(_error: &Self::Error) -> bool {
         false
     }
@@ -60,32 +60,32 @@ pub trait Platform {
 
 #[derive(Clone, Debug)]
 pub struct Observation<Live> {
-    /// The cluster's object as last read or written, with the spec in force.
+    /// The cluster's object as last read or written, with the last valid spec.
     pub cluster: KvCluster,
     pub observed: Observed,
-    /// The same as the platform has it, for `apply`.
+    /// The platform's own representation of the observed state, for `apply`.
     pub live: Live,
 }
 
-/// What one cluster's caller keeps between passes. Losing it costs a few tries more.
+/// The state that is kept between passes over one cluster. Losing it only costs a few retries.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
-    /// The last valid spec and what it asks for: in force while the newest is not valid.
+    /// The last valid spec and its desired state. They apply while the latest spec is invalid.
     in_force: Option<(KvClusterSpec, Desired)>,
-    /// Steps that failed, for this generation of the spec: another may have mended them.
+    /// The steps that failed in this generation of the spec. A new generation may fix the cause.
     failed: Vec<Failed>,
     generation: i64,
 }
 
-/// The pause before a step that failed twice in a row is tried again; doubles with each failure.
+/// The retry delay after two consecutive failures, in milliseconds. It doubles with each failure.
 const PAUSE_MS: i64 = 1_000;
-/// The longest such pause.
+/// The maximum retry delay, in milliseconds.
 const PAUSE_MS_MAX: i64 = 30_000;
-/// A failure that was not repeated for so long is forgotten: the step is not planned any more.
+/// A failure is forgotten this many milliseconds after its retry was due, as its step is obsolete.
 const FORGOTTEN_MS: i64 = 300_000;
 
 impl Memory {
-    /// Takes over what is asked for, or puts the spec in force in its place and says why.
+    /// Remembers a valid spec. Replaces an invalid one with the last valid spec, and returns why.
     fn settle(
         &mut self,
         cluster: &mut KvCluster,
@@ -94,7 +94,7 @@ impl Memory {
         let deleting = cluster.metadata.deletion_timestamp.is_some();
         let (desired, refused) = match asked {
             Ok(desired) => (Some(desired), None),
-            // A spec that is wrong keeps nobody from getting rid of the cluster.
+            // An invalid spec must not block the deletion of the cluster.
             Err(_) if deleting => {
                 let has_none = self.in_force.is_none();
                 (has_none.then(|| to_delete(cluster)).flatten(), None)
@@ -141,7 +141,7 @@ impl Memory {
 
 #[derive(Debug)]
 pub struct Pass<E> {
-    /// The cluster's object as the pass found it, with the spec in force.
+    /// The cluster's object as the pass read it, with the last valid spec.
     pub cluster: KvCluster,
     /// What was decided; `None` when the spec was never valid.
     pub plan: Option<Plan>,
@@ -155,8 +155,8 @@ impl<E> Pass<E> {
             .plan
             .as_ref()
             .map_or(Requeue::Refused, |plan| plan.requeue);
-        // What a member says of itself wakes nobody: while one is not ready, has not taken its
-        // new certificates or uploads the first base, it is asked again soon.
+        // A change inside a member triggers no watch event. Poll again soon while a member is not
+        // ready, has not loaded its new certificates, or is uploading the first base.
         let waits = |condition: &ConditionStatus| {
             condition.type_ == Type::TlsReady && condition.reason == Reason::WaitingForMember
                 || condition.type_ == Type::Ready && condition.reason == Reason::BackupPending
@@ -172,7 +172,7 @@ impl<E> Pass<E> {
     }
 }
 
-/// One pass. `None`: the object is gone.
+/// Runs one pass. Returns `None` if the object no longer exists.
 pub async fn reconcile<P: Platform>(
     platform: &mut P,
     memory: &mut Memory,
@@ -232,8 +232,8 @@ pub async fn reconcile<P: Platform>(
     }))
 }
 
-/// Applies one step. Returns the record as it is then, and why the step failed, if it did. After an
-/// error it is not known whether the record was written: publishing now could undo it.
+/// Applies one step. Returns the resulting record, and the step's error if it failed. A failed
+/// write of the record fails the pass: it may have taken effect, and publishing could undo it.
 async fn act<P: Platform>(
     platform: &mut P,
     observation: &mut Observation<P::Live>,

@@ -18,7 +18,7 @@ const REQUESTS_MAX: usize = 10;
 /// The longest token of a request, in characters.
 const TOKEN_LENGTH_MAX: usize = 128;
 
-/// A text as long as the API server takes it.
+/// Truncates a text to `length_max` characters, so that the API server accepts it.
 fn cut(text: &str, length_max: usize) -> String {
     text.chars().take(length_max).collect()
 }
@@ -35,16 +35,16 @@ pub struct Record {
     /// The operation in flight: written before its first effect, cleared after its last.
     pub operation: Option<Operation>,
     pub recovery: Option<Recovery>,
-    /// Requests that were carried out or called off, newest last.
+    /// Requests that were executed or canceled, oldest first.
     pub requests: Vec<PastRequest>,
     /// After an aborted operation: when to try again.
     pub backoff: Option<Backoff>,
-    /// Since when no quorum has answered, as last published; `None` while one does.
+    /// When the quorum was first found missing, as last published. `None` while there is a quorum.
     pub quorum_absent_since: Option<UnixMs>,
-    /// The highest config index seen; an answer below it is stale and is discarded (H16).
+    /// The highest config index seen. A response with a lower one is stale and is discarded (H16).
     pub config_index_seen: u64,
-    /// Members by slot as last published: raises a set that somebody shrank while no member can be
-    /// asked, and nothing else.
+    /// The members by slot, as last published. They are the fallback while no member responds, for
+    /// example to scale up a StatefulSet that was scaled down externally.
     pub last_members: BTreeMap<Slot, LastMember>,
 }
 
@@ -53,7 +53,7 @@ pub struct Record {
 pub struct LastMember {
     pub member: MemberId,
     pub incarnation: u64,
-    /// It counted for quorum.
+    /// Whether it was a voter.
     pub voter: bool,
 }
 
@@ -169,11 +169,11 @@ impl std::fmt::Display for RestorePoint {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum BootstrapState {
-    /// Identities are chosen, nothing was sent.
+    /// The IDs are chosen, and no bootstrap request has been sent.
     Pending,
-    /// The instruction may have been sent, to exactly one volume and directory.
+    /// The bootstrap request may have been sent, to exactly one volume and directory.
     Issued,
-    /// The first member answered as the only member of this cluster.
+    /// The first member has responded as the only member of this cluster.
     Done,
 }
 
@@ -193,7 +193,7 @@ pub enum OperationKind {
     Replace(Replace),
     Hibernate(Hibernate),
     Update(Update),
-    /// Every volume grown, and the set recreated with their size.
+    /// Grows every volume, and recreates the StatefulSet with the new size.
     ExpandVolumes(ExpandVolumes),
 }
 
@@ -210,7 +210,7 @@ impl OperationKind {
     }
 }
 
-/// Every slot restarted with the newest template, the leader last.
+/// A rolling update, which restarts every slot with the latest template, the leader last.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Update {
     pub revision: String,
@@ -220,22 +220,22 @@ pub struct Update {
     pub transfers: u32,
 }
 
-/// A life that is stopped so that its slot is restarted.
+/// The pod that an update is currently restarting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Restart {
     pub slot: Slot,
     pub life: SlotUid,
-    /// From when on the update counts as stalled.
+    /// The time from which the update counts as stalled.
     pub deadline: UnixMs,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScaleUp {
-    /// Voters when it began; going back to it aborts.
+    /// The number of voters at the start. Setting the spec back to it aborts the operation.
     pub from: u32,
     pub to: u32,
     pub newcomer: Newcomer,
-    /// Set once it was decided to undo it. Never unset: the ID may be removed already.
+    /// Set when the rollback is decided. Never cleared, because the ID may already be removed.
     pub abort: Option<Abort>,
 }
 
@@ -250,7 +250,7 @@ pub struct ScaleDown {
     pub transfer: Option<TransferAttempt>,
 }
 
-/// An attempt to move leadership, written down before it is made.
+/// An attempt to transfer leadership. It is recorded before the transfer is requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransferAttempt {
     pub term: u64,
@@ -265,7 +265,7 @@ pub struct Replace {
     pub evidence: String,
     pub transfer: Option<TransferAttempt>,
     pub newcomer: Newcomer,
-    /// Set once the newcomer is to be given up; a fresh one follows.
+    /// Set when the new member is abandoned. A later operation adds another one.
     pub abort: Option<Abort>,
 }
 
@@ -275,23 +275,23 @@ pub struct Newcomer {
     pub member: MemberId,
     pub incarnation: u64,
     pub deadline: UnixMs,
-    /// The empty directory it is to be joined on, written down before the ID is first used: should
-    /// the directory be another one later, this ID must never be joined again.
+    /// The empty directory on which the member joins, recorded before its ID is first used. If the
+    /// directory changes later, this ID must never join again.
     pub directory: Option<DirectoryId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Abort {
-    /// The spec went back.
+    /// The spec no longer wants the new member's slot.
     Reverted,
     /// The learner did not catch up before its deadline (H15).
     LearnerStuck,
-    /// The newcomer lost its volume before it was promoted.
+    /// The new member lost its volume before it was promoted.
     VolumeLost,
-    /// Somebody else removed the newcomer from the membership.
+    /// The new member was removed outside the operator.
     Removed,
     Requested,
-    /// A lost voter is to be replaced first.
+    /// A lost voter must be replaced first.
     MadeWay,
 }
 
@@ -304,9 +304,9 @@ pub struct Hibernate {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ExpandVolumes {
-    /// The size every volume is to have, in bytes.
+    /// The target size of every volume, in bytes.
     pub bytes: u64,
-    /// The number of slots, with which the set is made again.
+    /// The replica count with which the StatefulSet is recreated.
     pub slots: u32,
 }
 
@@ -324,7 +324,7 @@ pub struct Backoff {
 }
 
 impl Recovery {
-    /// The same in texts that the API server takes.
+    /// Returns a copy whose texts are truncated to the limits of the schema.
     pub fn bounded(&self) -> Recovery {
         let evidence = self.evidence.iter().take(16);
         Recovery {
@@ -359,7 +359,7 @@ impl Operation {
 }
 
 impl Record {
-    /// Keeps what became of a request, and of as many before it as people need.
+    /// Records the result of a request, and keeps only the latest `REQUESTS_MAX` results.
     pub fn remember(&mut self, request: &str, token: &str, result: String, at: UnixMs) {
         self.requests.push(PastRequest {
             request: request.to_owned(),
@@ -377,13 +377,13 @@ impl Record {
         voters.map(|(slot, last)| (*slot, last.member))
     }
 
-    /// The epoch that lives started now are to take part in.
+    /// Returns the epoch in which new pods must start.
     pub fn epoch_due(&self) -> u64 {
         let recovering = self.recovery.as_ref().map(|recovery| recovery.new_epoch);
         recovering.unwrap_or(self.epoch).max(1)
     }
 
-    /// The cluster was bootstrapped and has answered.
+    /// Returns whether the cluster was bootstrapped and has confirmed it.
     pub fn is_bootstrapped(&self) -> bool {
         self.bootstrap
             .as_ref()

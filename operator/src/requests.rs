@@ -11,13 +11,13 @@ use crate::desired::{Asks, Once, RecoverRequest, ReplaceRequest};
 use crate::ids::{MemberId, Slot};
 use std::collections::BTreeMap;
 
-/// Longest request, bytes; far more than any needs.
+/// The maximum length of a request, in bytes. Valid requests are much shorter.
 const REQUEST_LENGTH_MAX: usize = 128;
 
-/// How a request is read: nothing, when it is not understood.
+/// Parses a request, and returns `None` if it is invalid.
 type Read = fn(&str) -> Option<Asks>;
 
-/// Requests for one thing each, and how each is written.
+/// The annotation, parser and syntax description of each one-time request.
 const KINDS: &[(&str, Read, &str)] = &[
     (
         ANNOTATION_REPLACE_MEMBER,
@@ -41,7 +41,7 @@ const KINDS: &[(&str, Read, &str)] = &[
     ),
 ];
 
-/// The requests among the annotations of an object, and warnings about those that are ignored.
+/// Returns the requests in an object's annotations, and warnings about the invalid ones.
 pub fn once(annotations: &BTreeMap<String, String>) -> (Vec<Once>, Vec<String>) {
     let (mut requests, mut ignored) = (Vec::new(), Vec::new());
     for (annotation, read, form) in KINDS {

@@ -2,13 +2,13 @@
 //!
 //! Must not know: what is read.
 
-/// The outcome of a read. There is no default: whoever looks must say what `Unknown` means to them,
-/// because unreachable is never absent (H8).
+/// The outcome of a read. It has no default, so every caller must handle `Unknown` explicitly.
+/// Unreachable must never be treated as absent (H8).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Seen<T> {
-    /// The read succeeded and this is what is there; an absence in it is a real absence.
+    /// The read succeeded. Anything missing from the value really does not exist.
     Known(T),
-    /// The read failed; the text says why, for people.
+    /// The read failed. The text explains why, for messages.
     Unknown(String),
 }
 

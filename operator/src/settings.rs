@@ -9,17 +9,17 @@ use crate::quantity;
 use quorate_api::settings::{digest, known, write};
 use std::collections::BTreeMap;
 
-/// The largest quota that nobody has asked for, as in etcd: members hold the keys in memory.
+/// The maximum default quota, in bytes. As in etcd, it is limited because keys are held in memory.
 const QUOTA_BYTES_MAX: u64 = 2 << 30;
 
 pub type Settings = BTreeMap<String, String>;
 
-/// What a member is to have in force while it runs, as the file that it reads.
+/// Returns the content of the settings file that members reload at runtime.
 pub fn file(spec: &KvClusterSpec) -> String {
     write(&hot(spec))
 }
 
-/// What a member reports when it has taken [`file()`].
+/// Returns the digest that a member reports once it has loaded [`file()`].
 pub fn file_digest(spec: &KvClusterSpec) -> String {
     digest(file(spec).as_bytes())
 }
@@ -38,20 +38,20 @@ pub fn hot(spec: &KvClusterSpec) -> Settings {
         .collect()
 }
 
-/// Settings that a member takes when it begins, by flag name.
+/// Returns the settings that a member reads only at startup, by flag name.
 pub fn cold(spec: &KvClusterSpec) -> Settings {
     let mut settings = spec.config.clone();
     settings.retain(|name, _| known(name).is_none());
     settings
 }
 
-/// The history that has room on volumes of this size. The rest is for what is dead of it, for a
-/// second one that arrives from the leader, for the log and a reserve.
+/// Returns how many bytes of history fit on a volume of this size. The rest is needed for dead
+/// history data, a second copy received from the leader, the log and a reserve.
 pub const fn history_bytes(volume_bytes: u64) -> u64 {
     volume_bytes / 4
 }
 
-/// What `spec.quotaBackendBytes` says, or what follows from the size of the volumes.
+/// Returns the quota setting: `spec.quotaBackendBytes`, or a default derived from the volume size.
 pub fn quota(spec: &KvClusterSpec) -> Settings {
     let given = spec.quota_backend_bytes.filter(|bytes| *bytes != 0);
     let fits = || {
@@ -62,8 +62,8 @@ pub fn quota(spec: &KvClusterSpec) -> Settings {
     BTreeMap::from([("quota-backend-bytes".to_owned(), bytes)])
 }
 
-/// Whether clients without TLS are served, which only members with TLS need to be told. Where the
-/// spec asks for none, they are those that have not been restarted yet.
+/// Returns the setting that lets a member with TLS also serve plaintext clients. If the spec
+/// disables TLS, it applies to the members that have not been restarted yet.
 fn client_plaintext(spec: &KvClusterSpec) -> Settings {
     let client = &spec.tls.client;
     let is_served = client.mode == TlsMode::Disabled || client.plaintext == Plaintext::Allowed;
@@ -77,7 +77,7 @@ fn await_auth(spec: &KvClusterSpec) -> Option<(String, String)> {
     enabled.then(|| ("await-auth".to_owned(), "true".to_owned()))
 }
 
-/// The default is not written: a member of a version without a console would refuse the file.
+/// Omits the default, because a version without a console would reject the settings file.
 fn console(spec: &KvClusterSpec) -> Option<(String, String)> {
     let mode = match spec.console {
         ConsoleMode::Enabled => return None,

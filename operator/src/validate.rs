@@ -25,8 +25,8 @@ use crate::requests;
 use crate::settings;
 use std::collections::BTreeMap;
 
-/// Asks the members' program what it thinks of settings, flag name to value, without starting it:
-/// warnings, or why it would not start. It comes from outside: the operator knows no flags.
+/// Validates settings (flag name to value) with the node's own code, without starting a node.
+/// Returns warnings, or why it would not start. It is injected, as the operator knows no flags.
 pub type SettingsCheck = fn(&BTreeMap<String, String>) -> Result<Vec<String>, String>;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -60,7 +60,7 @@ impl Findings {
     }
 }
 
-/// Checks a resource against itself and against what is on record, and says what it asks for.
+/// Validates a resource, also against the operator's record, and returns the desired state.
 pub fn validate(
     resource: &KvCluster,
     record: &Record,
@@ -130,11 +130,11 @@ pub fn validate(
     })
 }
 
-/// What a resource asks for that is being deleted and is not valid: what becomes of its volumes,
-/// and nothing else that could be wrong.
+/// Returns the desired state for deleting a resource with an invalid spec. It has the resource's
+/// name and volume policy, and defaults for everything else.
 pub fn to_delete(resource: &KvCluster) -> Option<Desired> {
     let defaults: KvClusterSpec = serde_json::from_str("{}").ok()?;
-    // Its name may be what is not valid.
+    // Use a placeholder, because the name itself may be invalid.
     let mut plain = KvCluster::new("any", defaults);
     plain.spec.storage.when_deleted = resource.spec.storage.when_deleted;
     let desired = validate(&plain, &Record::default(), |_| Ok(Vec::new())).ok()?;
@@ -157,7 +157,7 @@ fn check_name(name: &str, found: &mut Findings) {
         || !name.bytes().all(inner)
         || name.ends_with('-')
     {
-        // Services are named after it, and they take no more than that (RFC 1035).
+        // Services are named after the cluster, and their names must be RFC 1035 labels.
         let problem = format!(
             "`{name}` cannot be the name of a Service; start with a letter and use lower-case \
              letters, digits and `-` between them"
@@ -352,7 +352,7 @@ fn policy(spec: RetentionPolicy) -> VolumePolicy {
     }
 }
 
-/// Maps and lists whose keys are partly the operator's.
+/// Rejects reserved `config` and `env` keys, and an out-of-range grace period or quota.
 fn check_texts(spec: &KvClusterSpec, found: &mut Findings) {
     for key in spec.config.keys() {
         if let Some(why) = flags::not_in_config(key) {
