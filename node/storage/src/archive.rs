@@ -19,13 +19,13 @@ pub const ARCHIVE_MAGIC: [u8; 8] = *b"QUORATE1";
 /// The block size to which a snapshot file is padded before its SHA-256, as etcdctl requires.
 pub const ARCHIVE_ALIGN_BYTES: u64 = 512;
 
-/// The file of a snapshot, piece by piece.
+/// Streams a snapshot as the pieces of a snapshot file.
 pub struct Archive {
     snapshot: Snapshot,
     head: Option<Bytes>,
     next_chunk: u32,
     remaining_bytes: u64,
-    /// `None` once it has been handed out.
+    /// The running SHA-256, or `None` once it has been returned as the last piece.
     digest: Option<Context>,
 }
 
@@ -50,12 +50,12 @@ impl Archive {
         &self.snapshot
     }
 
-    /// Bytes still to come, without the digest.
+    /// Returns the number of bytes left, excluding the digest.
     pub fn remaining_bytes(&self) -> u64 {
         self.remaining_bytes
     }
 
-    /// Reads from the disk. The last piece is the digest.
+    /// Reads the next piece from disk, or returns `None` at the end. The last piece is the digest.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         let Some(digest) = self.digest.as_mut().filter(|_| self.remaining_bytes > 0) else {
             return Ok(self
@@ -77,7 +77,8 @@ impl Archive {
     }
 }
 
-/// Makes the log in `dir` of what follows the magic of such a file. Every record is verified.
+/// Unpacks a snapshot file into a revision log in `dir`, verifying every record. `file` must be
+/// positioned after the magic number.
 pub fn unpack_archive(
     mut file: impl Read,
     disk: Arc<dyn Disk>,

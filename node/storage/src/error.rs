@@ -8,10 +8,10 @@
 
 use std::io;
 
-/// An error of storage. Says what happened, to which file, and what to do.
+/// A storage error. Its message names the problem, the file and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The device failed. What was written since the last successful sync is in doubt.
+    /// The device failed. Data written since the last successful sync may be lost.
     #[error(
         "cannot {action} {path}: {source}. The member must stop, because a retry could report \
          success for data that was lost"
@@ -32,13 +32,13 @@ pub enum Error {
         /// The underlying I/O error of the failed read.
         source: io::Error,
     },
-    /// An earlier error was fatal; nothing more is written.
+    /// An earlier error was fatal, so storage rejects all writes.
     #[error("storage stopped accepting writes after an earlier error; restart the member: {first}")]
     Stopped {
         /// The message of the fatal error that stopped storage.
         first: String,
     },
-    /// There is no room for another segment. Nothing was written, nothing is promised.
+    /// There is no space for another segment. Nothing was written or acknowledged.
     #[error(
         "no space for another {bytes} bytes at {path}. Nothing was written. Free some disk space, \
          and writes will resume"
@@ -67,7 +67,7 @@ pub enum Error {
         /// The process ID recorded in the lock file, or `None` if it cannot be read.
         holder: Option<u32>,
     },
-    /// The directory holds data, but not of this program, or of a version it cannot read.
+    /// The directory holds data of another program, or in a format that this version cannot read.
     #[error("data directory {path:?} {found}. {remedy} Nothing was changed")]
     Foreign {
         /// The rejected data directory, or the offending file in it.
@@ -77,7 +77,7 @@ pub enum Error {
         /// Instructions for the administrator, in complete sentences.
         remedy: &'static str,
     },
-    /// What this member once promised cannot be known any more: it must not take part again.
+    /// Votes or acknowledged writes may be lost, so this member must not rejoin the cluster.
     #[error(
         "{path:?}: {why}. The lost data may include votes or acknowledged writes, so this member \
          must not rejoin under its old ID: remove it from the cluster and add a new member with \
@@ -90,8 +90,8 @@ pub enum Error {
         /// A description of the missing or damaged state.
         why: String,
     },
-    /// Bytes are not what was written. The member rebuilds from a snapshot of a peer; a single
-    /// voter has none and must restore a backup.
+    /// Stored data is corrupt. The member rebuilds from a peer's snapshot. A single voter has no
+    /// peer, and must be restored from a backup.
     #[error(
         "{path} is damaged at byte {offset}: {what}; \
          rebuild this member from a peer's snapshot or restore a backup"
@@ -99,9 +99,9 @@ pub enum Error {
     Corrupt {
         /// The file in which the damage was found.
         path: String,
-        /// Its segment number, 0 when it is not a segment.
+        /// The file's segment number, or 0 if the file is not a segment.
         segment: u32,
-        /// Where, in bytes from the start of the file.
+        /// The position of the damage, in bytes from the start of the file.
         offset: u64,
         /// A description of the damage, such as "invalid frame header".
         what: &'static str,
@@ -119,20 +119,20 @@ pub enum Error {
         /// The format version that this binary reads and writes.
         known: u16,
     },
-    /// The location is of a segment that compaction removed: look the key up again, under a
+    /// The location is in a segment that compaction removed. Look the key up again under a
     /// [`super::revision_log::Pin`].
     #[error("segment {segment} was removed by compaction; read the key again")]
     Moved {
         /// The number of the segment that no longer exists.
         segment: u32,
     },
-    /// Background work could not be done, for lack of space perhaps. Nothing has changed.
+    /// A background task failed without changing anything, for example for lack of disk space.
     #[error("a background task failed without changing anything, and will be retried: {cause}")]
     Aborted {
         /// The message of the error that interrupted the work.
         cause: String,
     },
-    /// A chunk of a snapshot is not what its manifest says; ask for it again.
+    /// A snapshot chunk does not match the manifest. Request it again.
     #[error("snapshot chunk {number} was rejected: {what}; send it again")]
     ChunkRefused {
         /// The index of the chunk in the snapshot, starting at 0.
@@ -146,7 +146,7 @@ pub enum Error {
         /// The reason why the snapshot was rejected.
         what: &'static str,
     },
-    /// A snapshot was asked to be installed, and chunks are missing.
+    /// A snapshot cannot be installed, because chunks are missing.
     #[error(
         "the snapshot is incomplete: {missing} of its chunks are missing, starting with chunk \
          {first}"
@@ -179,7 +179,7 @@ impl Error {
         move |source| Self::io(action, path.to_owned(), source)
     }
 
-    /// For `map_err`: a read of `path` that failed, and may succeed the next time.
+    /// Returns a `map_err` closure for a failed read of `path`, which may succeed if retried.
     pub(crate) fn read(path: &str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Read {
             path: path.to_owned(),
@@ -187,19 +187,19 @@ impl Error {
         }
     }
 
-    /// Whether the process must stop without acknowledging anything more.
+    /// Returns whether the process must stop without acknowledging anything more.
     pub const fn is_fatal(&self) -> bool {
         matches!(self, Self::Io { .. } | Self::Stopped { .. })
     }
 
-    /// Whether data of the history is damaged, so that the member must be rebuilt or the transfer
-    /// repeated.
+    /// Returns whether revision log data is corrupt, so that the member must be rebuilt or the
+    /// transfer repeated.
     pub const fn is_corrupt(&self) -> bool {
         matches!(self, Self::Corrupt { .. })
     }
 
-    /// Whether bytes of the history are lost, and not only out of reach for now: a device that
-    /// answers "input or output error" to a read will do so again.
+    /// Returns whether revision log data is lost, rather than temporarily unavailable. A read that
+    /// fails with `EIO` counts as lost, because it will fail again.
     pub fn is_damage(&self) -> bool {
         const EIO: i32 = 5;
         match self {
@@ -216,7 +216,7 @@ impl Error {
         }
     }
 
-    /// Whether the data directory is refused: exit code 4, nothing was changed.
+    /// Returns whether the data directory was rejected without any change (exit code 4).
     pub fn is_refusal(&self) -> bool {
         matches!(
             self,
@@ -225,8 +225,8 @@ impl Error {
     }
 }
 
-/// A directory in place of a file, or the reverse, while nothing has been changed yet: refused like
-/// anything else that does not belong there. Not for writes, where the device is in doubt.
+/// Converts an error about a directory in place of a file, or the reverse, to [`Error::Foreign`].
+/// Use it only before anything has changed: after a failed write, the device's state is unknown.
 pub(crate) fn misplaced(error: Error) -> Error {
     match error {
         Error::Io { path, source, .. }
@@ -247,7 +247,7 @@ pub(crate) fn misplaced(error: Error) -> Error {
     }
 }
 
-/// Whether there is no room for a write: nothing is wrong with the device.
+/// Returns whether a write failed for lack of space, rather than because of a device fault.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -58,7 +58,7 @@ pub(crate) fn check_for_etcd(disk: &dyn Disk) -> Result<(), Error> {
     }
 }
 
-/// A directory that cannot be searched is rejected later, by [`crate::DataDir::open`].
+/// Treats errors as absence. [`crate::DataDir::open`] later rejects an unsearchable directory.
 fn exists(disk: &dyn Disk, name: &str) -> bool {
     disk.exists(name).unwrap_or(false)
 }

@@ -21,9 +21,9 @@ use std::sync::Arc;
 const IDENTITY_FILE: &str = "identity";
 /// The names of the two copies of the identity file.
 pub const FILES: [&str; 2] = [IDENTITY_FILE, "identity.copy"];
-/// Directories of ours that only exist beside an identity.
+/// The WAL directory. It must not exist without an identity file.
 const LOG_DIR: &str = "wal";
-/// Begins the name of the directory that holds what a removed member has left.
+/// The name prefix of the directory into which a removed member's data is moved.
 const DISPLACED_PREFIX: &str = "displaced-";
 
 /// The cluster and member that a data directory belongs to, as recorded in its identity file.
@@ -31,23 +31,23 @@ const DISPLACED_PREFIX: &str = "displaced-";
 pub struct Identity {
     /// The 128-bit identifier that all members of the cluster share.
     pub cluster_uuid: [u8; 16],
-    /// The same in etcd's 64 bits.
+    /// The 64-bit cluster ID that the etcd API reports.
     pub cluster_id: u64,
-    /// Which member; never reused.
+    /// The member's ID, which is never reused.
     pub member_id: MemberId,
     /// The random ID chosen when the data directory was created. It also identifies the WAL.
     pub directory_id: [u8; 16],
-    /// Which start of this directory; grows with each, and never goes back.
+    /// The directory's start counter. It increases at every start.
     pub incarnation: u64,
-    /// Whether the member has been removed from the cluster: it stays removed.
+    /// Whether the member was removed from the cluster. Removal is permanent.
     pub removed: bool,
-    /// Whether a peer has seen a later or another life under this member ID: the directory has
-    /// forgotten what it promised, so it stays out (W7, C12).
+    /// Whether a peer has seen a later incarnation or another directory under this member ID. This
+    /// directory may then have lost votes or acknowledged entries, and must not rejoin (W7, C12).
     pub stale: bool,
-    /// Which life of the cluster: grows only when a lost quorum was recovered by hand.
+    /// The cluster's epoch. It increases only when a lost quorum is recovered manually.
     pub epoch: u64,
-    /// The epoch has begun here, and the log may still lack the membership that begins it: this
-    /// member alone.
+    /// Whether this member has started a new epoch, and the log may still lack the epoch's first
+    /// membership, which contains only this member.
     pub recovering: bool,
     /// The highest feature level that this member has recorded. Older versions must not start.
     pub feature_level: FeatureLevel,
@@ -62,10 +62,11 @@ pub enum Opened {
     Member(Identity),
 }
 
-/// What the identity file says. Its owner is the directory's ID, chosen when it was created.
+/// The content of the identity file. The record's owner is the directory's ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IdentityRecord {
-    /// Chosen with the directory's ID, and told to nobody: by it peers know the directory again.
+    /// A random value, chosen with the directory's ID and never sent. The IDs by which peers
+    /// recognize the directory are derived from it.
     secret: [u8; 16],
     pub incarnation: u64,
     member: Option<MemberRecord>,
@@ -159,11 +160,11 @@ impl FeatureLevelWriter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Copies {
     None,
-    /// At least one is good; this is the newer one, and whether the other one equals it.
+    /// At least one copy is valid. Holds the newer one, and whether the other copy equals it.
     Good(Record<IdentityRecord>, bool),
-    /// There are files, and none is good.
+    /// At least one file exists, but neither copy is valid.
     Bad,
-    /// Both are good, and of different directories.
+    /// Both copies are valid, but belong to different directories.
     Mixed,
     Newer(u8),
 }
@@ -177,13 +178,13 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Opens the root of `disk` as a data directory, creating it (mode 0700) when absent: locks it,
-    /// checks it, and makes a new incarnation durable. `holder` is this process's number, for
-    /// the message that a second process gets.
+    /// Opens the root of `disk` as a data directory, creating it (mode 0700) if needed. Locks it,
+    /// validates it, and durably increments the incarnation. `holder` is this process's PID, which
+    /// a second process reports in its error message.
     ///
     /// # Errors
-    /// A refusal, before anything was changed: [`Error::Locked`], [`Error::Foreign`],
-    /// [`Error::LostPromise`]. [`Error::Io`] from the device.
+    /// [`Error::Locked`], [`Error::Foreign`] or [`Error::LostPromise`] if the directory is
+    /// rejected, before any change. [`Error::Io`] if the device fails.
     pub fn open(
         disk: Arc<dyn Disk>,
         rng: &mut dyn Rng,
@@ -201,7 +202,7 @@ impl DataDir {
     ) -> Result<(Self, Opened), Error> {
         let root = || disk.display("");
         if disk.exists("").context("look for", root)? {
-            // Something that is not a directory must not be told to change its permissions.
+            // Detect a regular file first, so that the error does not blame its permissions.
             match disk.list("") {
                 Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
                     return Err(Error::Foreign {
@@ -275,13 +276,13 @@ impl DataDir {
         member_identity(self.file.lock().current())
     }
 
-    /// Whether a change of the identity failed half-way. Only the next start can tell whose
-    /// directory this is.
+    /// Returns whether a write of the identity failed partway. Only the next start can determine
+    /// which member the directory belongs to.
     pub fn is_in_doubt(&self) -> bool {
         self.file.lock().is_in_doubt()
     }
 
-    /// Which directory this is, also while unjoined. The log's ID.
+    /// Returns the directory's ID, which is also the WAL's ID. An unjoined directory has one too.
     pub fn directory_id(&self) -> [u8; 16] {
         self.file.lock().current().owner
     }
@@ -291,8 +292,8 @@ impl DataDir {
         self.record().incarnation
     }
 
-    /// A random number of this start. Two copies of one directory have the same incarnation, but
-    /// never the same nonce.
+    /// Returns a random number chosen at this start. Two copies of a directory have the same
+    /// incarnation, but different nonces.
     pub const fn boot_nonce(&self) -> u64 {
         self.boot_nonce
     }
@@ -317,8 +318,8 @@ impl DataDir {
         self.file.lock().write(record)
     }
 
-    /// Makes the directory a member's. Durable on return. The log must have been created before:
-    /// a member without a log is a lost promise.
+    /// Assigns the directory to a member. Durable on return. Create the WAL first, because a member
+    /// without a WAL is rejected with [`Error::LostPromise`].
     ///
     /// # Errors
     /// [`Error::Foreign`] when it belongs to another member or cluster already; nothing was
@@ -362,8 +363,7 @@ impl DataDir {
             .expect("the member was there or has just been saved"))
     }
 
-    /// Changes what is recorded of the member; a directory that is nobody's has nothing to change.
-    /// Durable on return.
+    /// Changes the member record, or does nothing if the directory is unjoined. Durable on return.
     fn amend(&mut self, change: impl FnOnce(&mut MemberRecord)) -> Result<(), Error> {
         let Some(mut member) = self.record().member else {
             return Ok(());
@@ -375,23 +375,24 @@ impl DataDir {
         })
     }
 
-    /// Records that the member was removed from its cluster: it stays removed. Durable on return.
+    /// Records that the member was permanently removed from its cluster. Durable on return.
     pub fn mark_removed(&mut self) -> Result<(), Error> {
         self.amend(|member| member.removed = true)
     }
 
-    /// Records that this directory must never take part again: a peer has seen a later life of the
-    /// member, or another directory. Durable on return. Without it the incarnation, which grows at
-    /// every start, would catch up with what the peers have seen.
+    /// Records that this directory must never rejoin, because a peer has seen a later incarnation
+    /// of the member, or another directory. Durable on return. Without this flag, repeated restarts
+    /// would raise the incarnation until it caught up with the one that the peers have seen.
     pub fn mark_stale(&mut self) -> Result<(), Error> {
         self.amend(|member| member.stale = true)
     }
 
-    /// Begins a later epoch with this member alone (a lost quorum is recovered by hand). Durable on
-    /// return, and there is no way back: until [`DataDir::end_recovery`] every start completes it.
+    /// Starts a later epoch with only this member, to recover manually from a lost quorum. Durable
+    /// on return, and irreversible: every start resumes the recovery until
+    /// [`DataDir::end_recovery`].
     ///
     /// # Panics
-    /// When the directory is nobody's, or `epoch` is not a later one.
+    /// If the directory is unjoined, or `epoch` is not later than the current one.
     pub fn begin_recovery(&mut self, epoch: u64) -> Result<(), Error> {
         let old = self.record().member.expect("only a member's epoch can end");
         assert!(
@@ -405,12 +406,13 @@ impl DataDir {
         })
     }
 
-    /// The log durably ends with the membership that begins the epoch. Durable on return.
+    /// Ends the recovery. The log must durably end with the epoch's first membership. Durable on
+    /// return.
     pub fn end_recovery(&mut self) -> Result<(), Error> {
         self.amend(|member| member.recovering = false)
     }
 
-    /// Whether a removed member has lived here.
+    /// Returns whether the directory holds data that [`DataDir::displace`] moved aside.
     pub fn has_displaced(&self) -> Result<bool, Error> {
         let names = self
             .disk
@@ -419,10 +421,10 @@ impl DataDir {
         Ok(names.iter().any(|name| name.starts_with(DISPLACED_PREFIX)))
     }
 
-    /// Makes the directory of a removed member a new, empty one: it is unjoined afterwards, and a
-    /// new start. What the member left (the directories `parts`) is moved aside with a copy of its
-    /// identity, never deleted. A crash leaves the removed member, whose data nobody opens, or an
-    /// unjoined directory; calling it again finishes.
+    /// Resets a removed member's directory to unjoined, with a new incarnation. The subdirectories
+    /// `parts` are moved aside with a copy of the identity, and never deleted. A crash leaves
+    /// either an unjoined directory or the removed member, whose data is not opened. Calling this
+    /// again completes the move.
     ///
     /// # Errors
     /// [`Error::Foreign`] when the directory is not that of `member`, or `member` was not removed;
@@ -742,7 +744,7 @@ mod tests {
         let refused = dir.displace(MemberId(0xac), &parts).unwrap_err();
         assert!(refused.is_refusal(), "another member's: {refused}");
         assert!(root.path().join("wal/file").exists());
-        // As after a crash between the two.
+        // Simulate a crash between moving the two directories.
         let aside = root.path().join("displaced-00000000000000ab");
         disk.create_dir("displaced-00000000000000ab").unwrap();
         disk.rename("wal", "displaced-00000000000000ab/wal")

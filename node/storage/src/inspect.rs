@@ -16,7 +16,7 @@ use quorate_raft::{Entry, LogIndex};
 use serde::Serialize;
 use std::fmt;
 
-/// What [`inspect`] found. Prints as an aligned table, and serializes for `--output json`.
+/// The result of [`inspect`]. It prints as an aligned table, and serializes for `--output json`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// The path of the data directory that was inspected.
@@ -25,25 +25,25 @@ pub struct Report {
     pub identity: IdentityReport,
     /// The stored Raft term and vote, and the condition of their two copies.
     pub vote: VoteReport,
-    /// Everything before it is known to have been synced (`segment+offset`).
+    /// The position before which all data is known to have been synced (`segment+offset`).
     pub watermark: String,
-    /// What the copy of the watermark outside the segments says, when it is good.
+    /// The watermark stored outside the segments, or `None` if it has no valid copy.
     pub watermark_copy: Option<String>,
     /// The segments that belong to the WAL, oldest first.
     pub segments: Vec<SegmentReport>,
     /// Files of segments that are no longer part of the log.
     pub leftovers: Vec<String>,
-    /// The entry that the log begins behind (`term/index`).
+    /// The entry that precedes the log's first entry (`term/index`).
     pub base: String,
-    /// The last whole entry (`term/index`).
+    /// The last intact entry (`term/index`).
     pub last: String,
     /// The number of intact, contiguous entries after `base`.
     pub entries: u64,
     /// The highest log index that the WAL records as committed, or 0 for none.
     pub commit: u64,
-    /// Log indexes in doubt.
+    /// The log indexes whose entries may have been lost to damage.
     pub damaged: Vec<DamagedRange>,
-    /// Whole entries behind damage.
+    /// The number of intact entries found after the damage.
     pub salvaged: u64,
     /// The condition of the WAL as a whole, which determines how a start recovers it.
     pub verdict: Verdict,
@@ -56,7 +56,7 @@ pub struct Report {
 pub struct IdentityReport {
     /// `unjoined`, `member`, `removed`, `missing`, `damaged` or `newer format`.
     pub state: &'static str,
-    /// Whether both copies are good and equal.
+    /// Whether both copies are valid and equal.
     pub copies_equal: bool,
     /// The cluster's UUID in hexadecimal, or `None` without a readable member identity.
     pub cluster_uuid: Option<String>,
@@ -92,29 +92,29 @@ pub struct SegmentReport {
     pub file: String,
     /// The length of the file, including preallocated space that is still unused.
     pub bytes: u64,
-    /// `continues`, `reset`, `resume`, or `unknown` without a good header.
+    /// `continues`, `reset`, `resume`, or `unknown` if the header is invalid.
     pub start: &'static str,
-    /// Whole, chained records.
+    /// The number of valid records in the checksum chain.
     pub records: u64,
-    /// Whole records behind the first bad position.
+    /// The number of valid records after the first invalid position.
     pub later_records: u64,
     /// The log index of the first entry among `records`, or `None` if there is no entry.
     pub first: Option<u64>,
     /// The log index of the last entry among `records`, or `None` if there is no entry.
     pub last: Option<u64>,
-    /// Where the good records end.
+    /// The byte offset at which the chain of valid records ends.
     pub end: u32,
     /// Whether this is the last segment of the WAL or an earlier one.
     pub place: Place,
-    /// How the table judges it; `sealed` for a segment that ends as it should.
+    /// The label of the recovery rule that matched, or `sealed` for an intact, sealed segment.
     pub judged: &'static str,
 }
 
-/// Looks at the data directory at the root of `disk`; the log is in `dir` below it. Changes
-/// nothing.
+/// Inspects the data directory at the root of `disk`, whose WAL is in the subdirectory `dir`.
+/// Changes nothing.
 ///
 /// # Errors
-/// [`Error::Io`] when the directory cannot be listed or read; damage is no error.
+/// [`Error::Io`] if the directory cannot be listed or read. Damage goes into the report instead.
 pub fn inspect(disk: &dyn Disk, dir: &str) -> Result<Report, Error> {
     let _lock = lock::for_reading(disk)?;
     let copies = Copies::of(&identity::read(disk, OpenMode::ReadOnly)?);
@@ -132,7 +132,7 @@ pub fn inspect(disk: &dyn Disk, dir: &str) -> Result<Report, Error> {
     Ok(report(disk.display(""), &copies, member, &found))
 }
 
-/// The log's ID as its segments have it, for a directory without a good identity.
+/// Reads the log ID from the segment headers, for a directory without a valid identity.
 pub(crate) fn log_id_of_segments(disk: &dyn Disk, dir: &str) -> Result<[u8; 16], Error> {
     let shown = || disk.display(dir);
     if !disk.exists(dir).context("look for", shown)? {

@@ -5,24 +5,24 @@ use quorate_base::env::{Disk, File, OpenMode, read_full};
 
 pub(crate) const LOCK_FILE: &str = "lock";
 
-/// Held as long as it lives; the system frees it when the process dies, however it dies.
+/// The lock, held until it is dropped. The operating system releases it if the process dies.
 pub struct Lock {
     _file: Box<dyn File>,
 }
 
 impl Lock {
-    /// Takes the lock, or answers who holds it. `holder` is this process's number.
+    /// Acquires the lock, or returns an error naming its holder. `holder` is this process's PID.
     pub fn take(disk: &dyn Disk, holder: u32) -> Result<Self, Error> {
         let file = taken(disk, OpenMode::OpenOrCreate)?;
-        // Only for the message above, so a full disk is no reason to stay away. Always as long, so
-        // that nothing is left of a longer number. Not synced: after a crash nobody holds the lock.
+        // The PID is only for error messages, so ignore a failed write, as on a full disk. The
+        // padding overwrites a longer PID. No sync is needed, because a crash releases the lock.
         let _ = file.write_all_at(format!("{holder:<15}\n").as_bytes(), 0);
         Ok(Self { _file: file })
     }
 }
 
-/// Locks a directory that is only looked at, and changes nothing in it: a log that is being written
-/// would look damaged. A copy may have no lock file, and nobody writes to it.
+/// Locks a directory for reading, without changing it. A log that is being written would look
+/// damaged. Returns `None` if there is no lock file, as in a copy that no process writes to.
 pub(crate) fn for_reading(disk: &dyn Disk) -> Result<Option<Lock>, Error> {
     let is_there = disk
         .exists(LOCK_FILE)

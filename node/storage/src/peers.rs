@@ -17,10 +17,10 @@ use std::fmt;
 use std::sync::Arc;
 
 const PEERS_FILE: &str = "peers";
-/// What somebody writes into the file by hand to say that there is nothing to remember.
+/// The text that an administrator writes into the file to reset the list.
 const NONE_SEEN: &[u8] = b"none";
 const PEER_BYTES: usize = 56;
-/// Members of which something is kept. Former ones make room by [`PeersSeen::retain`].
+/// The maximum number of recorded peers. [`PeersSeen::retain`] removes former members.
 const PEERS_MAX: usize = 1024;
 const SEEDS_BYTES_MAX: usize = 64 << 10;
 
@@ -29,9 +29,9 @@ const SEEDS_BYTES_MAX: usize = 64 << 10;
 pub enum PeerDecision {
     /// The peer presents the start that is already recorded, so nothing needs to be written.
     Accept,
-    /// A later start of a directory that was seen: record it durably, then go on.
+    /// A later start of a known directory. It must be recorded durably before it is accepted.
     AcceptNew,
-    /// Nothing was ever seen of it. Whoever it is must be found out before it is recorded.
+    /// The peer has no record. Its identity must be verified before it is recorded.
     Unseen,
     /// The peer contradicts the recorded incarnation and must be rejected for this reason.
     Refuse(PeerRefusal),
@@ -40,9 +40,9 @@ pub enum PeerDecision {
 /// The reason why a peer's data directory is not accepted under its member ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerRefusal {
-    /// Another directory was known under this member ID.
+    /// A different directory is recorded for this member ID.
     OtherDirectory,
-    /// A later start was seen: the disk has gone back, or this is an old connection.
+    /// A later start is recorded: the disk was rolled back, or this is an old connection.
     OlderStart {
         /// The latest start recorded for the peer.
         seen: PeerStart,
@@ -76,7 +76,7 @@ impl fmt::Display for PeerRefusal {
     }
 }
 
-/// Whether a peer may take part, given the latest life of it that was seen.
+/// Decides whether to accept a peer, given its latest recorded incarnation.
 pub fn decide(seen: Option<&PeerIncarnation>, claimed: &PeerIncarnation) -> PeerDecision {
     let Some(seen) = seen else {
         return PeerDecision::Unseen;
@@ -100,7 +100,7 @@ pub fn decide(seen: Option<&PeerIncarnation>, claimed: &PeerIncarnation) -> Peer
     }
 }
 
-/// The latest life seen of each peer, kept on disk.
+/// The durable list of each peer's latest known incarnation.
 pub struct PeersSeen {
     file: Twin<Kept>,
 }
@@ -108,7 +108,7 @@ pub struct PeersSeen {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Kept {
     seen: BTreeMap<MemberId, PeerIncarnation>,
-    /// Where members were reached when this one joined.
+    /// The addresses of the cluster's members at the time this member joined.
     seeds: Vec<String>,
 }
 
@@ -121,11 +121,12 @@ impl Small for Kept {
 }
 
 impl PeersSeen {
-    /// Reads the list. No crash damages both copies, and they are there before the directory is a
-    /// member's (`must_exist`): a damaged or missing list is refused, and so is that of another
-    /// directory, since whoever forgets what it has seen lets a disk vote that was wiped or put
-    /// back (N9). Whoever is sure that none was may then say so by hand: `NONE_SEEN`. Beside a good
-    /// copy that word is damage like any other.
+    /// Reads the list, and rejects one that is damaged, missing or from another directory. Without
+    /// the list, a peer whose disk was wiped or rolled back could vote (N9). No crash damages both
+    /// copies, and they are written before the directory belongs to a member (`must_exist`).
+    ///
+    /// An administrator who is sure that no such peer exists can reset the list by writing
+    /// `NONE_SEEN` to the file. If the other copy is valid, that text is treated as damage.
     pub fn open(
         disk: Arc<dyn Disk>,
         directory_id: [u8; 16],
@@ -142,7 +143,7 @@ impl PeersSeen {
         let found = Found::read(&*disk, PEERS_FILE, Some(directory_id), mode).map_err(misplaced)?;
         if let Some(mut file) = Twin::adopt(Arc::clone(&disk), PEERS_FILE, &found) {
             return match file.mend() {
-                // One copy is good, and a full disk takes no second one now.
+                // One copy is valid, and the disk is too full to repair the other.
                 Err(Error::Io { source, .. }) if is_full(&source) => Ok(Self { file }),
                 mended => mended.map(|()| Self { file }),
             };
@@ -183,8 +184,8 @@ impl PeersSeen {
         &self.file.current().content
     }
 
-    /// Begins the list of a new member, before the directory is that member's: nobody was seen, and
-    /// `seeds` are where members of its cluster are reached. Durable on return.
+    /// Writes the initial list of a new member, with no peers and its cluster's addresses in
+    /// `seeds`. Call it before the directory is assigned to the member. Durable on return.
     pub fn begin(&mut self, seeds: &[String]) -> Result<(), Error> {
         let mut bytes = 0;
         let fit = seeds.iter().take_while(|seed| {
@@ -197,18 +198,18 @@ impl PeersSeen {
         })
     }
 
-    /// Where members were reached when this one joined: whom to ask as long as none is known.
+    /// Returns the addresses saved at join time, to contact while no other member is known.
     pub fn seeds(&self) -> &[String] {
         &self.kept().seeds
     }
 
-    /// Whether it remembers a peer, or was told of one when it became a member.
+    /// Returns whether the list has any recorded peer or seed address.
     pub fn knows_others(&self) -> bool {
         !self.kept().seen.is_empty() || !self.seeds().is_empty()
     }
 
-    /// Decides about a peer; what is new is durable on return. One of which nothing was ever seen
-    /// is recorded, and accepted, only if it is `known` to be the member that it says it is.
+    /// Decides whether to accept a peer. A newly accepted incarnation is durable on return. A peer
+    /// without a record is accepted only if it is `known` to be the member that it claims to be.
     pub fn introduce(
         &mut self,
         peer: MemberId,
@@ -228,7 +229,7 @@ impl PeersSeen {
             PeerDecision::Unseen if known => {}
             other => return Ok(other),
         }
-        // Nothing counts as seen that could not be remembered: the next start would not know it.
+        // Update the list in memory only after the write, or a restart would forget the peer.
         let mut kept = self.kept().clone();
         kept.seen.insert(peer, claimed);
         self.file.write(kept)?;
@@ -245,7 +246,7 @@ impl PeersSeen {
         self.kept().seen.len() >= PEERS_MAX
     }
 
-    /// Forgets everybody but `members`: the IDs of former ones are fenced by the membership.
+    /// Removes all peers except `members`. The membership itself fences the IDs of former members.
     pub fn retain(&mut self, members: &BTreeSet<MemberId>) -> Result<(), Error> {
         let mut kept = self.kept().clone();
         kept.seen.retain(|peer, _| members.contains(peer));
@@ -292,10 +293,10 @@ mod tests {
         let mut seen = open(&disk, true).unwrap();
         seen.introduce(MemberId(3), life(), true).unwrap();
         assert_eq!(open(&disk, true).unwrap().seeds(), seeds);
-        // The list of another directory is none of ours.
+        // The list of another directory is rejected.
         let other = PeersSeen::open(Arc::clone(&disk), [8; 16], true).err();
         assert!(other.expect("another directory's list").is_refusal());
-        // Whoever knows that no disk was touched may say so, once nothing else is known.
+        // A manual reset takes effect only if no valid copy remains.
         let by_hand = || std::fs::write(root.path().join(PEERS_FILE), "none\n").unwrap();
         by_hand();
         assert!(
@@ -343,7 +344,7 @@ mod tests {
             seen.introduce(peer, life(), true).unwrap(),
             PeerDecision::AcceptNew
         );
-        // A later start needs no more than the name that only the two know.
+        // For a later start, the directory ID that only the two peers know is proof enough.
         assert_eq!(
             seen.introduce(peer, start(6, 1), false).unwrap(),
             PeerDecision::AcceptNew
@@ -359,7 +360,7 @@ mod tests {
         seen.introduce(MemberId(3), life(), true).unwrap();
         let [list, copy] = ["peers", "peers.copy"].map(|name| root.path().join(name));
         let whole = std::fs::read(&list).unwrap();
-        // What follows the record in the file does not count.
+        // Bytes after the record are ignored.
         let length = 16 + quorate_base::codec::u32_at(&whole, 12) as usize;
         for at in 0..length {
             let mut flipped = whole.clone();

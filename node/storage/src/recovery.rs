@@ -15,22 +15,22 @@
 
 use std::fmt;
 
-/// What was found at the first position of a segment that is not a good record.
+/// The kind of data found at the first invalid position of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Flaw {
     /// Zeros, up to the end of the file.
     Zeros,
-    /// Bytes that are no record of this segment: of another life of it, or damaged.
+    /// Bytes that are not a record of this segment: damaged, or left from the file's previous use.
     Unreadable,
-    /// A good header whose payload does not match.
+    /// A valid header whose payload does not match.
     BadPayload,
-    /// A good header whose payload would end beyond the file.
+    /// A valid header whose payload would extend past the end of the file.
     PastEnd,
-    /// A whole record that does not follow the one before it.
+    /// A valid record that does not chain to the previous one.
     ChainBroken,
     BadHeader,
-    /// The file is shorter than it was allocated.
+    /// The file is shorter than its allocated length.
     Short,
     Missing,
     /// The segment does not continue where the one before it ended.
@@ -41,9 +41,9 @@ pub(crate) enum Flaw {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Place {
-    /// The last one: where an interrupted write may be.
+    /// The last segment, which may hold an interrupted write.
     Last,
-    /// Any other: it was synced whole before the next one took a record.
+    /// Any other segment. It was fully synced before a record was written to the next one.
     Earlier,
 }
 
@@ -52,11 +52,11 @@ pub enum Place {
 pub struct Evidence {
     /// Whether the segment is the last one of the WAL or an earlier one.
     pub place: Place,
-    /// What is at its first bad position p.
+    /// The flaw at the segment's first invalid position p.
     pub(crate) flaw: Flaw,
-    /// Whether a whole record follows somewhere behind p in the same segment.
+    /// Whether a valid record follows p in the same segment.
     pub(crate) later_record: bool,
-    /// Whether p lies before X: what was there had been synced.
+    /// Whether p is before the watermark X, which means that the data at p had been synced.
     pub(crate) was_synced: bool,
 }
 
@@ -66,10 +66,11 @@ pub struct Evidence {
 pub enum Verdict {
     /// Only preallocated zeros follow the last valid record, so nothing needs repair.
     CleanEnd,
-    /// The end was never synced, so never acknowledged: it is cut off.
+    /// The tail was never synced, and so never acknowledged. It is truncated.
     Torn,
-    /// Synced records are damaged. Nothing is cut; the member is *repairing*: it neither votes nor
-    /// acknowledges until the leader has filled in what is in doubt. A single voter halts.
+    /// Synced records are damaged. Nothing is truncated. The member is *repairing*: it neither
+    /// votes nor acknowledges until the leader has resent the entries in doubt. A single voter
+    /// halts.
     Corrupt,
 }
 
@@ -130,9 +131,9 @@ const EARLIER: Option<Place> = Some(Place::Earlier);
 const YES: Option<bool> = Some(true);
 const NO: Option<bool> = Some(false);
 
-/// The first table. `None` matches anything.
+/// The rules that classify a segment. `None` matches anything.
 pub const ROWS: &[Row] = &[
-    // Nothing but what was allocated: the usual end of a log.
+    // Only preallocated zeros follow. This is the usual end of a log.
     row(
         "clean end",
         LAST,
@@ -141,13 +142,13 @@ pub const ROWS: &[Row] = &[
         NO,
         Verdict::CleanEnd,
     ),
-    // The last write did not complete, or old bytes of a recycled file begin here. Nothing at or
-    // behind p was synced, so nothing there was acknowledged.
+    // The last write did not complete, or old bytes of a recycled file start here. Nothing at or
+    // after p was synced, so nothing there was acknowledged.
     row("torn record", LAST, BAD_BYTES, NO, NO, Verdict::Torn),
     // Inside one unsynced batch the disk may keep record 2 and lose record 1: a later record
     // alone proves nothing (W3).
     row("reordered batch", LAST, BAD_BYTES, YES, NO, Verdict::Torn),
-    // A watermark beyond p says that p was synced: acknowledged data may be at stake.
+    // A watermark past p proves that p was synced, so acknowledged data may be lost.
     row(
         "synced bytes lost",
         LAST,
@@ -156,9 +157,9 @@ pub const ROWS: &[Row] = &[
         YES,
         Verdict::Corrupt,
     ),
-    // A file is visible only after its header and full length were synced: no crash does this.
+    // A file is visible only after its header and full length are synced, so no crash causes this.
     row("damaged file", LAST, BAD_FILE, None, None, Verdict::Corrupt),
-    // No record enters a segment before the one ahead of it is sealed and synced (W8).
+    // No record is written to a segment until the previous one is sealed and synced (W8).
     row(
         "earlier segment damaged",
         EARLIER,
@@ -211,13 +212,13 @@ pub fn judge(evidence: &Evidence) -> &'static Row {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SlotsFound {
-    /// Both good and equal.
+    /// Both copies are valid and equal.
     Equal,
-    /// Both good, of different generations: a change was interrupted.
+    /// Both copies are valid but have different generations, because a write was interrupted.
     Different,
-    /// One good; the other one is damaged, or its file is gone.
+    /// One copy is valid. The other is damaged or missing.
     OneBad,
-    /// None is good, and there is a file.
+    /// At least one file exists, but neither copy is valid.
     BothBad,
     /// Neither of the two files exists.
     Missing,
@@ -227,11 +228,11 @@ pub enum SlotsFound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SlotsVerdict {
-    /// Start a new log: this directory never promised anything.
+    /// Create a new log. This directory never stored a vote or an entry.
     Create,
-    /// Use the newer good slot, and make the other one equal before any message leaves.
+    /// Use the newer valid copy, and repair the other one before sending any message.
     Use,
-    /// Lost promise: refuse to start. The member comes back only under a new ID.
+    /// Refuse to start, because a vote may be lost. The member can rejoin only under a new ID.
     Refuse,
 }
 
@@ -239,10 +240,10 @@ pub enum SlotsVerdict {
 pub(crate) struct SlotsEvidence {
     pub found: SlotsFound,
     pub log_exists: bool,
-    /// Whether this directory has been a member: then there was a log and a vote file.
+    /// Whether this directory has belonged to a member. If so, it had a log and a vote file.
     pub was_member: bool,
-    /// Whether the log holds an entry of a later term than the newer good slot: impossible unless
-    /// both slots went back.
+    /// Whether the log holds an entry of a later term than the newer valid copy. That is possible
+    /// only if both copies were rolled back.
     pub log_is_newer: bool,
 }
 
@@ -258,10 +259,10 @@ pub(crate) struct SlotsRow {
 
 const GOOD: &[SlotsFound] = &[SlotsFound::Equal, SlotsFound::Different, SlotsFound::OneBad];
 
-/// The second table. `None` matches anything.
+/// The rules that classify the stored term and vote. `None` matches anything.
 pub(crate) const SLOTS_ROWS: &[SlotsRow] = &[
-    // One is enough, even when the file of the other is gone: a vote leaves only when both hold it,
-    // so the one that is left has every vote that a candidate may have heard of.
+    // One copy is enough, even if the other file is missing. A vote is sent only after both copies
+    // hold it, so the remaining copy has every vote that a candidate may have received.
     slots(
         "term and vote are good",
         GOOD,
@@ -286,7 +287,7 @@ pub(crate) const SLOTS_ROWS: &[SlotsRow] = &[
         None,
         SlotsVerdict::Refuse,
     ),
-    // The vote file is created before the first segment: it was there (A4).
+    // The vote file is created before the first segment, so it must have been lost (A4).
     slots(
         "term and vote are missing beside a log",
         &[SlotsFound::Missing],

@@ -15,17 +15,17 @@ use quorate_raft::{Entry, EntryId};
 
 const COPY_BYTES: usize = 1 << 20;
 
-/// A data directory in which no member can start while this exists.
+/// A locked data directory. No member can start in it while this value exists.
 pub struct Stopped<'d> {
     disk: &'d dyn Disk,
     _lock: Option<Lock>,
 }
 
-/// The entries that follow a state in the write-ahead log.
+/// The write-ahead log entries that follow the last applied entry.
 pub struct Remainder {
     /// The entries, whether or not they are known to be committed.
     pub entries: Vec<Entry>,
-    /// Why the member may have acknowledged further entries.
+    /// The problem with the log, if the member may have acknowledged entries that are missing here.
     pub loss: Option<String>,
 }
 
@@ -46,8 +46,8 @@ impl<'d> Stopped<'d> {
         }
     }
 
-    /// Copies the files of the directory `dir` to `to`, durably. `progress` gets the size of each
-    /// piece, and can end the copy.
+    /// Copies the files of the directory `dir` to `to`, durably. `progress` receives the size of
+    /// each piece, and can cancel the copy by returning an error.
     pub fn copy<E: From<Error>>(
         &self,
         dir: &str,

@@ -20,12 +20,12 @@ use quorate_base::env::{Disk, Space};
 use std::io;
 use std::ops::Range;
 
-/// What no segment, snapshot or rewrite ever takes: small files can be replaced at any time.
+/// Space that segments, snapshots and rewrites never use, so small files can always be replaced.
 const ALWAYS_FREE_BYTES: u64 = 1 << 20;
-/// Segments are whole blocks, two at least.
+/// A segment's size is a multiple of this, and at least two blocks.
 const BLOCK_BYTES: u64 = 4096;
 
-/// Longest segment, of the log or of the history, on a volume of this size.
+/// Returns the maximum size of a WAL or revision log segment on a volume of `total_bytes`.
 pub const fn segment_bytes_max(total_bytes: u64) -> u64 {
     let blocks = total_bytes / 256 / BLOCK_BYTES;
     if blocks < 2 {
@@ -44,23 +44,23 @@ pub const fn is_sync_due(span: Range<u64>) -> bool {
     span.start / UNSYNCED_BYTES_MAX < span.end / UNSYNCED_BYTES_MAX
 }
 
-/// Applied entries that the log keeps for followers that lag, on a volume of this size.
+/// Returns how many bytes of applied entries the WAL keeps for lagging followers.
 pub fn catchup_bytes_max(total_bytes: u64) -> u64 {
     (total_bytes / 64).min(64 << 20)
 }
 
-/// Free bytes below which nothing is taken in, on a volume of this size. The rest is for deletions,
-/// compaction, and what members do among themselves.
+/// Returns the free space below which new data is rejected, for a volume of `total_bytes`. The
+/// reserve is for deletions, compaction and the cluster's internal operations.
 pub fn reserve_bytes(total_bytes: u64) -> u64 {
     (total_bytes / 16).min(256 << 20)
 }
 
-/// Whether there is less than the reserve, after another `bytes`.
+/// Returns whether writing another `bytes` would leave less free space than the reserve.
 pub fn is_short(space: Space, bytes: u64) -> bool {
     space.free_bytes < reserve_bytes(space.total_bytes).saturating_add(bytes)
 }
 
-/// Whether the disk has room for another `bytes`, and for small files beside them.
+/// Returns whether the disk can hold another `bytes` and still has space for small files.
 pub(crate) fn has_room(disk: &dyn Disk, bytes: u64) -> io::Result<bool> {
     Ok(disk.space()?.free_bytes >= ALWAYS_FREE_BYTES.saturating_add(bytes))
 }

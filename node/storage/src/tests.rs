@@ -15,7 +15,7 @@ use quorate_raft::{
 
 const WAL: &str = "wal";
 const SEGMENT: &str = "wal/00000001.wal";
-/// What tells whose directory it is, and what keeps it apart from others.
+/// The two copies of the identity file.
 const IDENTITY: [&str; 2] = ["identity", "identity.copy"];
 const SMALL_FILES: [&str; 9] = [
     "identity",
@@ -34,7 +34,7 @@ const HARD_STATE: HardState = HardState {
     vote: Some(MemberId(2)),
 };
 
-/// A start of the peer's directory.
+/// Returns the given incarnation of the peer's directory, as the peer presents it.
 fn told(incarnation: u64) -> PeerIncarnation {
     OwnIncarnation::new([5; 16], incarnation, 77).told_to(1)
 }
@@ -66,7 +66,7 @@ fn persist(number: u64, indexes: std::ops::RangeInclusive<u64>) -> Persist {
     }
 }
 
-/// What a start finds.
+/// The state that a start recovers.
 struct Held {
     identity: Option<Identity>,
     peers: PeersSeen,
@@ -90,7 +90,7 @@ fn start(disk: &SimDisk, seed: u64) -> Result<Held, Error> {
     })
 }
 
-/// A member's directory: what it has acknowledged is synced, and known to be.
+/// Creates a member's directory whose acknowledged entries are synced and below the watermark.
 fn member(seed: u64) -> SimDisk {
     let disk = SimDisk::new(0);
     let (mut dir, _) = DataDir::open(disk.door(), &mut Counter(seed), 1).unwrap();
@@ -110,7 +110,7 @@ fn member(seed: u64) -> SimDisk {
     disk
 }
 
-/// Nothing is lost in silence, and nothing is made up.
+/// Asserts that any loss is reported, and that no entry is recovered that was never written.
 fn judge(case: &str, outcome: Result<Held, Error>) {
     let mut held = match outcome {
         Err(error) => {
@@ -222,7 +222,8 @@ fn n9_a_file_that_is_gone_or_of_another_member_or_kind_loses_nothing_in_silence(
     assert!(refused.is_refusal(), "{refused}");
 }
 
-/// A start, writes, a roll of the segment, a release: answers the last entry that was acknowledged.
+/// Starts a member, writes across a segment roll, and releases segments. Returns the last
+/// acknowledged index.
 fn life(disk: &SimDisk) -> (u64, Result<(), Error>) {
     let mut acknowledged = ENTRIES;
     let mut run = || {
@@ -244,7 +245,7 @@ fn life(disk: &SimDisk) -> (u64, Result<(), Error>) {
     (acknowledged, result)
 }
 
-/// After whatever happened, a start on a good device has all that was acknowledged.
+/// Asserts that a start on a healthy device recovers every acknowledged entry.
 fn whole_up_to(disk: &SimDisk, acknowledged: u64, case: &str) {
     let held = start(disk, 400).unwrap_or_else(|error| panic!("{case}: {error}"));
     assert_ne!(held.recovered.verdict, Verdict::Corrupt, "{case}");
@@ -316,7 +317,7 @@ fn f12_a_full_device_refuses_cleanly_and_takes_the_same_again() {
             error.to_string().contains("Free some disk space"),
             "{error}"
         );
-        // What is there stays, also over a start on the full device.
+        // The log still syncs while the device is full.
         held.wal.sync().unwrap();
         disk.set_full(false);
         held.wal.append(&[big]).unwrap();
@@ -330,7 +331,7 @@ fn f12_a_full_device_refuses_cleanly_and_takes_the_same_again() {
 #[test]
 fn f12_a_start_needs_no_room() {
     let disk = member(100);
-    // As a process leaves the file that died while it wrote it.
+    // Simulate a process that died while it was writing the lock file.
     disk.overwrite("lock", Vec::new());
     disk.set_full(true);
     for starts in 0..3 {

@@ -21,10 +21,10 @@ use quorate_base::env::{Disk, File, OpenMode, read_full};
 use std::io;
 use std::sync::Arc;
 
-/// Ahead of the content: what it is, its version, checksum, length.
+/// The size of the header: magic, version, checksum and length.
 const HEADER_BYTES: usize = 16;
 const SECTOR_BYTES: usize = 512;
-/// A longer file is not read to its end.
+/// At most this many bytes of a file are read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const ITEMS_MAX: usize = 1 << 16;
 
@@ -41,7 +41,7 @@ pub(crate) trait Small: Codec + Clone + PartialEq {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Record<T> {
-    /// Whose it is: a directory's ID.
+    /// The ID of the data directory that the record belongs to.
     pub owner: [u8; 16],
     pub generation: u64,
     pub content: T,
@@ -50,7 +50,7 @@ pub(crate) struct Record<T> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flaw {
     Missing,
-    /// It is not what was written, or another owner's.
+    /// The copy is corrupt, or belongs to another data directory.
     Damaged,
     Newer(u8),
 }
@@ -70,7 +70,7 @@ impl<T: Small> Record<T> {
         bytes
     }
 
-    /// Reads a copy; what follows it in the file does not count.
+    /// Decodes one copy. Ignores any bytes after the record.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Flaw> {
         let header = bytes.first_chunk::<HEADER_BYTES>().ok_or(Flaw::Damaged)?;
         let [magic @ .., version, c0, c1, c2, c3, l0, l1, l2, l3] = *header;
@@ -93,7 +93,7 @@ impl<T: Small> Record<T> {
     }
 }
 
-/// Over everything but itself.
+/// Returns the checksum of a record, excluding its checksum field.
 fn checksum(bytes: &[u8]) -> u32 {
     crc32c_append(crc32c(&bytes[..8]), &bytes[12..])
 }
@@ -102,8 +102,8 @@ fn checksum(bytes: &[u8]) -> u32 {
 pub(crate) struct Found<T>(pub [Result<Record<T>, Flaw>; 2]);
 
 impl<T: Small> Found<T> {
-    /// Reads both copies from the device. With [`OpenMode::Existing`] what an earlier process left
-    /// in the cache is synced first. A copy of another owner is a damaged one.
+    /// Reads both copies from the device. With [`OpenMode::Existing`], first syncs any data that an
+    /// earlier process left in the page cache. A copy with another owner counts as damaged.
     pub(crate) fn read(
         disk: &dyn Disk,
         name: &str,
@@ -124,13 +124,13 @@ impl<T: Small> Found<T> {
         Ok(Self([copy(0)?, copy(1)?]))
     }
 
-    /// The good copy of the highest generation.
+    /// Returns the valid copy with the highest generation.
     pub(crate) fn newest(&self) -> Option<&Record<T>> {
         let good = self.0.iter().filter_map(|copy| copy.as_ref().ok());
         good.max_by_key(|record| record.generation)
     }
 
-    /// Whether there never was a record, or both copies are gone.
+    /// Returns whether neither file exists.
     pub(crate) fn is_missing(&self) -> bool {
         self.0.iter().all(|copy| matches!(copy, Err(Flaw::Missing)))
     }
@@ -140,7 +140,7 @@ impl<T: Small> Found<T> {
     }
 }
 
-/// A record whose changes are durable.
+/// A record stored in two copies, both of which are synced at every write.
 pub(crate) struct Twin<T> {
     disk: Arc<dyn Disk>,
     name: String,
@@ -151,7 +151,7 @@ pub(crate) struct Twin<T> {
 }
 
 impl<T: Small> Twin<T> {
-    /// A record of which nothing is on disk before the first [`Twin::write`] or [`Twin::mend`].
+    /// Creates a record in memory. The first [`Twin::write`] or [`Twin::mend`] stores it.
     pub(crate) fn new(disk: Arc<dyn Disk>, name: &str, owner: [u8; 16], content: T) -> Self {
         Self {
             disk,
@@ -166,7 +166,7 @@ impl<T: Small> Twin<T> {
         }
     }
 
-    /// Takes over what is there; `None` when neither copy is good.
+    /// Continues from the copies found on disk. Returns `None` if neither is valid.
     pub(crate) fn adopt(disk: Arc<dyn Disk>, name: &str, found: &Found<T>) -> Option<Self> {
         let newest = found.newest()?;
         Some(Self {
@@ -182,12 +182,12 @@ impl<T: Small> Twin<T> {
         &self.current
     }
 
-    /// Whether the last write failed: the disk then holds the old content, or the new one.
+    /// Returns whether the last write failed. The disk then holds the old or the new content.
     pub(crate) const fn is_in_doubt(&self) -> bool {
         self.generation != self.current.generation
     }
 
-    /// Makes both copies equal to the good one; durable on return.
+    /// Repairs any missing, damaged or outdated copy. Durable on return.
     pub(crate) fn mend(&mut self) -> Result<(), Error> {
         match self.is_good {
             [true, true] => Ok(()),
@@ -195,7 +195,8 @@ impl<T: Small> Twin<T> {
         }
     }
 
-    /// Replaces the content; durable on return. After an error it is the old one, or the new one.
+    /// Replaces the content. Durable on return. After an error, the disk holds the old or new
+    /// content.
     pub(crate) fn write(&mut self, content: T) -> Result<(), Error> {
         self.generation += 1;
         let record = Record {
@@ -208,7 +209,7 @@ impl<T: Small> Twin<T> {
         Ok(())
     }
 
-    /// Writes both copies. A good one is left alone until the other one is good.
+    /// Writes both copies. The only valid copy is not overwritten until the other one is valid.
     fn put(&mut self, record: &Record<T>) -> Result<(), Error> {
         let bytes = record.encode();
         let first = usize::from(self.is_good == [true, false]);
@@ -230,8 +231,8 @@ impl<T: Small> Twin<T> {
     }
 }
 
-/// A record that is true whenever it lands: written without a sync, one copy at a time, so that an
-/// interrupted write leaves the older claim.
+/// A record that stays true no matter when it reaches the disk. It is written without a sync, to
+/// one copy at a time, so an interrupted write leaves the older claim intact.
 pub(crate) struct Claim<T> {
     files: [Box<dyn File>; 2],
     path: String,
@@ -241,8 +242,8 @@ pub(crate) struct Claim<T> {
 }
 
 impl<T: Small> Claim<T> {
-    /// Opens or creates the files, behind what was found there; their names become durable with the
-    /// directory.
+    /// Opens or creates both files, continuing from the generation in `found`. New files become
+    /// durable when the directory is synced.
     pub(crate) fn open(
         disk: &dyn Disk,
         name: &str,
@@ -263,8 +264,8 @@ impl<T: Small> Claim<T> {
         })
     }
 
-    /// Claims `content`, which must be so from now on. Where there is no room for the second copy,
-    /// the older claim stays, which is as true.
+    /// Writes `content`, which must stay true from now on. If the disk is full, the older claim
+    /// remains, which is also true.
     pub(crate) fn write(&mut self, content: T) -> Result<(), Error> {
         self.generation += 1;
         let record = Record {
@@ -287,11 +288,11 @@ fn copy_name(name: &str, number: usize) -> String {
     }
 }
 
-/// What a file holds, from the device; nothing when it cannot be read, for then the other copy
-/// decides. `None` when there is no file.
+/// Reads a file from the device. Returns `None` if it does not exist. Returns no bytes if it is
+/// unreadable, so that the other copy is used.
 ///
 /// # Errors
-/// For a directory in its place: it could not be replaced later.
+/// Fails if the path is a directory, because that could not be replaced later.
 pub(crate) fn read(disk: &dyn Disk, name: &str, mode: OpenMode) -> Result<Option<Vec<u8>>, Error> {
     let shown = || disk.display(name);
     if !disk.exists(name).context("look for", shown)? {
@@ -315,8 +316,8 @@ pub(crate) fn read(disk: &dyn Disk, name: &str, mode: OpenMode) -> Result<Option
     }
 }
 
-/// Writes over what is there. Numbers have no fixed length, so a file that must grow gets a quarter
-/// more than it needs now, in whole sectors: while the same things are kept, it needs no more room.
+/// Overwrites a file in place. Numbers are encoded with variable length, so a file that must grow
+/// gets 25% extra, rounded up to sectors. Updating the same items then needs no more disk space.
 fn overwrite(file: &dyn File, bytes: &[u8]) -> io::Result<()> {
     if file.len()? >= bytes.len() as u64 {
         return file.write_all_at(bytes, 0);
@@ -396,7 +397,7 @@ mod tests {
     #[test]
     fn power_that_goes_at_any_change_leaves_a_whole_copy_of_the_old_or_the_new_content() {
         let (old, new) = (Bytes::from(vec![1; 200]), Bytes::from(vec![2; 150]));
-        // One copy has rotted before, or none has.
+        // Run with no damaged copy, and with each copy damaged beforehand.
         for damaged in [None, Some("record"), Some("record.copy")] {
             for changes in 0.. {
                 let disk = SimDisk::new(0);
@@ -467,7 +468,7 @@ mod tests {
         assert!(claim.write(claims[2].clone()).is_err());
         disk.lose_power(Loss::Nothing);
         assert_eq!(found(&disk).newest().unwrap().content, claims[1]);
-        // The next process goes on behind what it finds.
+        // The next process continues from the generation that it finds.
         let mut claim = Claim::open(&disk, NAME, OWNER, &found(&disk)).unwrap();
         claim.write(claims[2].clone()).unwrap();
         assert_eq!(found(&disk).newest().unwrap().content, claims[2]);

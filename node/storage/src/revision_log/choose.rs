@@ -11,21 +11,21 @@ use std::sync::atomic::Ordering;
 
 /// A segment is rewritten when this share of it is dead, in percent.
 const DEAD_PERCENT_MIN: u64 = 30;
-/// The same while a caller waits for the space.
+/// The threshold that replaces `DEAD_PERCENT_MIN` while a caller waits for the space.
 pub(super) const DEAD_PERCENT_URGENT: u64 = 10;
-/// A segment with less than this part of a full one alive is joined with a neighbour like it.
+/// A segment is small if less than `segment_bytes / SMALL_SHARE` is live. Small neighbors merge.
 const SMALL_SHARE: u64 = 4;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     Nothing,
-    /// Rewrite these, by position in the manifest.
+    /// Rewrite the segments at these positions in the manifest.
     Rewrite(Range<usize>),
-    /// See whether this one holds anything obsolete: it keeps tombstones of later ones alive.
+    /// Check this segment for obsolete records. It keeps tombstones in later segments alive.
     Check(usize),
 }
 
-/// Chooses the oldest segments that are worth rewriting, with neighbours as far as they fit.
+/// Chooses the oldest segments that are worth rewriting, plus any neighbors that fit.
 pub(super) fn choose(shared: &Shared, manifest: &Manifest, compacted: u64) -> Choice {
     let mut sealed = manifest.sealed();
     if let Some(hold) = shared.hold.get() {
@@ -34,7 +34,7 @@ pub(super) fn choose(shared: &Shared, manifest: &Manifest, compacted: u64) -> Ch
     choose_among(shared, sealed, compacted)
 }
 
-/// Like [`choose`], among these first segments, whether or not a backup holds them.
+/// Like [`choose`], but considers the leading segments `sealed`, even if a backup holds them.
 pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -> Choice {
     let view = shared.view.read();
     let weighed: Vec<Weight> = sealed
@@ -43,7 +43,7 @@ pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -
         .collect();
     let (mut floor, mut blocker) = (u64::MAX, None);
     for (at, (listed, weight)) in sealed.iter().zip(&weighed).enumerate() {
-        // Tombstones kept for what they hide can go once everything before is free of it.
+        // Tombstones can be dropped once no earlier segment has the records that they hide.
         let is_free = floor.min(compacted) >= listed.compacted_at;
         let freed = if is_free { weight.hiding } else { 0 };
         let joins = weight.is_small && weighed.get(at + 1).is_some_and(|next| next.is_small);
@@ -60,8 +60,8 @@ pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -
     Choice::Nothing
 }
 
-/// The end of the run that begins at `at`: neighbours that are worth it, as long as all that is
-/// live in them fits one segment.
+/// Returns the end of the run that starts at `at`. It includes neighbors that are small or worth
+/// rewriting, as long as their live data fits in one segment.
 fn extend(weighed: &[Weight], at: usize, full: u64) -> usize {
     let mut live = weighed[at].live();
     let mut end = at + 1;
@@ -77,11 +77,11 @@ fn extend(weighed: &[Weight], at: usize, full: u64) -> usize {
 
 struct Weight {
     len: u64,
-    /// Bytes of records that nobody needs.
+    /// The bytes of obsolete records.
     dead: u64,
-    /// Bytes of tombstones that are kept for what they hide.
+    /// The bytes of tombstones that are kept only because they hide older records.
     hiding: u64,
-    /// So little is live that it is joined with a small neighbour.
+    /// Whether so little is live that the segment should be merged with a small neighbor.
     is_small: bool,
     dead_percent_min: u64,
 }
@@ -106,7 +106,7 @@ impl Weight {
         }
     }
 
-    /// Whether getting rid of so many bytes is worth rewriting the segment.
+    /// Returns whether freeing `bytes` justifies rewriting the segment.
     fn is_worth_rewriting(&self, bytes: u64) -> bool {
         bytes * 100 >= self.len * self.dead_percent_min
     }

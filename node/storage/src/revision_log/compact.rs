@@ -41,13 +41,13 @@ use std::sync::atomic::Ordering;
 pub enum Compacted {
     /// No segment is currently worth rewriting.
     Idle,
-    /// Something was done; there is more.
+    /// The step made progress, and more work may remain.
     Worked,
-    /// Something must become durable first, or the disk has no room for a rewrite: try again later.
+    /// Retry later: data must become durable first, the disk is too full, or it is paused.
     Waiting,
 }
 
-/// A version of a key that stands elsewhere now.
+/// A version of a key that compaction has moved to a new location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moved<'a> {
     /// The key whose record was copied to a new segment.
@@ -60,13 +60,13 @@ pub struct Moved<'a> {
     pub to: Location,
 }
 
-/// What the key index tells and is told.
+/// The compactor's access to the key index.
 pub struct KeyIndex<'a> {
-    /// The index holds nothing any more that a compaction at this revision made obsolete.
+    /// The revision up to which the index is pruned. It holds no version obsolete at this revision.
     pub compacted: u64,
     /// Whether the index still holds this version of the key.
     pub is_live: &'a dyn Fn(&[u8], Revision) -> bool,
-    /// Moves a location; false when the index does not hold the version any more.
+    /// Updates a version's location. Returns `false` if the index no longer holds the version.
     pub relocate: &'a mut dyn FnMut(&Moved<'_>) -> bool,
 }
 
@@ -101,9 +101,9 @@ impl Compactor {
     /// Does about `budget_bytes` of work.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] when a segment to be rewritten is damaged. [`Error::Aborted`] when the
-    /// new segment could not be written, for lack of space perhaps: nothing has changed, and a
-    /// later step starts over. [`Error::Stopped`] when it stopped halfway through the swap.
+    /// [`Error::Corrupt`] if a segment to be rewritten is damaged. [`Error::Aborted`] if the new
+    /// segment could not be written, for example for lack of space. Nothing has changed then, and a
+    /// later step starts over. [`Error::Stopped`] if the swap failed partway.
     pub fn step(
         &mut self,
         budget_bytes: u64,
@@ -129,7 +129,7 @@ impl Compactor {
                 .map_err(|error| self.abort(error));
         }
         {
-            // Whatever the predicate has known, it was appended by now.
+            // Any compaction that `is_live` reflected is appended by now. Wait until it is durable.
             let progress = self.shared.progress.lock();
             if progress.synced_compaction < progress.appended_compaction {
                 return Ok(Compacted::Waiting);
@@ -141,8 +141,8 @@ impl Compactor {
             .run
             .take()
             .expect("a run is there, it was looked at above");
-        // List, rows and key index change together: where one of them stays behind, a later run
-        // would drop what only it knows.
+        // The manifest, rows and key index must change together, so an error stops the log. If one
+        // of them were stale, a later run would drop records that are still needed.
         self.replace(run, len, index)
             .map_err(|error| self.shared.end(&error))?;
         Ok(Compacted::Worked)
@@ -153,7 +153,7 @@ impl Compactor {
         let mut gone = Vec::new();
         {
             let mut view = self.shared.view.write();
-            // In order of retirement: a pin of an older epoch needs the later ones too.
+            // Go in order of retirement, because a pin of an older epoch also needs later segments.
             while view
                 .retired
                 .front()
@@ -166,7 +166,7 @@ impl Compactor {
         for segment in gone {
             self.shared.handles.close(segment.id);
             let removed = self.shared.disk.remove(&segment.path);
-            // A file that stays is no harm: it is not listed, and the next start removes it.
+            // A leftover file is harmless. It is not listed, so the next start removes it.
             removed.map_err(|e| aborted(Error::write("remove", &segment.path)(e)))?;
         }
         Ok(())
@@ -207,7 +207,7 @@ impl Compactor {
         Ok(Compacted::Worked)
     }
 
-    /// Whether the disk holds what is alive in these segments a second time.
+    /// Returns whether the disk has space for a second copy of these segments' live data.
     fn has_room(&self, inputs: &[Listed]) -> Result<bool, Error> {
         let view = self.shared.view.read();
         let live = inputs.iter().map(|listed| {
@@ -219,7 +219,7 @@ impl Compactor {
         has_room(self.shared.disk.as_ref(), bytes).map_err(Error::read(&self.shared.dir))
     }
 
-    /// Whether a segment holds no version that the index has dropped.
+    /// Returns whether the segment holds no put that the key index has dropped.
     fn is_free_of_dead(&self, listed: &Listed, index: &KeyIndex<'_>) -> Result<bool, Error> {
         let path = segment::path(&self.shared.dir, listed.id);
         let disk = self.shared.disk.as_ref();
@@ -228,7 +228,7 @@ impl Compactor {
         let trailer = segment::sealed_trailer(&opened, listed.len)?;
         let mut free = true;
         seal::visit_index(&opened, &trailer, &mut |found, _| {
-            // A tombstone that the index dropped brings nothing back to life.
+            // Ignore tombstones, because an obsolete one cannot make a key reappear.
             if let Recovered::Put { key, mod_rev, .. } = found {
                 free = free && (index.is_live)(key, mod_rev);
             }
@@ -236,8 +236,8 @@ impl Compactor {
         Ok(free)
     }
 
-    /// Notes that a segment holds nothing that a compaction made obsolete. Durable with the next
-    /// manifest; lost before, it is found again.
+    /// Records that a segment holds nothing that is obsolete at revision `compacted`. This becomes
+    /// durable with the next manifest write. After an earlier crash, the check is repeated.
     fn note_compacted_at(&self, listed: &Listed, compacted: u64) {
         let mut manifest = self.shared.manifest.lock();
         if let Some(entry) = manifest
@@ -249,10 +249,10 @@ impl Compactor {
         }
     }
 
-    /// Gives the run up; nothing has changed. Damage stays damage, the rest may be tried again.
+    /// Abandons the run without changing the log. Errors other than corruption become retryable.
     fn abort(&mut self, error: Error) -> Error {
         if let Some(run) = self.run.take() {
-            // What cannot be removed now is removed at the next start.
+            // If this fails, the next start removes the file.
             let _ = self.shared.disk.remove(&run.output.path);
         }
         if error.is_corrupt() {
@@ -262,7 +262,7 @@ impl Compactor {
         }
     }
 
-    /// Puts the new segment, of `len` bytes, in the place of the old ones. Any error is fatal.
+    /// Replaces the run's inputs with the new segment of `len` bytes. Any error is fatal.
     fn replace(&self, mut run: Run, len: u64, index: &mut KeyIndex<'_>) -> Result<(), Error> {
         let shared = &*self.shared;
         let (id, nonce) = (run.output.id, run.output.nonce);
@@ -275,7 +275,7 @@ impl Compactor {
                 .position(|s| s.nonce == run.inputs[0].nonce);
             let first = first.expect("only the compactor takes segments out of the manifest");
             let range = first..first + run.inputs.len();
-            // The mark is not missed when something durable follows.
+            // A segment with only a mark can be dropped if durable data follows it.
             let is_followed = range.end < manifest.sealed().len()
                 || shared.synced_bytes(manifest.active().id) > HEADER_BYTES;
             let keep = !run.keeps_nothing() || !is_followed;
@@ -290,7 +290,7 @@ impl Compactor {
                 manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
             })?;
             let mut view = shared.view.write();
-            // From here on the new one takes room, and they do not.
+            // From here on, the log's size counts the new segment instead of the old ones.
             ids.iter()
                 .filter_map(|id| view.segments.get(id))
                 .for_each(|segment| segment.retire());
@@ -303,7 +303,7 @@ impl Compactor {
         if keep {
             run.relocate(shared, len, index)?;
         } else {
-            // What cannot be removed now is removed at the next start.
+            // If this fails, the next start removes the file.
             let _ = shared.disk.remove(&run.output.path);
         }
         run.forget_rows(shared);
@@ -317,13 +317,13 @@ impl Compactor {
 impl Drop for Compactor {
     fn drop(&mut self) {
         if let Some(run) = self.run.take() {
-            // What cannot be removed now is removed at the next start.
+            // If this fails, the next start removes the file.
             let _ = self.shared.disk.remove(&run.output.path);
         }
     }
 }
 
-/// For errors before the manifest is touched: nothing has changed.
+/// Wraps an error from before the manifest was written, when the log is still unchanged.
 fn aborted(error: Error) -> Error {
     Error::Aborted {
         cause: error.to_string(),

@@ -16,7 +16,7 @@ pub struct Defragmentation {
     has_sealed: AtomicBool,
 }
 
-/// What a [`Defragmentation`] waits for.
+/// The step that a [`Defragmentation`] is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pending {
     /// The active segment must be sealed, which takes another mark.
@@ -44,8 +44,8 @@ impl LogReader {
 }
 
 impl Defragmentation {
-    /// Returns the remaining work, given the revision up to which the key index is pruned. It can
-    /// wait for the disk.
+    /// Returns the remaining work, given the revision up to which the key index is pruned. May
+    /// block on disk I/O.
     pub fn pending(&self, pruned: u64, can_mark: bool) -> Option<Pending> {
         let (shared, _pin) = (&self.shared, LogReader::new(Arc::clone(&self.shared)).pin());
         let manifest = shared.manifest.lock().clone();
@@ -64,8 +64,8 @@ impl Defragmentation {
             .then_some(Pending::Backup)
     }
 
-    /// A backup holds the newest sealed segment even when it is archived. This makes the next mark
-    /// seal another one. It returns false if it has done so before.
+    /// Makes the next mark seal another segment, because a backup holds the latest sealed segment
+    /// even after it is archived. Returns `false` and does nothing if it was called before.
     pub fn seal_once(&self) -> bool {
         let is_first = !self.has_sealed.swap(true, Ordering::Relaxed);
         self.shared.wants_seal.fetch_or(is_first, Ordering::Relaxed);

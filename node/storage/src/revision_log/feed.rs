@@ -32,9 +32,9 @@ pub struct Place {
     pub mark: AppliedMark,
 }
 
-/// What [`LogReader::feed`] finds next.
+/// An item that [`LogReader::feed`] passes to its visitor.
 pub enum Fed<'a> {
-    /// A record, and the same in a form that can be stored elsewhere.
+    /// A decoded record, and its packed form for storage elsewhere.
     Record(Record<'a>, Packed<'a>),
     /// The end of a batch.
     Mark(Place),
@@ -187,7 +187,7 @@ fn scan(
         Ok(ControlFlow::Continue(()))
     };
     read().inspect_err(|error| {
-        // Another log may have taken over the files of one that has stopped.
+        // Once this log has stopped, another log may have taken over its files.
         if !shared.progress.lock().stop {
             shared.note_unreadable(error);
         }

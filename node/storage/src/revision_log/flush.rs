@@ -24,19 +24,19 @@ pub(super) struct Flush {
     pub file: Box<dyn File>,
     pub id: u32,
     pub nonce: u64,
-    /// Bytes written and synced.
+    /// The number of bytes of the segment that are written and synced.
     pub written: u64,
     pub watermark: Claim<Durable>,
 }
 
-/// Writes and syncs what may be written, once.
+/// Writes and syncs the current segment's batches that the WAL already covers.
 pub(super) fn step(shared: &Shared) -> Result<Flushed, Error> {
     let mut flush = shared.flush.lock();
     shared.check()?;
     flush.step(shared).map_err(|error| shared.end(&error))
 }
 
-/// The background thread: steps until it is told to stop, and then until nothing is left.
+/// Runs the flusher thread. After a stop request, it flushes what it can and then exits.
 pub(super) fn run(shared: &Shared) {
     loop {
         let stop = wait_for_work(shared);
@@ -44,14 +44,14 @@ pub(super) fn run(shared: &Shared) {
             Ok(Flushed::Worked) => {}
             Ok(Flushed::Idle | Flushed::NoRoom) if stop => return,
             Ok(Flushed::Idle | Flushed::NoRoom) => {}
-            // The owner sees it by `failure`; the process stops.
+            // The owner sees the error through `failure`, and stops the process.
             Err(_) => return,
         }
     }
 }
 
-/// Waits until something may be written, and then a little longer so that one sync serves more;
-/// answers whether to stop.
+/// Waits until a batch can be written, and then a little longer so that one sync covers more.
+/// Returns whether the flusher must stop.
 fn wait_for_work(shared: &Shared) -> bool {
     let mut progress = shared.progress.lock();
     while !progress.stop && !progress.has_due() {
@@ -68,14 +68,14 @@ fn wait_for_work(shared: &Shared) -> bool {
 }
 
 impl Progress {
-    /// Whether a mark may be made durable.
+    /// Returns whether the oldest pending mark may be made durable.
     fn has_due(&self) -> bool {
         self.marks
             .front()
             .is_some_and(|mark| mark.said.applied.index <= self.allowed)
     }
 
-    /// The last mark of `segment` that may be made durable.
+    /// Returns the last mark of `segment` that may be made durable.
     fn due(&self, segment: u32) -> Option<MarkPoint> {
         let of_segment = self.marks.iter().take_while(|mark| mark.segment == segment);
         of_segment
@@ -101,10 +101,10 @@ impl Flush {
         Ok(Flushed::Worked)
     }
 
-    /// Whether everything up to a mark fits onto the disk, with the index where the segment ends
-    /// there: asked before, because a write that is cut short would be final.
+    /// Returns whether the disk has space for everything up to `mark`, plus the index if the
+    /// segment ends there. This is checked in advance, because a partial write would be fatal.
     fn has_room(&self, shared: &Shared, mark: &MarkPoint) -> Result<bool, Error> {
-        // An index is at most as long as what it names.
+        // An index is never longer than the records that it covers.
         let index = mark.next.map_or(0, |_| mark.end);
         let bytes = mark.end - self.written + index;
         has_room(shared.disk.as_ref(), bytes).map_err(Error::read(&shared.dir))
@@ -161,8 +161,8 @@ impl Flush {
         self.watermark.write(Durable { nonce, end })
     }
 
-    /// Seals the segment, which ends at `data_end`, and goes on in `next`. A crash at any point
-    /// leaves the sealed segment last in the manifest, or the new one.
+    /// Seals the segment, whose records end at `data_end`, and continues in segment `next`. After a
+    /// crash at any point, the manifest ends with either the sealed segment or the new one.
     fn roll(&mut self, shared: &Shared, data_end: u64, next: u32) -> Result<(), Error> {
         let disk = shared.disk.as_ref();
         let path = segment::path(&shared.dir, self.id);
@@ -204,8 +204,8 @@ impl Flush {
     }
 }
 
-/// Seals a segment. What cannot be read back is read once more, from the device: its records are
-/// durable and stay in place, so that a read that fails once does not cost a restart.
+/// Seals a segment. If reading it back fails, retries once from the device. Its records are durable
+/// and unchanged, so a transient read error need not cause a restart.
 fn seal_or_read_again(segment: &Opened<'_>, data_end: u64) -> Result<u64, Error> {
     let sealed = match seal::seal(segment, data_end, IndexSyncs::Once) {
         Err(error) if !error.is_fatal() => {

@@ -15,12 +15,12 @@ use quorate_raft::{EntryId, LogIndex, Term};
 
 pub(super) const ALIGN_BYTES: u64 = 8;
 pub(super) const HEADER_BYTES: usize = 16;
-/// A body is never longer; a longer length is damage, and nothing is allocated for it (F14).
+/// The maximum body length. A greater length is damage, and nothing is allocated for it (F14).
 pub(super) const BODY_BYTES_MAX: usize = 256 << 20;
 
 pub(super) const PUT_FIXED_BYTES: usize = 48;
 const DELETE_FIXED_BYTES: usize = 20;
-/// Bytes of an interval's deletion before its bounds.
+/// The size of a range deletion's fixed fields, which precede its two keys.
 const DELETE_RANGE_FIXED_BYTES: usize = 32;
 const COMPACTION_BYTES: usize = 16;
 const META_FIXED_BYTES: usize = 8;
@@ -28,7 +28,7 @@ const META_FIXED_BYTES: usize = 8;
 pub const META_BYTES_MAX: usize = BODY_BYTES_MAX - META_FIXED_BYTES;
 const MARK_BYTES: usize = 48;
 
-/// What a frame carries. On disk: never renumber.
+/// The frame type. The numbers are stored on disk and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -42,12 +42,12 @@ pub(super) enum Kind {
     Index = 6,
     /// Checksums of a sealed segment's chunks.
     Chunks = 7,
-    /// The end of all keys of an interval.
+    /// The deletion of all keys in a range.
     DeleteRange = 8,
 }
 
 impl Kind {
-    /// The kind with this number on disk.
+    /// Returns the kind that has this number on disk.
     pub const fn from_number(number: u8) -> Option<Self> {
         match number {
             1 => Some(Self::Put),
@@ -62,7 +62,7 @@ impl Kind {
         }
     }
 
-    /// Whether the state machine said it.
+    /// Returns whether this is a state machine record, rather than a mark or a part of the footer.
     pub const fn is_record(self) -> bool {
         !matches!(self, Self::Mark | Self::Index | Self::Chunks)
     }
@@ -83,23 +83,23 @@ impl Header {
     }
 }
 
-/// The mark as it stands on disk: what the state machine said, and what proves the batch whole.
+/// The on-disk form of a mark: the applied state, and the data that proves the batch complete.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     pub said: AppliedMark,
-    /// Everything of this segment before this offset was durable when the mark was made (W2).
+    /// The offset up to which this segment was durable when the mark was created (W2).
     pub synced: u64,
     pub records: u32,
     /// Checksum over the body checksums of the batch, in order.
     pub batch_crc: u32,
 }
 
-/// `len`, rounded up to the grid.
+/// Rounds `len` up to a multiple of `ALIGN_BYTES`.
 pub(super) const fn padded(len: usize) -> usize {
     len.next_multiple_of(ALIGN_BYTES as usize)
 }
 
-/// What both checksums of a frame start from.
+/// Returns the seed for both checksums of a frame.
 fn seed(nonce: u64, offset: u64) -> u32 {
     let mut place = [0; 16];
     place[..8].copy_from_slice(&nonce.to_le_bytes());
@@ -107,10 +107,10 @@ fn seed(nonce: u64, offset: u64) -> u32 {
     crc32c(&place)
 }
 
-/// Appends one frame to `out`, whose body `fill` writes. Answers the checksum of the body.
+/// Appends one frame to `out`, and returns its body's checksum. `fill` writes the body.
 ///
 /// # Panics
-/// When the body is longer than [`BODY_BYTES_MAX`]: requests are bounded far below.
+/// If the body is longer than [`BODY_BYTES_MAX`]. The request size limit is far lower.
 pub(super) fn encode(
     out: &mut Vec<u8>,
     nonce: u64,
@@ -131,7 +131,7 @@ pub(super) fn encode(
     seal_frame(&mut out[start..], nonce, offset, kind, body_len)
 }
 
-/// Writes the header of a frame whose padded body is in place. Answers the body's checksum.
+/// Writes the header of a frame whose padded body is in place. Returns the body's checksum.
 fn seal_frame(frame: &mut [u8], nonce: u64, offset: u64, kind: Kind, body_len: u32) -> u32 {
     let seed = seed(nonce, offset);
     let (header, body) = frame.split_at_mut(HEADER_BYTES);
@@ -144,10 +144,10 @@ fn seal_frame(frame: &mut [u8], nonce: u64, offset: u64, kind: Kind, body_len: u
     body_crc
 }
 
-/// The header at the start of `bytes`, if it is whole, ours, and stands where it was written.
+/// Returns the header at the start of `bytes`, if it is valid for this segment and offset.
 pub(super) fn decode_header(bytes: &[u8], nonce: u64, offset: u64) -> Option<Header> {
     let header = bytes.get(..HEADER_BYTES)?;
-    // Most positions that a forward scan tries are no header: the cheap tests come first.
+    // Most offsets that a forward scan tries hold no header, so do the cheap checks first.
     let kind = Kind::from_number(header[12])?;
     let body_len = u32_at(header, 8);
     if header[13..] != [0, 0, 0] || body_len as usize > BODY_BYTES_MAX {
@@ -166,7 +166,7 @@ pub(super) fn body_is_whole(header: &Header, padded_body: &[u8], nonce: u64, off
         && crc32c_append(seed(nonce, offset), padded_body) == header.body_crc
 }
 
-/// Appends a record's frame to `out`. Answers the checksum of its body.
+/// Appends a record's frame to `out`. Returns the checksum of its body.
 pub(super) fn encode_record(out: &mut Vec<u8>, nonce: u64, at: u64, record: &Record<'_>) -> u32 {
     match *record {
         Record::Put {
@@ -223,7 +223,7 @@ pub(super) fn encode_record(out: &mut Vec<u8>, nonce: u64, at: u64, record: &Rec
     }
 }
 
-/// The record in a verified frame; `None` when the body is not one of a record.
+/// Decodes the record in a verified frame. Returns `None` if the body is not a valid record.
 pub(super) fn decode_record<'a>(header: &Header, body: &'a [u8]) -> Option<Record<'a>> {
     match header.kind {
         Kind::Put => {

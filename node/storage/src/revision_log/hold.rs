@@ -45,8 +45,8 @@ impl Hold {
         self.total_bytes_max.load(Ordering::Relaxed)
     }
 
-    /// Ends the hold at 5/4 of the quota, because writes are rejected at 3/2 of it. Without a
-    /// quota, 2 GiB more than the live data stands in for it.
+    /// Sets the hold to end at 5/4 of the quota, because writes are rejected at 3/2 of it. Without
+    /// a quota, uses the live data plus 2 GiB instead.
     pub fn set_quota(&self, quota_bytes: Option<u64>, in_use_bytes: u64) {
         let quota = quota_bytes.unwrap_or(in_use_bytes + (2 << 30));
         let max = quota.saturating_add(quota / 4);
@@ -61,7 +61,7 @@ impl Hold {
             true => sealed.len(),
             false => archived_segments(shared, sealed, self.archived()),
         };
-        // A reader starts at a mark before the archive's end, which may be in the segment before.
+        // A reader starts at a mark before the archive's end, which may be in the previous segment.
         archived.saturating_sub(1)
     }
 }

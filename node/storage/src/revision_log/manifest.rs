@@ -14,12 +14,12 @@ use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::{Disk, OpenMode, read_full};
 
-/// The newest manifest format that this program reads, and the one it writes.
+/// The manifest format that this binary reads and writes.
 const FORMAT: u16 = 1;
 const MAGIC: [u8; 8] = *b"QRREVMAN";
 const FIXED_BYTES: usize = 40 + APPLIED_BYTES;
 const LISTED_BYTES: usize = 32;
-/// Longest manifest that is read; longer is damage (F14). Enough for two million segments.
+/// The maximum manifest size, enough for two million segments. A longer file is damage (F14).
 const BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(super) struct Listed {
     pub nonce: u64,
     /// Length of the sealed file; 0 for the segment being appended to.
     pub len: u64,
-    /// Versions that a compaction at this revision made obsolete are not in it.
+    /// The segment holds no version that a compaction at this revision made obsolete.
     pub compacted_at: u64,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Manifest {
     /// No segment with this number or a higher one is listed or ever was.
     pub next_segment: u32,
     pub installed: Option<Installed>,
-    /// In the order of history.
+    /// The segments in revision order, oldest first.
     pub segments: Vec<Listed>,
 }
 
@@ -56,8 +56,7 @@ impl Manifest {
         Self::decode(&bytes, &path).map(Some)
     }
 
-    /// Writes the manifest as the successor of what is there: afterwards it is durable, or the
-    /// error is fatal.
+    /// Writes the manifest as the next generation. It is durable on return, and any error is fatal.
     pub fn write(&mut self, disk: &dyn Disk, dir: &str) -> Result<(), Error> {
         self.generation += 1;
         replace_file(disk, dir, "MANIFEST", &self.encode())
@@ -170,7 +169,8 @@ impl Manifest {
     }
 }
 
-/// Replaces a file of `dir` as a whole: written beside it, synced, renamed, directory synced.
+/// Replaces a file in `dir` atomically: writes and syncs a temporary file, renames it, and syncs
+/// the directory.
 pub(super) fn replace_file(
     disk: &dyn Disk,
     dir: &str,
@@ -190,7 +190,7 @@ pub(super) fn replace_file(
     disk.sync_dir(dir).map_err(Error::write("sync", dir))
 }
 
-/// Reads a file as a whole, from the device (W6), refusing one that is longer than `bytes_max`.
+/// Reads an entire file from the device (W6). Rejects a file that is longer than `bytes_max`.
 pub(super) fn read_whole(disk: &dyn Disk, path: &str, bytes_max: u64) -> Result<Vec<u8>, Error> {
     let file = disk
         .open(path, OpenMode::ReadOnly)
@@ -212,7 +212,7 @@ pub(super) fn read_whole(disk: &dyn Disk, path: &str, bytes_max: u64) -> Result<
     Ok(bytes)
 }
 
-/// Removes segment files that the manifest does not list, and what a crash left half written.
+/// Removes segment files that the manifest does not list, and temporary files left by a crash.
 pub(super) fn remove_orphans(disk: &dyn Disk, dir: &str, keep: &[Listed]) -> Result<(), Error> {
     for name in disk.list(dir).map_err(Error::read(dir))? {
         let orphan = match segment::number(&name) {

@@ -95,15 +95,15 @@ use std::sync::atomic::Ordering;
 /// The segment size, memory limit and flush settings of a [`RevisionLog`].
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// A segment is sealed at the first mark beyond this many bytes; on a small volume earlier.
+    /// A segment is sealed at the first mark past this many bytes, or earlier on a small volume.
     pub segment_bytes: u64,
-    /// Frames in memory beyond which [`RevisionLog::is_over_limit`] says so.
+    /// The size of the in-memory tail above which [`RevisionLog::is_over_limit`] returns `true`.
     pub tail_bytes_max: u64,
     /// The flusher waits until this much can be written, or until `flush_delay_ms` has passed.
     pub flush_bytes: u64,
-    /// Longest wait of the flusher with something to write, in milliseconds.
+    /// The longest time for which the flusher delays writable data, in milliseconds.
     pub flush_delay_ms: u64,
-    /// Mixed into the nonce of every segment: unlike for any other member and incarnation.
+    /// A value mixed into every segment's nonce. It must be unique per member and incarnation.
     pub identity: u64,
     /// Whether a thread flushes; without one, the owner calls [`RevisionLog::flush_step`].
     pub background: bool,
@@ -122,12 +122,12 @@ impl Default for Options {
     }
 }
 
-/// A snapshot that a peer's data came from, kept with it (D3).
+/// The snapshot from which this log was installed. It is stored with the data (D3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Installed {
     /// The last applied state that the snapshot contains.
     pub mark: AppliedMark,
-    /// The opaque bytes that the sender gave along (the encoded snapshot meta).
+    /// The opaque bytes that the sender attached (the encoded snapshot metadata).
     pub meta: Vec<u8>,
 }
 
@@ -140,15 +140,15 @@ pub struct Opened {
     pub installed: Option<Installed>,
 }
 
-/// Bytes of the log, for `db_size` and `db_size_in_use`.
+/// The size of the log in bytes, for `db_size` and `db_size_in_use`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
     /// All bytes, on disk and in the tail.
     pub total: u64,
-    /// Without those of records reported dead.
+    /// The total, minus the bytes of records that were reported dead.
     pub in_use: u64,
-    /// Dead bytes that may be there however eagerly it is compacted: the segment that is written to
-    /// and the one that is being rewritten are never clean, nor is the one that a backup holds.
+    /// The dead bytes that may remain however often the log is compacted: those in the active
+    /// segment, the segment being rewritten, and the segment that a backup holds.
     pub dead_always: u64,
 }
 
@@ -159,17 +159,17 @@ pub enum Flushed {
     Idle,
     /// Something was written and synced; there may be more.
     Worked,
-    /// The disk has no room for what may be written: it waits.
+    /// Data is ready to be written, but the disk is full. It stays in memory.
     NoRoom,
 }
 
-/// The log, owned by the one thread that applies. Dropping it ends the flusher, which first writes
-/// what it may.
+/// The revision log, owned by the apply thread. Dropping it stops the flusher, which first writes
+/// the batches that the WAL already covers.
 pub struct RevisionLog {
     shared: Arc<Shared>,
     active: Arc<Segment>,
     end: u64,
-    /// The frame being encoded; kept for its memory.
+    /// The frame being encoded. It is a field so that its allocation is reused.
     frame: Vec<u8>,
     batch: Batch,
     mark: AppliedMark,
@@ -180,12 +180,12 @@ pub struct RevisionLog {
 }
 
 impl RevisionLog {
-    /// Opens the log in `dir`, created when absent, and reports every record to `visit`, oldest
-    /// first: of sealed segments from their footers, of the last one by reading it.
+    /// Opens or creates the log in `dir`, and reports every record to `visit`, oldest first. Reads
+    /// only the footers of sealed segments, and all of the last segment.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] when anything that was durable is damaged or missing: the log is left as
-    /// it is, and what `visit` was told is void. [`Error::Version`] for a newer format.
+    /// [`Error::Corrupt`] if durable data is damaged or missing. The log is then unchanged, and the
+    /// records passed to `visit` must be discarded. [`Error::Version`] for a newer format.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &str,
@@ -195,10 +195,10 @@ impl RevisionLog {
         recover::open(disk, dir, options, visit)
     }
 
-    /// Appends one record in memory: no IO. It is readable at once through its location.
+    /// Appends one record in memory, without I/O. It is immediately readable at its location.
     ///
     /// # Panics
-    /// When the record is longer than 256 MiB: requests are bounded far below.
+    /// If the record is longer than 256 MiB. The request size limit is far lower.
     pub fn append(&mut self, record: &Record<'_>) -> Location {
         let crc = frame::encode_record(&mut self.frame, self.active.nonce, self.end, record);
         self.batch.add(crc);
@@ -211,7 +211,8 @@ impl RevisionLog {
                 let mut rows = self.shared.rows.lock();
                 let before = note_row(&mut rows, kind, key, location, bytes.is_empty());
                 drop(rows);
-                // A record that says "gone" is itself of use only until the older ones are gone.
+                // A row's tombstone is needed only until its older records are gone, so count it as
+                // dead.
                 let useless = before
                     .into_iter()
                     .chain(bytes.is_empty().then_some(location));
@@ -226,11 +227,11 @@ impl RevisionLog {
         location
     }
 
-    /// Ends an apply batch, also one without records. Nothing of a batch survives a crash without
-    /// its mark.
+    /// Ends an apply batch, even an empty one. No record of a batch survives a crash without its
+    /// mark.
     ///
     /// # Panics
-    /// When `mark` is behind the last one: the state machine never goes back.
+    /// If `mark` has a lower index than the previous one. The state machine never moves backward.
     pub fn mark(&mut self, mark: AppliedMark) {
         let last = self.mark.applied.index;
         assert!(
@@ -278,7 +279,7 @@ impl RevisionLog {
         LogReader::new(Arc::clone(&self.shared))
     }
 
-    /// Rewrites segments; one per log, driven by a background thread.
+    /// Returns a compactor, which rewrites segments. Use one per log, on a background thread.
     pub fn compactor(&self) -> Compactor {
         Compactor::new(Arc::clone(&self.shared))
     }
@@ -288,40 +289,40 @@ impl RevisionLog {
         self.shared.hold.get_or_init(|| Arc::clone(hold));
     }
 
-    /// Reads sealed segments again, in search of damage; driven by a background thread.
+    /// Returns a scrubber, which rereads sealed segments on a background thread to detect damage.
     pub fn scrubber(&self) -> Scrubber {
         Scrubber::new(Arc::clone(&self.shared))
     }
 
-    /// Takes snapshots, from any thread.
+    /// Returns a handle that takes snapshots from any thread.
     pub fn snapshotter(&self) -> Snapshotter {
         Snapshotter::new(Arc::clone(&self.shared))
     }
 
-    /// The last entry whose effects are durable here: the WAL may be released behind it.
+    /// Returns the last entry whose effects are durable here. The WAL may be released up to it.
     pub fn synced(&self) -> EntryId {
         self.shared.progress.lock().synced.applied
     }
 
-    /// Bytes in memory that are not durable yet.
+    /// Returns the number of bytes in memory that are not durable yet.
     pub fn tail_bytes(&self) -> u64 {
         self.shared.view.read().tail.bytes()
     }
 
-    /// Whether applying should pause until the flusher has caught up.
+    /// Returns whether applying should pause until the flusher has caught up.
     pub fn is_over_limit(&self) -> bool {
         self.tail_bytes() > self.shared.options.tail_bytes_max
     }
 
-    /// Writes and syncs, in the caller's thread, what may be written.
+    /// Writes and syncs batches that the WAL already covers, on the caller's thread.
     ///
     /// # Errors
-    /// Any is final: the process must stop (W6).
+    /// Every error is fatal: the process must stop (W6).
     pub fn flush_step(&self) -> Result<Flushed, Error> {
         flush::step(&self.shared)
     }
 
-    /// Makes every batch durable, in the caller's thread. For a log with no WAL behind it.
+    /// Makes every batch durable, on the caller's thread. Use it for a log that has no WAL.
     pub fn flush_all(&self) -> Result<(), Error> {
         self.allow_durable(self.mark.applied.index);
         loop {
@@ -339,8 +340,8 @@ impl RevisionLog {
         }
     }
 
-    /// The text of the error that ended the log, in whatever thread: nothing becomes durable any
-    /// more, and the process must stop.
+    /// Returns the message of the fatal error that stopped the log, on any thread. After such an
+    /// error nothing becomes durable, and the process must stop.
     pub fn failure(&self) -> Option<&str> {
         self.shared.failure.get().map(String::as_str)
     }
@@ -350,7 +351,7 @@ impl RevisionLog {
         self.shared.sizes()
     }
 
-    /// Writes what may be written, and nothing from then on.
+    /// Stops the flusher, after it has written the batches that the WAL already covers.
     pub fn stop(&mut self) {
         self.shared.progress.lock().stop = true;
         self.shared.wake.notify_one();
@@ -364,7 +365,7 @@ impl RevisionLog {
         self.shared.view.write().tail.push(&mut self.frame);
     }
 
-    /// Goes on in a new segment, in memory; the flusher follows. Answers its number.
+    /// Starts a new segment in memory and returns its number. The flusher creates the file later.
     fn roll(&mut self, last_mark: AppliedMark) -> u32 {
         self.active.last_mark.get_or_init(|| last_mark);
         let shared = &self.shared;
@@ -378,7 +379,8 @@ impl RevisionLog {
         id
     }
 
-    /// Tells the flusher about a mark, and wakes it when it is worth waking.
+    /// Queues a mark for the flusher, and wakes it if it is idle with work due, or enough is
+    /// buffered.
     fn announce(&self, point: MarkPoint) {
         let enough = self.tail_bytes() >= self.shared.options.flush_bytes || point.next.is_some();
         let mut progress = self.shared.progress.lock();

@@ -8,8 +8,8 @@ use super::{recover, segment};
 use crate::error::Error;
 use quorate_base::env::{Disk, OpenMode};
 
-/// The newest opaque row of a log that is not open, and the mark behind which it stands, without
-/// changing anything; `None` when there is no such row. Only whole batches count.
+/// Returns the latest content of a row and the log's last mark, or `None` if there is no such row.
+/// The log must not be open. Reads only complete batches, and changes nothing.
 pub fn peek_row(
     disk: &dyn Disk,
     dir: &str,

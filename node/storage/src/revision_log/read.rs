@@ -21,7 +21,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Files kept open for reading. Beyond it, the one used longest ago is closed.
+/// The maximum number of files kept open for reading. The least recently used one is closed first.
 const OPEN_FILES_MAX: usize = 128;
 
 /// The most bytes that one call reads for neighboring records.
@@ -38,8 +38,8 @@ impl LogReader {
         Self { shared }
     }
 
-    /// Keeps every record readable that can be looked up from now on, until the pin is dropped.
-    /// Take it before looking into the key index.
+    /// Returns a pin. Every location that is looked up from now on stays readable until the pin is
+    /// dropped. Acquire it before the lookup in the key index.
     pub fn pin(&self) -> Pin {
         let epoch = Arc::clone(&self.shared.view.read().epoch);
         Pin {
@@ -63,7 +63,7 @@ impl LogReader {
         self.shared.rows.lock().len() as u64
     }
 
-    /// Returns the location of every row of the other kinds. Hold a pin from before this call.
+    /// Returns the location of every row whose kind is not `kind`. Acquire a pin before this call.
     pub fn rows_except(&self, kind: MetaKind) -> Vec<Location> {
         let rows = self.shared.rows.lock();
         let wanted = rows
@@ -77,18 +77,18 @@ impl LogReader {
         Snapshotter::new(Arc::clone(&self.shared))
     }
 
-    /// The first damage that was found since the log was opened.
+    /// Returns a description of the first damage found since the log was opened.
     pub fn damage(&self) -> Option<&str> {
         self.shared.damage.get().map(String::as_str)
     }
 }
 
-/// Keeps segments readable; see [`LogReader::pin`]. While one lives, compaction deletes nothing
-/// that it may need: hold it for a request, not for a session.
+/// Keeps segments readable; see [`LogReader::pin`]. Compaction deletes no file that a pin may need,
+/// so hold it for a request, not for a session.
 #[derive(Clone)]
 pub struct Pin {
     shared: Arc<Shared>,
-    /// Counted by `compact.rs`: a retired segment goes when no pin of its time is left.
+    /// `compact.rs` removes a retired segment once no pin from before its retirement remains.
     _epoch: Arc<()>,
 }
 
@@ -96,9 +96,9 @@ impl Pin {
     /// Reads the record at `location`, which was looked up under this pin.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] with segment and offset when a checksum does not match: never wrong
-    /// data. [`Error::Read`] when the device fails. [`Error::Moved`] when the location is older
-    /// than the pin and compaction has removed it.
+    /// [`Error::Corrupt`], with the segment and offset, if a checksum does not match. Wrong data is
+    /// never returned. [`Error::Read`] if the device fails. [`Error::Moved`] if the location was
+    /// looked up before the pin, and compaction has removed it.
     pub fn read(&self, location: Location) -> Result<Stored, Error> {
         if let Some(record) = self.shared.recent.get(location) {
             return Ok(record);
@@ -188,7 +188,7 @@ fn run_len(sorted: &[Wanted]) -> usize {
     (1 + sorted.windows(2).take_while(continues).count()).min(sorted.len())
 }
 
-/// Checks a frame that was read: the record that was written at this location, or an error.
+/// Verifies that `frame` is the record that was written at `location`.
 fn verified(frame: Bytes, segment: &Segment, location: Location) -> Result<Stored, Error> {
     let corrupt = |what| Error::Corrupt {
         path: segment.path.clone(),
@@ -213,7 +213,7 @@ fn verified(frame: Bytes, segment: &Segment, location: Location) -> Result<Store
 #[derive(Default)]
 pub(super) struct Handles {
     open: RwLock<BTreeMap<u32, Arc<Handle>>>,
-    /// Counts uses: the clock of "longest ago".
+    /// A counter of accesses, which serves as the clock for LRU eviction.
     uses: AtomicU64,
 }
 

@@ -28,10 +28,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-/// Longest manifest of a snapshot that is accepted (F14): enough for 16 TiB.
+/// The maximum size of a snapshot manifest (F14), which is enough for 16 TiB.
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
-/// The manifest of the snapshot that is arriving, beside its parts.
+/// The file name of the incoming snapshot's manifest, which is stored next to its parts.
 const MANIFEST: &str = "SNAPSHOT";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +40,8 @@ pub enum Received {
     Duplicate,
 }
 
-/// Called for every chunk that is read back: that may take minutes, and whoever waits for the end
-/// wants to hear that it goes on. An error ends the reading.
+/// A heartbeat, called for every chunk that is read back. Reading can take minutes, and the waiting
+/// peer needs to see progress. An error aborts the reading.
 pub type Beat<'b> = &'b mut dyn FnMut() -> io::Result<()>;
 
 /// The segments of an installed snapshot, which were read back before the installation.
@@ -56,7 +56,7 @@ pub struct Verified {
     by_nonce: BTreeMap<u64, SnapshotFile>,
 }
 
-/// A snapshot that is arriving. Dropping it keeps what has arrived for the next try.
+/// An incoming snapshot. Dropping it keeps the received chunks for the next attempt.
 pub struct SnapshotReceiver {
     disk: Arc<dyn Disk>,
     dir: String,
@@ -65,7 +65,7 @@ pub struct SnapshotReceiver {
     parts: Vec<Part>,
     /// Whether this is a restore, whose speed matters more than the syncs that it delays.
     is_restore: bool,
-    /// Everything is durable and was read back, and nothing was written since.
+    /// Whether all parts are durable and were read back, with no write since.
     verified: bool,
 }
 
@@ -78,14 +78,13 @@ struct Part {
 }
 
 impl SnapshotReceiver {
-    /// Begins to receive the snapshot with this manifest, with what is left of earlier tries as far
-    /// as they had the same segments. `dir` is the directory of the log, which may be open
-    /// meanwhile.
+    /// Starts to receive the snapshot with this manifest. Reuses chunks from earlier attempts that
+    /// had the same segments. `dir` is the directory of the log, which may stay open.
     ///
     /// # Errors
-    /// [`Error::SnapshotRefused`] when the manifest is damaged, of a newer version, or describes
-    /// more than there is room for. [`Error::Aborted`] when files could not be made, or `beat`
-    /// ended it.
+    /// [`Error::SnapshotRefused`] if the manifest is damaged or of a newer version, or the snapshot
+    /// does not fit on the disk. [`Error::Aborted`] if files could not be created, or `beat`
+    /// failed.
     pub fn begin(
         disk: Arc<dyn Disk>,
         dir: &str,
@@ -149,7 +148,7 @@ impl SnapshotReceiver {
         self.contents.mark
     }
 
-    /// The opaque bytes that the sender gave along.
+    /// Returns the opaque metadata that the sender attached.
     pub fn meta(&self) -> &[u8] {
         &self.contents.meta
     }
@@ -163,12 +162,12 @@ impl SnapshotReceiver {
             .map(|(number, _)| number)
     }
 
-    /// Takes one chunk of the snapshot named `id`.
+    /// Verifies and stores one chunk of the snapshot `id`.
     ///
     /// # Errors
     /// [`Error::SnapshotRefused`] for a chunk of another snapshot (D5). [`Error::ChunkRefused`],
-    /// with its number, for one that is not what the manifest says (D9). [`Error::Aborted`] when
-    /// it could not be written.
+    /// with its number, for one that does not match the manifest (D9). [`Error::Aborted`] if it
+    /// could not be written.
     pub fn write_chunk(
         &mut self,
         id: SnapshotId,
@@ -186,7 +185,7 @@ impl SnapshotReceiver {
         let mut scratch = Vec::new();
         let bytes = unpack(wire, &place, &mut scratch).map_err(refuse)?;
         let chunk = (place.offset / CHUNK_BYTES as u64) as usize;
-        // A part that is linked to a segment of the log is whole, so that it is never written.
+        // A part that is linked to a segment of the log is complete, so it is never written.
         if self.parts[place.file].present[chunk] {
             return Ok(Received::Duplicate);
         }
@@ -224,7 +223,7 @@ impl SnapshotReceiver {
         aborted(Error::write("sync", &self.parts[part].path)(error))
     }
 
-    /// Takes all chunks in order and uncompressed; `read` gives the next so many bytes.
+    /// Stores all chunks, in order and uncompressed. `read(n)` must return the next `n` bytes.
     pub fn write_all(
         &mut self,
         mut read: impl FnMut(usize) -> Result<Vec<u8>, Error>,
@@ -250,9 +249,10 @@ impl SnapshotReceiver {
     /// Makes everything durable and reads it all back: every chunk, then every record.
     ///
     /// # Errors
-    /// [`Error::SnapshotIncomplete`]. [`Error::ChunkRefused`] for a chunk that did not survive:
-    /// it counts as missing from then on. [`Error::Corrupt`] when the sender's data is damaged:
-    /// nothing here can repair that. A failed sync aborts the transfer: the parts are removed.
+    /// [`Error::SnapshotIncomplete`] if chunks are missing. [`Error::ChunkRefused`] if a chunk was
+    /// damaged on this disk; it then counts as missing. [`Error::Corrupt`] if the sender's data is
+    /// damaged, which cannot be repaired here. A failed sync aborts the transfer and removes the
+    /// parts.
     pub fn verify(&mut self, beat: Beat<'_>) -> Result<(), Error> {
         let mut missing = self.missing();
         if let Some(first) = missing.next() {
@@ -305,15 +305,15 @@ impl SnapshotReceiver {
         seal::verify(&opened, &trailer, described.len)
     }
 
-    /// Makes the snapshot the log, verified first unless it is: after a crash at any point, the log
-    /// is the old one or the new one with its mark and meta. The log in `dir` must be closed: it is
-    /// opened again afterwards. May be repeated after an error or a crash.
+    /// Installs the snapshot as the log, verifying it first if needed. A crash at any point leaves
+    /// either the old log, or the new one with its mark and metadata. The log in `dir` must be
+    /// closed, and reopened afterward. The call can be repeated after an error or a crash.
     pub fn install(&mut self, options: &Options) -> Result<Installed, Error> {
         if !self.verified {
             self.verify(&mut || Ok(()))?;
         }
         let (disk, dir) = (self.disk.as_ref(), self.dir.as_str());
-        // A log that is damaged has perhaps no manifest: numbers then start above every file.
+        // A damaged log may have no manifest. Segment numbers then start above every existing file.
         let old = Manifest::read(disk, dir).ok().flatten().unwrap_or_default();
         let names = disk.list(dir).map_err(Error::read(dir))?;
         let highest = names
@@ -363,13 +363,14 @@ impl SnapshotReceiver {
             segments,
         };
         new.write(disk, dir)?;
-        // From here on the new log is the log. What stays of the old one goes at the next open.
+        // The new log is in effect. If this cleanup fails, the next open removes the old files.
         manifest::remove_orphans(disk, dir, &new.segments)?;
         snapshot::remove_dir(disk, &incoming(dir))?;
         Ok(installed)
     }
 
-    /// Refuses a snapshot that would touch the reserve: installed, it needs a log beside it.
+    /// Rejects a snapshot that would use the reserve, because the member also needs space for a
+    /// log.
     fn check_room(&self) -> Result<(), Error> {
         let place = |number| self.contents.place(number);
         let wanted: u64 = self
@@ -391,8 +392,8 @@ fn incoming(dir: &str) -> String {
     format!("{dir}/incoming")
 }
 
-/// Makes the directory of parts ready for the snapshot with this manifest: what it has no use for
-/// goes.
+/// Prepares the `incoming` directory for the snapshot with this manifest. Removes the files that
+/// this snapshot cannot use.
 fn prepare(disk: &dyn Disk, dir: &str, contents: &Contents, manifest: &[u8]) -> Result<(), Error> {
     let nonces: BTreeSet<u64> = contents.files.iter().map(|file| file.nonce).collect();
     if nonces.len() < contents.files.len() {
@@ -427,8 +428,8 @@ fn part_name(nonce: u64) -> String {
     format!("{nonce:016x}.part")
 }
 
-/// Finds what is there of a segment: the same one in our own log, which is linked, or what arrived
-/// before, or nothing.
+/// Finds the local data for a segment. Links the same segment from this member's log if possible.
+/// Otherwise, resumes the part from an earlier transfer or creates an empty one.
 fn find_part(
     disk: &dyn Disk,
     dir: &str,
@@ -444,7 +445,7 @@ fn find_part(
             segment::path(dir, listed.id),
             format!("{incoming}/{nonce:016x}.have"),
         );
-        // Only a link that is whole is kept: writing into it would write into the log.
+        // Keep the link only if every chunk is valid, because writing to it would change the log.
         if disk.hard_link(&from, &path).is_ok() {
             let present = if is_verified {
                 vec![true; described.sums.len()]
@@ -472,8 +473,8 @@ fn find_part(
         "snapshot: a transfer resumes",
         file.len().is_ok_and(|len| len > 0)
     );
-    // The sender seals its last segment anew for every snapshot, longer or shorter than before. The
-    // records in it stay the same, and so do most of its chunks.
+    // The sender reseals its last segment for every snapshot, so its length can grow or shrink. Its
+    // existing records stay the same, and so do most of its chunks.
     if file.len().map_err(Error::read(&path))? > described.len {
         file.set_len(described.len)
             .map_err(|e| aborted(Error::write("cut", &path)(e)))?;
@@ -486,7 +487,7 @@ fn find_part(
     })
 }
 
-/// Which chunks of a part are there, found by reading them.
+/// Reads a part, and returns for each chunk whether it is present and valid.
 fn present_chunks(
     file: &dyn File,
     path: &str,
@@ -502,7 +503,7 @@ fn present_chunks(
             break;
         }
         let want = (described.len - offset).min(CHUNK_BYTES as u64) as usize;
-        // What the device cannot read is missing like what was never written.
+        // An unreadable chunk counts as missing.
         *present = read_full(file, &mut buffer[..want], offset).is_ok_and(|read| read == want)
             && crc32c(&buffer[..want]) == *sum;
         beat().map_err(|error| Error::Aborted {
@@ -523,12 +524,12 @@ pub(super) fn remove_overtaken(disk: &dyn Disk, dir: &str, at: AppliedMark) -> R
     let contents = contents.and_then(|bytes| Contents::decode(&bytes));
     match contents {
         Ok(contents) if contents.mark.applied.index > at.applied.index => Ok(()),
-        // Overtaken, or a try that never came as far as its manifest.
+        // The log has overtaken it, or the transfer stopped before its manifest was written.
         _ => snapshot::remove_dir(disk, &incoming),
     }
 }
 
-/// Before the swap nothing of the log changes: failures end the transfer, not the member.
+/// Makes an I/O error non-fatal. The log is unchanged before the swap, so only the transfer fails.
 fn aborted(error: Error) -> Error {
     match error {
         Error::Io { .. } => Error::Aborted {

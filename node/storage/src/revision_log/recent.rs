@@ -9,9 +9,9 @@
 use super::record::{Location, Stored};
 use quorate_base::env::locks::Mutex;
 
-/// Records kept, at most. Each has one place, which it takes from the one before.
+/// The number of cache slots. Each location maps to one slot, and evicts the record in it.
 const PLACES: u64 = 8192;
-/// Longer records are not kept: 8 MiB in all.
+/// Longer records are not cached, which limits the cache to 8 MiB.
 const RECORD_BYTES_MAX: u32 = 1024;
 
 type Place = Mutex<Option<(Location, Stored)>>;

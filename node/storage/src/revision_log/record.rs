@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_raft::{EntryId, LogIndex};
 use std::fmt;
 
-/// Position of a change in history: etcd's revision, and the order within it.
+/// The position of a change in the history: etcd's revision, and the order within it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
     /// The store revision that clients see. All changes of one transaction share it.
@@ -16,16 +16,17 @@ pub struct Revision {
     pub sub: u32,
 }
 
-/// `main.sub`.
+/// Formats the revision as `main.sub`.
 impl fmt::Display for Revision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.main, self.sub)
     }
 }
 
-/// Where a record stands. Twelve bytes, because the key index holds one per version.
+/// The position of a record. It has only 12 bytes, because the key index holds one per version.
 ///
-/// Valid while a [`super::Pin`] taken before it was looked up is held; compaction moves records.
+/// Compaction moves records, so a location is valid only under a [`super::Pin`] that was acquired
+/// before the lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Location {
     segment: u32,
@@ -36,14 +37,15 @@ pub struct Location {
 }
 
 impl Location {
-    /// Of a record that stands for many keys at once: whoever holds one keeps the real one apart.
+    /// A placeholder for a record that covers many keys. Its holder stores the real location
+    /// separately.
     pub const SHARED: Self = Self {
         segment: 0,
         slot: 0,
         len: 0,
     };
 
-    /// A location from its parts; `offset` must be aligned, as all frames are.
+    /// Creates a location. `offset` must be aligned, as all frames are.
     pub fn new(segment: u32, offset: u64, len: u32) -> Self {
         assert!(
             offset.is_multiple_of(frame::ALIGN_BYTES),
@@ -83,7 +85,7 @@ impl fmt::Display for Location {
     }
 }
 
-/// Which table of the state machine an opaque record belongs to. On disk: never renumber.
+/// The state machine table of an opaque record. The numbers are stored on disk and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum MetaKind {
@@ -97,7 +99,7 @@ pub enum MetaKind {
     Auth = 4,
     /// Active alarms such as `NOSPACE`, with one row per alarm type and member.
     Alarm = 5,
-    /// Who has changed something, by number.
+    /// The authors of changes, by author number.
     Author = 6,
     /// Keyspaces, with one row per name.
     Keyspace = 7,
@@ -118,12 +120,12 @@ impl MetaKind {
     }
 }
 
-/// How far the state machine has come: ends an apply batch, and names what recovery finds.
+/// The state machine's progress. A mark ends each apply batch, and recovery returns the last one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppliedMark {
-    /// The last entry whose effects are all contained.
+    /// The last entry whose effects are fully included.
     pub applied: EntryId,
-    /// Index of the entry that brought the membership in force at `applied`.
+    /// The index of the entry that introduced the membership in effect at `applied`.
     pub membership_index: LogIndex,
     /// The state machine's own digest of its state, 0 when it keeps none.
     pub digest: u64,
@@ -158,13 +160,13 @@ pub enum Record<'a> {
         /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
         made: u64,
     },
-    /// The end of all keys that existed in an interval.
+    /// The deletion of all keys that existed in a range.
     DeleteRange {
-        /// The first key of the interval.
+        /// The first key of the range, inclusive.
         start: &'a [u8],
-        /// The first key behind it; empty when there is none.
+        /// The end of the range, exclusive. Empty if the range is unbounded.
         end: &'a [u8],
-        /// How many keys ended.
+        /// The number of keys deleted.
         keys: u64,
         /// The revision at which the keys were deleted.
         mod_rev: Revision,
@@ -190,7 +192,7 @@ pub enum Record<'a> {
 }
 
 impl Record<'_> {
-    /// Returns the revision that the store has at least after this record, or 0 for a row.
+    /// Returns a lower bound for the store's revision after this record, or 0 for a row.
     pub const fn revision(&self) -> u64 {
         match *self {
             Self::Put { mod_rev, .. }
@@ -202,11 +204,11 @@ impl Record<'_> {
     }
 }
 
-/// One record that `open` found, in the order of history and without its value.
+/// A record that `open` found, without its value. Records are reported in revision order.
 ///
-/// All that is on disk is reported: also versions that a later [`Recovered::Compaction`] makes
-/// obsolete, because segments are rewritten later, and a tombstone outlives what it hides. The
-/// visitor applies the last compaction once the visit has ended.
+/// Every record on disk is reported, including versions that a later [`Recovered::Compaction`]
+/// makes obsolete. Segments are rewritten only later, and a tombstone outlives the puts that it
+/// hides. The visitor must apply the last compaction after the visit ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovered<'a> {
     /// A version of a key, without its value; see [`Record::Put`].
@@ -239,11 +241,11 @@ pub enum Recovered<'a> {
         /// The location of the tombstone in the log.
         location: Location,
     },
-    /// The end of all keys that existed in an interval; see [`Record::DeleteRange`].
+    /// The deletion of all keys that existed in a range; see [`Record::DeleteRange`].
     DeleteRange {
-        /// The first key of the interval.
+        /// The first key of the range, inclusive.
         start: &'a [u8],
-        /// The first key behind it; empty when there is none.
+        /// The end of the range, exclusive. Empty if the range is unbounded.
         end: &'a [u8],
         /// The revision at which the keys were deleted.
         mod_rev: Revision,
@@ -259,7 +261,7 @@ pub enum Recovered<'a> {
         /// A time and author, packed as in a put, or 0 if none is recorded.
         made: u64,
     },
-    /// An opaque row; the last one of each kind and key counts.
+    /// An opaque row. The last record for each kind and key is the current one.
     Meta {
         /// The table that the row belongs to.
         kind: MetaKind,
@@ -270,7 +272,7 @@ pub enum Recovered<'a> {
     },
 }
 
-/// A record that was read: checksums are verified, memory is shared.
+/// A record that was read and verified. Clones share its buffer.
 #[derive(Clone, Debug)]
 pub struct Stored {
     frame: Bytes,
@@ -288,7 +290,7 @@ impl Stored {
             .expect("Stored is made only from frames whose body was decoded before")
     }
 
-    /// The key; empty for a record without one.
+    /// Returns the key, which is empty for a record without one.
     pub fn key(&self) -> Bytes {
         match self.record() {
             Record::Put { key, .. } | Record::Delete { key, .. } | Record::Meta { key, .. } => {
@@ -298,7 +300,7 @@ impl Stored {
         }
     }
 
-    /// The value of a put or the content of a meta row, without a copy; empty for the others.
+    /// Returns a put's value or a row's content without copying it. Empty for other records.
     pub fn value(&self) -> Bytes {
         match self.record() {
             Record::Put { value, .. } => self.frame.slice_ref(value),

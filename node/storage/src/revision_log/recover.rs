@@ -37,11 +37,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// What the visit gathers for the log itself.
+/// The state that the log collects for its own use while it reports records to the caller.
 #[derive(Default)]
 struct Gathered {
     rows: Rows,
-    /// Records of rows that have newer ones.
+    /// The locations of row records that have been superseded.
     dead: Vec<Location>,
     compacted: u64,
     revision: u64,
@@ -85,8 +85,8 @@ pub(super) fn open(
     let parent = dir.rsplit_once('/').map_or("", |(parent, _)| parent);
     disk.sync_dir(parent)
         .map_err(Error::write("sync", parent))?;
-    // A manifest that a killed process has renamed may have its name in the cache alone. It is
-    // relied on from here: what it does not list is removed.
+    // A killed process may have renamed the manifest without syncing the directory. Make the rename
+    // durable, because files that this manifest does not list are removed below.
     disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
     let manifest = match Manifest::read(disk.as_ref(), dir)? {
         Some(manifest) => manifest,
@@ -103,7 +103,7 @@ pub(super) fn open(
         .mark
         .or(manifest.installed.as_ref().map(|i| i.mark))
         .unwrap_or_default();
-    // Only now, when everything is known to be whole, are left-overs removed.
+    // Remove leftover files only now that the log is known to be intact.
     manifest::remove_orphans(disk.as_ref(), dir, &manifest.segments)?;
     snapshot::remove_left_overs(disk.as_ref(), dir, mark)?;
     let Listed { id, nonce, .. } = active;
@@ -188,7 +188,7 @@ fn assemble(
     RevisionLog::assemble(shared, active, end, mark, compacted)
 }
 
-/// Creates the log in an empty directory. A crash leaves nothing that a repetition minds.
+/// Creates the log in an empty directory. It is safe to repeat after a crash.
 fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> {
     for name in disk.list(dir).map_err(Error::read(dir))? {
         let Some(id) = segment::number(&name) else {
@@ -198,7 +198,7 @@ fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> 
         let file = disk
             .open(&path, OpenMode::ReadOnly)
             .map_err(Error::read(&path))?;
-        // A first segment without its manifest is of a crash right here, and holds no record yet.
+        // A crash in this function can leave a segment without a manifest, but never with records.
         if file.len().map_err(Error::read(&path))? > HEADER_BYTES {
             let (path, what) = (
                 manifest::path(dir),
@@ -249,7 +249,7 @@ pub(super) fn open_listed(
         return Err(corrupt("the segment file is missing"));
     }
     let file = disk.open(path, mode).map_err(Error::read(path))?;
-    // The number in the header is the one at creation, on another member perhaps.
+    // Ignore the number in the header. It dates from creation, perhaps on another member.
     let (_, nonce) = segment::read_header(file.as_ref(), path, listed.id)?;
     match nonce == listed.nonce {
         true => Ok(file),
@@ -280,8 +280,8 @@ fn visit_sealed(
     Ok(())
 }
 
-/// Opens the last segment, cuts what is torn or a footer, and reports its records. Answers where to
-/// go on; all before is durable.
+/// Opens the last segment, truncates a torn end or a footer, and reports its records. Returns the
+/// file and the offset at which to append. All data before that offset is durable.
 fn open_active(
     disk: &dyn Disk,
     dir: &str,
@@ -292,8 +292,8 @@ fn open_active(
 ) -> Result<(Box<dyn File>, u64), Error> {
     let path = segment::path(dir, listed.id);
     let file = open_listed(disk, &path, &listed, OpenMode::Existing)?;
-    // What a killed process left in the page cache becomes durable or fails loudly; then the
-    // device is asked, not the cache (W6).
+    // Sync any data that a killed process left in the page cache, and fail if that fails. Then read
+    // from the device, not from the cache (W6).
     file.sync_all().map_err(Error::write("sync", &path))?;
     file.drop_cache(0, 0).map_err(Error::read(&path))?;
     let len = file.len().map_err(Error::read(&path))?;
@@ -337,12 +337,12 @@ pub(super) struct WholeTail {
     pub end: u64,
     pub records: u64,
     pub marks: u64,
-    /// Where the first bad frame stands, if there is one.
+    /// The offset of the first invalid frame, if there is one.
     pub torn_at: Option<u64>,
 }
 
-/// Finds the last complete mark of an unsealed segment, of which `proved` bytes are known to have
-/// been durable. Damage before what is proved, here or further on, is an error.
+/// Finds the last complete mark of an unsealed segment whose first `proved` bytes are known to have
+/// been durable. Damage is an error if that, a later mark or a footer proves it was synced.
 pub(super) fn examine_tail(
     segment: &Opened<'_>,
     len: u64,
@@ -364,7 +364,7 @@ pub(super) fn examine_tail(
             Step::Frame(found) => match found.header.kind {
                 Kind::Index | Kind::Chunks => {
                     mark!("history: a seal was interrupted");
-                    // A footer is begun only once all records before it are durable.
+                    // A footer is written only after all records before it are durable.
                     proved = proved.max(found.offset);
                     break None;
                 }
@@ -389,8 +389,8 @@ pub(super) fn examine_tail(
         tail.torn_at = Some(position);
         proved = proved.max(proof_beyond(&mut scanner)?);
     }
-    // `end` is what is kept. Marks are what is synced up to, so that keeping less than what is
-    // proved means that something before `proved` is bad or missing.
+    // The segment is kept up to `tail.end`. Syncs always end at a mark, so if that is less than
+    // `proved`, synced data is damaged or missing.
     if tail.end < proved {
         mark!("history: synced bytes are damaged");
         let what = bad.unwrap_or("previously written data is missing");
@@ -399,8 +399,8 @@ pub(super) fn examine_tail(
     Ok(tail)
 }
 
-/// Scans on behind a bad frame (W3): how much do later marks and footers prove to have been
-/// durable? A later whole record proves nothing: a disk may keep the second of two unsynced writes.
+/// Scans past an invalid frame (W3), and returns the offset that later marks and footers prove was
+/// durable. A later valid record proves nothing, because a disk may reorder unsynced writes.
 fn proof_beyond(scanner: &mut Scanner<'_>) -> Result<u64, Error> {
     let mut proved = 0;
     while scanner.resume()? {
@@ -420,11 +420,11 @@ fn proof_beyond(scanner: &mut Scanner<'_>) -> Result<u64, Error> {
     Ok(proved)
 }
 
-/// Sums up an apply batch, when it is written and when it is read back.
+/// The record count and checksum of an apply batch, computed on both writing and reading.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Batch {
     pub records: u32,
-    /// Checksum over their body checksums.
+    /// The checksum over the records' body checksums.
     pub crc: u32,
 }
 
@@ -467,9 +467,9 @@ impl RevisionLog {
         }
     }
 
-    /// Lets marks up to this log index become durable, and no later ones (W10). It may go back:
-    /// where the log is cut, what it holds durably ends earlier than before. To be called before
-    /// such a mark is set.
+    /// Allows marks up to this log index to become durable, and no later ones (W10). The limit can
+    /// decrease when the WAL is truncated. Lower it before appending a mark that must not be
+    /// flushed.
     pub fn allow_durable(&self, up_to: LogIndex) {
         let mut progress = self.shared.progress.lock();
         progress.allowed = up_to;

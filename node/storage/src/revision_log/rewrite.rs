@@ -23,16 +23,16 @@ const WRITE_BYTES: usize = UNSYNCED_BYTES_MAX as usize;
 
 pub(super) struct Run {
     pub inputs: Vec<Listed>,
-    /// Which of them is being read, and from where.
+    /// The input being read, as an index into `inputs`, and the next offset in it.
     reading: (usize, u64),
-    /// Tombstones below this revision may go: everything earlier is free of what they hide.
+    /// Tombstones below this revision can be dropped: no earlier segment has the puts they hide.
     floor: u64,
-    /// The compaction that this run carries out at least.
+    /// The output holds no version that is obsolete at this revision.
     pub compacted: u64,
     pub output: Output,
-    /// Where each kept record stood, in the order of the new segment.
+    /// The old location of each kept record, in the order of the new segment.
     kept: Vec<Kept>,
-    /// How many records of which rows were left out.
+    /// The number of dropped records of each row.
     dropped: BTreeMap<RowName, u32>,
     pub mark: Option<AppliedMark>,
 }
@@ -40,7 +40,7 @@ pub(super) struct Run {
 #[derive(Clone, Copy)]
 struct Kept {
     from: Location,
-    /// Kept only for what it hides: the index does not know it.
+    /// Whether the record is kept only to hide older ones. The key index does not hold it.
     hides: bool,
 }
 
@@ -79,7 +79,7 @@ impl Run {
         self.kept.is_empty()
     }
 
-    /// Copies what is to be kept, about `budget_bytes` of input.
+    /// Reads about `budget_bytes` of input, and copies the records that must be kept.
     pub fn copy(
         &mut self,
         shared: &Shared,
@@ -108,7 +108,7 @@ impl Run {
         Ok(())
     }
 
-    /// Keeps or drops one record. `None` when its body is not what its kind promises.
+    /// Keeps or drops one record. Returns `None` if its body is invalid for its kind.
     fn take(
         &mut self,
         shared: &Shared,
@@ -133,7 +133,7 @@ impl Run {
                 true => Some(false),
                 false => (mod_rev.main >= self.floor).then_some(true),
             },
-            // An older one says less.
+            // A later durable compaction record supersedes this one.
             Record::Compaction { revision, .. } => {
                 (revision >= shared.progress.lock().synced_compaction).then_some(true)
             }
@@ -146,7 +146,8 @@ impl Run {
         Some(())
     }
 
-    /// Whether to keep a record of an opaque row, and whether only for what it hides.
+    /// Returns `None` to drop a row's record, `Some(true)` to keep it only because it hides older
+    /// ones, and `Some(false)` to keep it as data.
     fn keep_row(
         &mut self,
         shared: &Shared,
@@ -161,7 +162,7 @@ impl Run {
             .get(&id)
             .expect("open and append note every row");
         if row.newest != at {
-            // A crash must not take the newer one when the older one is gone already.
+            // Keep the older record until the newer one is durable, or a crash could lose both.
             if !shared.is_synced(row.newest) {
                 return Some(false);
             }
@@ -174,7 +175,7 @@ impl Run {
         None
     }
 
-    /// Ends the new segment and makes it durable. Answers its length.
+    /// Seals the new segment, makes it durable, and returns its length.
     pub fn seal(&mut self, shared: &Shared) -> Result<u64, Error> {
         let output = &mut self.output;
         if let Some(mark) = self.mark {
@@ -198,7 +199,7 @@ impl Run {
         Ok(len)
     }
 
-    /// Tells the key index and the rows where everything stands now.
+    /// Updates the key index and the rows with the records' new locations.
     pub fn relocate(
         &self,
         shared: &Shared,
@@ -223,7 +224,7 @@ impl Run {
                 Recovered::Delete { mod_rev, .. } | Recovered::DeleteRange { mod_rev, .. }
                     if hides =>
                 {
-                    // One that is not below `compacted` cannot be freed by the floor.
+                    // A tombstone at or above `compacted` stays even if earlier segments are clean.
                     if mod_rev.main < self.compacted {
                         segment.hiding.fetch_add(bytes, Ordering::Relaxed);
                     }
@@ -250,7 +251,7 @@ impl Run {
         })
     }
 
-    /// Forgets the records of rows that were left out.
+    /// Subtracts the dropped records from each row's count, and removes rows that have none left.
     pub fn forget_rows(&mut self, shared: &Shared) {
         let mut rows = shared.rows.lock();
         for (id, dropped) in std::mem::take(&mut self.dropped) {
@@ -264,7 +265,7 @@ impl Run {
                 if copies == 0 {
                     rows.remove(&id);
                 } else if copies == 1 && gone {
-                    // It hides nothing any more.
+                    // The row's tombstone has no older record left to hide.
                     shared.note_dead(newest);
                 }
             }
@@ -272,7 +273,7 @@ impl Run {
     }
 }
 
-/// Moves the newest record of a row; false when a newer one has come.
+/// Updates the location of a row's latest record. Returns `false` if it has been superseded.
 fn move_row(shared: &Shared, kind: MetaKind, key: &[u8], from: Location, to: Location) -> bool {
     let mut rows = shared.rows.lock();
     let row = rows
@@ -319,7 +320,7 @@ impl Output {
         self.end += (self.buffer.len() - before) as u64;
     }
 
-    /// Writes what is gathered, if it is at least `bytes_min`.
+    /// Writes the buffer if it holds at least `bytes_min` bytes.
     fn write(&mut self, bytes_min: usize) -> Result<(), Error> {
         if self.buffer.len() >= bytes_min {
             let at = self.end - self.buffer.len() as u64;

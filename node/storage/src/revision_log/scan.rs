@@ -9,7 +9,7 @@ use quorate_base::env::{File, read_full, resize_zeroed};
 
 const READ_BYTES: usize = 1 << 20;
 
-/// A segment file that is open, and how it is called.
+/// An open segment file, with its path, number and nonce.
 #[derive(Clone, Copy)]
 pub(super) struct Opened<'f> {
     pub file: &'f dyn File,
@@ -61,7 +61,7 @@ pub(super) struct Scanner<'f> {
 pub(super) struct Frame<'b> {
     pub offset: u64,
     pub header: Header,
-    /// All its bytes: header, body, padding.
+    /// The entire frame: header, body and padding.
     pub bytes: &'b [u8],
 }
 
@@ -81,12 +81,12 @@ pub(super) enum Step<'b> {
 }
 
 impl Scanner<'_> {
-    /// Where the next frame starts; after a bad one, where that is.
+    /// Returns the offset of the next frame. After an invalid frame, returns that frame's offset.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// The next frame; `None` at the limit. A bad one is damage.
+    /// Returns the next frame, or `None` at the limit. An invalid frame is [`Error::Corrupt`].
     pub fn frame(&mut self) -> Result<Option<Frame<'_>>, Error> {
         let (segment, at) = (self.segment, self.position);
         match self.next()? {
@@ -127,7 +127,7 @@ impl Scanner<'_> {
             });
         }
         self.position = offset + frame_len as u64;
-        // Borrowed again: the position could not move while `bytes` was held.
+        // Borrow the buffer again, because `position` could not be updated while `bytes` was held.
         let at = (offset - self.buffer_start) as usize;
         Ok(Step::Frame(Frame {
             offset,
@@ -136,8 +136,8 @@ impl Scanner<'_> {
         }))
     }
 
-    /// Goes on behind a bad position: to the next place on the grid where a frame header stands
-    /// that is whole. False when there is none.
+    /// Skips from an invalid frame to the next aligned offset that holds a valid frame header.
+    /// Returns `false` if there is none.
     pub fn resume(&mut self) -> Result<bool, Error> {
         loop {
             self.position += ALIGN_BYTES;
@@ -154,7 +154,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// `len` bytes from `offset`, fewer at the end of the file.
+    /// Returns `len` bytes from `offset`, or fewer at the end of the file.
     fn fill(&mut self, offset: u64, len: usize) -> Result<&[u8], Error> {
         let buffered = self.buffer_start..self.buffer_start + self.buffer.len() as u64;
         if offset < buffered.start || offset + len as u64 > buffered.end {

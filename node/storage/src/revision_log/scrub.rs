@@ -19,13 +19,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A place that cannot be read so many times in a row is damaged, though nothing was read.
+/// After this many consecutive read failures, the data counts as damaged.
 const FAILURES_MAX: u32 = 3;
 
 /// The outcome of a call to [`Scrubber::step`] that found no damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrubbed {
-    /// So many bytes were read and are whole; there is more.
+    /// This many bytes were read and are intact. The pass continues.
     Read(u64),
     /// The pass has ended; the next step begins another one.
     Finished,
@@ -36,7 +36,7 @@ pub struct Scrubber {
     shared: Arc<Shared>,
     /// Segments read in this pass, by nonce.
     read: BTreeSet<u64>,
-    /// The segment being read, and where the next frame starts.
+    /// The nonce of the segment being read, and the offset of its next frame.
     at: (u64, u64),
     failures: u32,
 }
@@ -51,8 +51,7 @@ impl Scrubber {
         }
     }
 
-    /// Whether a reader could not read something since this was last asked: a reason to begin a
-    /// pass early.
+    /// Returns whether a read has failed since the last call. If so, a pass should start early.
     pub fn take_suspicion(&self) -> bool {
         self.shared.suspicion.swap(false, Ordering::AcqRel)
     }
@@ -60,9 +59,9 @@ impl Scrubber {
     /// Reads and verifies about `budget_bytes`.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] for damage, which [`LogReader::damage`] tells from then on. Others when
-    /// something could not be read: the next step tries again, and if that goes on it is damage
-    /// too.
+    /// [`Error::Corrupt`] for damage, which [`LogReader::damage`] reports from then on. Other
+    /// errors mean that a read failed. The next step retries it, and repeated failures count as
+    /// damage.
     pub fn step(&mut self, budget_bytes: u64) -> Result<Scrubbed, Error> {
         // Compaction removes no file that a pin may need.
         let _pin = LogReader::new(Arc::clone(&self.shared)).pin();
@@ -107,7 +106,7 @@ impl Scrubber {
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let records_end = listed.len.saturating_sub(TRAILER_BYTES);
         if from == HEADER_BYTES {
-            // The device is asked, not the cache.
+            // Read from the device, not from the page cache.
             file.drop_cache(0, 0).map_err(Error::read(&path))?;
             segment::sealed_trailer(&opened, listed.len)?;
         }

@@ -17,13 +17,13 @@ use quorate_base::checksum::crc32c_append;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::read_full;
 
-/// Bytes of a chunk: what one checksum of the chunk table covers, and what a snapshot is sent in.
+/// The chunk size: the unit of snapshot transfers, and of the checksums in the chunk table.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 const INDEX_BLOCK_BYTES: usize = 64 << 10;
 const ENTRY_FIXED_BYTES: usize = 9;
 const TABLE_FIXED_BYTES: usize = 16;
 
-/// Room for any one chunk of a file of this length.
+/// Returns a buffer that fits any chunk of a file of `len` bytes.
 pub(super) fn chunk_buffer(len: u64) -> Vec<u8> {
     vec![0; len.min(CHUNK_BYTES as u64) as usize]
 }
@@ -37,8 +37,8 @@ pub(super) enum IndexSyncs {
     InPieces,
 }
 
-/// Writes the footer behind the records, which end at `data_end`, then the trailer, both synced.
-/// Answers the trailer and the length of the file.
+/// Writes and syncs the footer after the records, which end at `data_end`, and then the trailer.
+/// Returns the trailer and the file's length.
 pub(super) fn seal(
     segment: &Opened<'_>,
     data_end: u64,
@@ -65,8 +65,8 @@ pub(super) fn seal(
             body.extend_from_slice(&sum.to_le_bytes());
         }
     })?;
-    // A trailer says that the footer before it is whole: a power loss must not keep the one without
-    // the other, or a segment whose records are all there would pass for a damaged one.
+    // A trailer implies a complete footer, so sync the footer first. If a power loss kept only the
+    // trailer, a segment with all of its records intact would look damaged.
     segment
         .file
         .sync()
@@ -119,7 +119,7 @@ fn write_index<'s>(
     Ok((trailer, writer))
 }
 
-/// Adds what a frame says to the summary. `None` when its body is not what its kind promises.
+/// Updates the trailer's summary with one frame. Returns `None` if the body is invalid.
 fn note_in_trailer(trailer: &mut Trailer, header: &Header, body: &[u8]) -> Option<()> {
     if header.kind == Kind::Mark {
         trailer.last_mark = Some(frame::decode_mark(body)?.said);
@@ -144,8 +144,8 @@ fn note_in_trailer(trailer: &mut Trailer, header: &Header, body: &[u8]) -> Optio
     Some(())
 }
 
-/// Appends the index entry of a frame: its place, its length, and its body without the value.
-/// False for a mark, which has none.
+/// Appends a frame's index entry: its offset, its length, and its body without the value. Returns
+/// `false` for a mark, which has no entry.
 fn encode_entry(block: &mut Vec<u8>, header: &Header, offset: u64, body: &[u8]) -> bool {
     if header.kind == Kind::Mark {
         return false;
@@ -159,7 +159,7 @@ fn encode_entry(block: &mut Vec<u8>, header: &Header, offset: u64, body: &[u8]) 
     true
 }
 
-/// How much of a body its index entry repeats: all but the value of a put.
+/// Returns how many bytes of a body its index entry repeats: all but the value of a put.
 fn item_len(kind: Kind, body_len: u32, body: &[u8]) -> Option<usize> {
     match kind {
         Kind::Put => Some(PUT_FIXED_BYTES + u32_at(body.get(..PUT_FIXED_BYTES)?, 12) as usize),
@@ -199,8 +199,8 @@ pub(super) fn visit_index(
     Ok(())
 }
 
-/// Where the records of a segment end, by the body of any frame behind them. All before it was
-/// durable when the frame was written; what is between need not be.
+/// Returns the end of a segment's records, as stored in the body of any footer frame. The records
+/// were durable when the frame was written. Earlier footer frames may not have been.
 pub(super) fn data_end(body: &[u8]) -> Option<u64> {
     body.get(..8).map(|bytes| u64_at(bytes, 0))
 }
@@ -225,7 +225,7 @@ fn decode_entry<'b>(block: &mut &'b [u8], id: u32) -> Option<(Header, Location, 
     Some((header, Location::new(id, offset, frame_len), item))
 }
 
-/// What `open` reports of a record whose body, at least without the value, is `item`.
+/// Decodes `item`, a record body whose value may be omitted, into the form that `open` reports.
 pub(super) fn recovered<'i>(
     header: &Header,
     item: &'i [u8],
@@ -278,7 +278,7 @@ pub(super) fn recovered<'i>(
     })
 }
 
-/// The chunk table of a sealed segment: the checksum of each full chunk before it.
+/// Reads the chunk table of a sealed segment: the checksum of each full chunk before it.
 pub(super) fn read_chunk_table(
     segment: &Opened<'_>,
     trailer: &Trailer,
@@ -304,8 +304,8 @@ pub(super) fn read_chunk_table(
         .collect())
 }
 
-/// Verifies every frame of a sealed segment, records, index and table: the scrub, and the last
-/// check of a received snapshot.
+/// Verifies every frame of a sealed segment: records, index and chunk table. This is the last check
+/// of a received snapshot.
 pub(super) fn verify(segment: &Opened<'_>, trailer: &Trailer, len: u64) -> Result<(), Error> {
     let mut scanner = segment.scan(HEADER_BYTES, len - TRAILER_BYTES);
     while let Some(found) = scanner.frame()? {

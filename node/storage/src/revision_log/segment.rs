@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 pub(super) const HEADER_BYTES: u64 = 64;
 pub(super) const TRAILER_BYTES: u64 = 128;
-/// The newest segment format that this program reads, and the one it writes.
+/// The segment format that this binary reads and writes.
 pub(super) const FORMAT: u16 = 2;
 
 const HEADER_MAGIC: [u8; 8] = *b"QRREVSEG";
@@ -29,18 +29,18 @@ const TRAILER_MAGIC: [u8; 8] = *b"QRREVEND";
 #[derive(Debug)]
 pub(super) struct Segment {
     pub id: u32,
-    /// Its identity, in every checksum; the same on every member that holds a copy.
+    /// The segment's unique ID, which seeds every checksum. Copies on other members share it.
     pub nonce: u64,
     pub path: String,
     pub len: AtomicU64,
     pub synced: AtomicU64,
     /// Bytes of records that no revision needs any more.
     pub dead: AtomicU64,
-    /// Bytes of tombstones that are kept only for what they hide in earlier segments.
+    /// Bytes of tombstones that are kept only to hide records in earlier segments.
     pub hiding: AtomicU64,
-    /// Set once it receives no more records.
+    /// The last mark. It is set once the segment receives no more records.
     pub last_mark: OnceLock<AppliedMark>,
-    /// It left the log; only pinned readers still use it.
+    /// Whether compaction has replaced the segment, so that only pinned readers still use it.
     retired: AtomicBool,
 }
 
@@ -89,9 +89,9 @@ pub(super) fn number(name: &str) -> Option<u32> {
         .flatten()
 }
 
-/// The nonce of a new segment: unlike for any other number, member and incarnation.
+/// Returns the nonce of a new segment, which differs for every number, member and incarnation.
 pub(super) fn nonce(identity: u64, id: u32) -> u64 {
-    // The finaliser of SplitMix64: a bijection, so that different inputs never meet.
+    // This is the finalizer of SplitMix64. It is a bijection, so it adds no collisions.
     let mut z = identity ^ u64::from(id).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -109,7 +109,7 @@ pub(super) fn encode_header(id: u32, nonce: u64) -> [u8; HEADER_BYTES as usize] 
     header
 }
 
-/// The number at creation and the nonce that a segment's header names.
+/// Returns the segment's number at creation and its nonce, from its header.
 pub(super) fn read_header(file: &dyn File, path: &str, id: u32) -> Result<(u32, u64), Error> {
     let mut header = [0; HEADER_BYTES as usize];
     let read = read_full(file, &mut header, 0).map_err(Error::read(path))?;
@@ -201,7 +201,7 @@ impl Trailer {
     }
 }
 
-/// The trailer at the end of a file of `len` bytes; `None` when the segment is not sealed.
+/// Reads the trailer of a file of `len` bytes. Returns `None` if the segment is not sealed.
 pub(super) fn read_trailer(segment: &Opened<'_>, len: u64) -> Result<Option<Trailer>, Error> {
     let Some(at) = len
         .checked_sub(TRAILER_BYTES)
@@ -215,14 +215,14 @@ pub(super) fn read_trailer(segment: &Opened<'_>, len: u64) -> Result<Option<Trai
         return Ok(None);
     };
     check_version(segment.path, &bytes)?;
-    // Positions that contradict each other are damage, whatever the checksum says.
+    // Inconsistent offsets mean damage, even if the checksum matches.
     let ordered = HEADER_BYTES <= trailer.data_end
         && trailer.data_end <= trailer.table_at
         && trailer.table_at < at;
     Ok(ordered.then_some(trailer))
 }
 
-/// The trailer of a segment that was sealed: it is damaged without one.
+/// Reads the trailer of a segment that must be sealed. A missing trailer is [`Error::Corrupt`].
 pub(super) fn sealed_trailer(segment: &Opened<'_>, len: u64) -> Result<Trailer, Error> {
     let missing = || segment.corrupt(len.saturating_sub(TRAILER_BYTES), "trailer");
     read_trailer(segment, len)?.ok_or_else(missing)
@@ -230,7 +230,7 @@ pub(super) fn sealed_trailer(segment: &Opened<'_>, len: u64) -> Result<Trailer, 
 
 /// Creates a segment file with its header, synced; the caller syncs the directory.
 ///
-/// A file that has the name already was never in a manifest: it is of a crash, and goes.
+/// An existing file with this name was left by a crash and never listed, so it is replaced.
 pub(super) fn create(
     disk: &dyn Disk,
     path: &str,

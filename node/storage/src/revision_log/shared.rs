@@ -42,14 +42,14 @@ pub(super) struct Shared {
     pub handles: Handles,
     pub recent: Recent,
     pub failure: OnceLock<String>,
-    /// Text of the first damage that anybody has found: a reader, the scrub, a snapshot.
+    /// The message of the first damage found by a reader, the scrubber or a snapshot.
     pub damage: OnceLock<String>,
-    /// A read has failed, though nothing was found damaged: the scrub is to look.
+    /// Set when a read fails without evidence of damage, so that the scrubber checks early.
     pub suspicion: AtomicBool,
     pub rows: Mutex<Rows>,
     /// The number of callers that wait for space to be reclaimed.
     pub defragmenting: AtomicU32,
-    /// Whether one of them wants the active segment sealed, whatever it holds.
+    /// Whether a defragmentation wants the active segment sealed, even with little dead data.
     pub wants_seal: AtomicBool,
     /// Set if the member backs up continuously.
     pub hold: OnceLock<Arc<Hold>>,
@@ -73,13 +73,13 @@ pub(super) struct MarkPoint {
     pub said: AppliedMark,
     pub compacted: u64,
     pub revision: u64,
-    /// The segment ends here: seal it, and go on in this one.
+    /// If set, the segment is sealed at this mark and the log continues in the given segment.
     pub next: Option<u32>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Marks not yet durable, oldest first. Bounded: each has taken bytes of the bounded tail.
+    /// Marks not yet durable, oldest first. The tail's size limit also bounds their number.
     pub marks: VecDeque<MarkPoint>,
     /// Marks up to this index may become durable (W10).
     pub allowed: LogIndex,
@@ -88,26 +88,26 @@ pub(super) struct Progress {
     pub synced_revision: u64,
     /// The newest compacted revision that was appended, durable or not.
     pub appended_compaction: u64,
-    /// The flusher waits for something to write, rather than for more of it.
+    /// Whether the flusher is waiting for any work, rather than delaying to batch more.
     pub idle: bool,
     pub hurry: bool,
     pub stop: bool,
 }
 
-/// One opaque row: where its newest record stands, and how many there are.
+/// An opaque row: the location of its latest record, and its number of records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row {
     pub newest: Location,
     pub gone: bool,
-    /// Records of this row on disk or in the tail, the newest included. A record that says "gone"
-    /// may go only when it is the last one, else an older record would come back to life.
+    /// The number of this row's records on disk or in the tail, including the latest. A tombstone
+    /// can be dropped only when it is the only one left. Otherwise an older record would reappear.
     pub copies: u32,
 }
 
 pub(super) type Rows = BTreeMap<RowName, Row>;
 
-/// The kind, whether the key has eight bytes or more, those as a number, and the rest. Most rows
-/// are those of leases, which are compared without following a pointer.
+/// A row's kind, whether its key has at least eight bytes, those bytes as a number, and the rest.
+/// Most rows are leases, whose keys can then be compared without following a pointer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RowName(MetaKind, bool, u64, Box<[u8]>);
 
@@ -124,8 +124,8 @@ impl RowName {
     }
 }
 
-/// Notes that a record of a row was found or appended. Answers where the one before stands: nobody
-/// needs that any more.
+/// Registers a row's record that was recovered or appended. Returns the location of the row's
+/// previous record, which is now obsolete.
 pub(super) fn note_row(
     rows: &mut Rows,
     kind: MetaKind,
@@ -159,8 +159,8 @@ impl Shared {
         }
     }
 
-    /// Ends the log after an error, whatever it is: nothing is written any more, and the owner sees
-    /// why. Answers what everybody is told from now on.
+    /// Stops the log after any error. Nothing more is written, and the owner can read the cause.
+    /// Returns the [`Error::Stopped`] to report to the caller.
     pub fn end(&self, error: &Error) -> Error {
         let first = error.to_string();
         if self.failure.set(first.clone()).is_ok() {

@@ -26,17 +26,17 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-/// The newest snapshot format that this program reads, and the one it writes.
+/// The snapshot format that this binary reads and writes.
 const FORMAT: u16 = 1;
 const MAGIC: [u8; 8] = *b"QRREVSNP";
 const FIXED_BYTES: usize = 32 + APPLIED_BYTES;
 const FILE_BYTES: usize = 24;
 const DIGEST_BYTES: usize = 32;
-/// A chunk on the wire is one of these, then the bytes.
+/// The first byte of a chunk on the wire is `RAW` or `LZ4`. The data follows.
 const RAW: u8 = 0;
 const LZ4: u8 = 1;
 
-/// Names a snapshot: the start of the digest over its manifest, and so over every chunk.
+/// A snapshot's ID: the first eight bytes of its manifest's digest, which covers every chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId(pub u64);
 
@@ -50,7 +50,7 @@ impl fmt::Display for SnapshotId {
 pub(super) struct Contents {
     pub mark: AppliedMark,
     pub meta: Vec<u8>,
-    /// Sealed segments, in the order of history.
+    /// The sealed segments, oldest first.
     pub files: Vec<SnapshotFile>,
 }
 
@@ -96,8 +96,8 @@ impl Contents {
         out
     }
 
-    /// The contents that a manifest describes. Every length is checked against the bytes that are
-    /// there before anything is allocated for it (F14).
+    /// Decodes a manifest. Every length is checked against the remaining input before memory is
+    /// allocated for it (F14).
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let refuse = |what| Error::SnapshotRefused { what };
         let damaged = || refuse("its manifest is damaged");
@@ -197,26 +197,26 @@ impl Snapshotter {
         Self { shared }
     }
 
-    /// The mark that a snapshot taken now would stand at: the last durable one. A membership that
-    /// goes into `meta` must be the one in force there (C10).
+    /// Returns the last durable mark, at which a snapshot taken now would end. A membership that is
+    /// stored in `meta` must be the one in effect at that mark (C10).
     pub fn mark(&self) -> AppliedMark {
         self.shared.progress.lock().synced
     }
 
-    /// The last mark, durable or not.
+    /// Returns the last mark, whether or not it is durable.
     pub fn newest_mark(&self) -> AppliedMark {
         let progress = self.shared.progress.lock();
         progress.marks.back().map_or(progress.synced, |it| it.said)
     }
 
-    /// Takes a snapshot at the last durable mark; `meta` computes what goes along with it from
-    /// that mark. Copies at most one segment; the log goes on meanwhile.
+    /// Takes a snapshot at the last durable mark. `meta` computes the metadata from that mark.
+    /// Copies at most one segment, and the log stays writable during the copy.
     pub fn take(&self, meta: impl FnOnce(&AppliedMark) -> Vec<u8>) -> Result<Snapshot, Error> {
         self.take_whole(meta)
             .inspect_err(|error| self.shared.note_unreadable(error))
     }
 
-    /// Has the next scrub begin early.
+    /// Makes the next scrub start early.
     pub fn suspect_damage(&self) {
         self.shared.suspect_damage();
     }
@@ -276,7 +276,7 @@ struct UnsealedTail {
 
 /// Links sealed segments and opens the tail, all at one durable mark.
 fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
-    // The flusher waits meanwhile, so that mark, list and tail belong together.
+    // Block the flusher, so that the mark, the segment list and the tail are consistent.
     let flush = shared.flush.lock();
     let manifest = shared.manifest.lock();
     let sealed = manifest.sealed().to_vec();
@@ -311,7 +311,7 @@ fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
     })
 }
 
-/// Names the chunks of a sealed segment: most from its table, the last ones by reading them.
+/// Collects a sealed segment's chunk checksums: most from its table, the last by reading the data.
 fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile, Error> {
     let path = dir.file(at);
     let file = recover::open_listed(dir.disk(), &path, listed, OpenMode::ReadOnly)?;
@@ -349,7 +349,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
 /// Copies the durable tail into a file of its own and seals it there.
 fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<SnapshotFile, Error> {
     let path = dir.file(at);
-    // With an index that is at most as long. A disk that it filled would end the member.
+    // Allow for an index of up to the same size. Filling the disk would stop the member.
     if !has_room(dir.disk(), 2 * tail.end).map_err(Error::read(&path))? {
         return Err(aborted(ErrorKind::StorageFull.into(), "copy", &path));
     }
@@ -389,7 +389,7 @@ fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<Snapshot
     )
 }
 
-/// A snapshot, until its last handle is dropped.
+/// A handle to a snapshot. The snapshot's files are removed when the last handle is dropped.
 #[derive(Clone)]
 pub struct Snapshot {
     inner: Arc<Inner>,
@@ -409,7 +409,7 @@ impl Snapshot {
         self.inner.id
     }
 
-    /// Where it stands: everything up to here is contained, nothing beyond.
+    /// Returns the snapshot's mark. It contains everything up to that mark, and nothing later.
     pub fn mark(&self) -> AppliedMark {
         self.inner.contents.mark
     }
@@ -424,19 +424,19 @@ impl Snapshot {
         self.inner.manifest.clone()
     }
 
-    /// How many chunks it has, numbered from 0.
+    /// Returns the number of chunks, which are numbered from 0.
     pub fn chunk_count(&self) -> u32 {
         self.inner.contents.chunk_count()
     }
 
-    /// Bytes of all chunks, when none is compressed.
+    /// Returns the total size of all chunks on the wire, without compression.
     pub(crate) fn wire_bytes(&self) -> u64 {
         let files = self.inner.contents.files.iter();
         files.map(|file| file.len).sum::<u64>() + u64::from(self.chunk_count())
     }
 
-    /// A chunk as it goes over the wire, compressed when asked and worth it. Any chunk may be
-    /// asked for at any time, any number of times.
+    /// Returns a chunk in wire format, compressed if `compress` is set and that makes it smaller.
+    /// Chunks can be requested in any order, any number of times.
     ///
     /// # Errors
     /// [`Error::Corrupt`] when the bytes on disk are damaged: they are never sent (F10).
@@ -481,7 +481,8 @@ impl Snapshot {
     }
 }
 
-/// Undoes [`Snapshot::chunk`]: the bytes that belong at a place, or why they do not.
+/// Decodes and verifies the output of [`Snapshot::chunk`]. Returns the data for `place`, or the
+/// reason for rejecting it.
 pub(super) fn unpack<'w>(
     wire: &'w [u8],
     place: &ChunkPlace,
@@ -491,7 +492,7 @@ pub(super) fn unpack<'w>(
     let bytes = match *codec {
         RAW => packed,
         LZ4 => {
-            // Never more than the place holds, whatever the bytes say (F14).
+            // Decompress at most the chunk's expected length, whatever the input claims (F14).
             scratch.resize(place.len, 0);
             let len = lz4_flex::block::decompress_into(packed, scratch);
             &scratch[..len.map_err(|_| "it cannot be decompressed")?]
@@ -506,7 +507,7 @@ pub(super) fn unpack<'w>(
 
 /// The directory of a snapshot; removed with its last handle.
 struct Directory {
-    /// Of the log whose segments are linked here: damage of a link is damage of that log.
+    /// The log whose segments are linked here. Damage in a link is reported as damage of that log.
     shared: Arc<Shared>,
     path: String,
 }
@@ -523,12 +524,13 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // What cannot be removed now is removed at the next start.
+        // If this fails, the next start removes the directory.
         let _ = remove_dir(self.disk(), &self.path);
     }
 }
 
-/// Two may be at it: a log that is opened anew, and the last reader of a snapshot of the old one.
+/// Removes a directory and its files, ignoring those already gone. A reopened log and the last
+/// reader of a snapshot of the old log may both be removing it.
 pub(super) fn remove_dir(disk: &dyn Disk, dir: &str) -> Result<(), Error> {
     for name in unless_gone(disk.list(dir)).map_err(Error::read(dir))? {
         let path = format!("{dir}/{name}");
@@ -548,7 +550,7 @@ fn path(dir: &str, number: u32) -> String {
     format!("{dir}/snapshot-{number:08}")
 }
 
-/// Removes what earlier lives left: directories of snapshots, and a received one that the log has
+/// Removes snapshot directories left by earlier processes, and a received snapshot that the log has
 /// overtaken.
 pub(super) fn remove_left_overs(disk: &dyn Disk, dir: &str, at: AppliedMark) -> Result<(), Error> {
     for name in disk.list(dir).map_err(Error::read(dir))? {
@@ -559,7 +561,7 @@ pub(super) fn remove_left_overs(disk: &dyn Disk, dir: &str, at: AppliedMark) -> 
     receive::remove_overtaken(disk, dir, at)
 }
 
-/// For failures to make a snapshot: nothing of the log has changed.
+/// Wraps a failure to create a snapshot, which leaves the log unchanged.
 fn aborted(source: std::io::Error, what: &'static str, path: &str) -> Error {
     Error::Aborted {
         cause: Error::write(what, path)(source).to_string(),

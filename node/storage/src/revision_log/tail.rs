@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// A chunk is frozen before it grows beyond this; a longer frame is a chunk of its own.
+/// A chunk is frozen before it grows past this size. A longer frame gets a separate chunk.
 const CHUNK_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Debug)]
@@ -55,8 +55,8 @@ impl Tail {
         self.open_start + self.open.len() as u64
     }
 
-    /// Appends one frame, which must be meant for the end of the tail. Takes a large frame over
-    /// instead of copying it.
+    /// Appends one frame, which must be encoded for the tail's end offset. A large frame is moved
+    /// instead of copied.
     pub fn push(&mut self, frame: &mut Vec<u8>) {
         if self.open.len() + frame.len() > CHUNK_BYTES {
             self.freeze();
@@ -81,7 +81,7 @@ impl Tail {
         self.open_start = offset;
     }
 
-    /// The frame at `offset`; `None` when it is on disk only.
+    /// Returns the frame at `offset`, or `None` if it is only on disk.
     pub fn get(&self, segment: u32, offset: u64, len: u32) -> Option<Bytes> {
         if segment == self.segment && offset >= self.open_start {
             let at = usize::try_from(offset - self.open_start).ok()?;
@@ -91,7 +91,7 @@ impl Tail {
         let after = self
             .frozen
             .partition_point(|c| (c.segment, c.start) <= (segment, offset));
-        // The one before may be of an earlier segment: then the frame is on disk only.
+        // The preceding chunk may belong to an earlier segment. Then the frame is only on disk.
         let chunk = self.frozen.get(after.checked_sub(1)?)?;
         if chunk.segment != segment {
             return None;
@@ -101,7 +101,7 @@ impl Tail {
         (end <= chunk.bytes.len()).then(|| chunk.bytes.slice(at..end))
     }
 
-    /// What there is of `segment` from offset `from` to `to`, frozen and shared, to be written.
+    /// Freezes and returns the chunks of `segment` from offset `from` to `to`, without copying.
     pub fn share(&mut self, segment: u32, from: u64, to: u64) -> Vec<Chunk> {
         if segment == self.segment && self.open_start < to {
             assert!(
@@ -127,7 +127,7 @@ impl Tail {
         chunks
     }
 
-    /// Forgets what is durable: all of earlier segments, and of `segment` what ends at `end`.
+    /// Drops the durable chunks: those of earlier segments, and those of `segment` up to `end`.
     pub fn release(&mut self, segment: u32, end: u64) {
         while let Some(chunk) = self.frozen.front() {
             if chunk.segment > segment || (chunk.segment == segment && chunk.end() > end) {

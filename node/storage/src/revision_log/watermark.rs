@@ -8,7 +8,7 @@ use crate::twin::{Claim, Found, Small};
 use quorate_base::codec::codec;
 use quorate_base::env::{Disk, OpenMode};
 
-/// So many bytes of a segment are durable.
+/// A claim that the segment with this `nonce` is durable up to offset `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Durable {
     pub nonce: u64,
@@ -24,13 +24,13 @@ impl Small for Durable {
 }
 
 impl Durable {
-    /// How much of the segment with this nonce is proved to have been durable.
+    /// Returns how many bytes of the segment with this nonce `claim` proves durable.
     pub fn proved_of(claim: Option<Self>, nonce: u64) -> u64 {
         claim.map_or(0, |claim| if claim.nonce == nonce { claim.end } else { 0 })
     }
 }
 
-/// The nonce in a claim says whose it is.
+/// The watermark needs no owner ID, because its nonce identifies the segment.
 const ANY_OWNER: [u8; 16] = [0; 16];
 
 fn name(dir: &str) -> String {
@@ -49,7 +49,7 @@ pub fn forget_watermark(disk: &dyn Disk, dir: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Opens or creates the watermark, and answers what it claims.
+/// Opens or creates the watermark files, and returns them with the latest valid claim.
 pub(super) fn open(disk: &dyn Disk, dir: &str) -> Result<(Claim<Durable>, Option<Durable>), Error> {
     let found = Found::read(disk, &name(dir), None, OpenMode::Existing)?;
     let claim = Claim::open(disk, &name(dir), ANY_OWNER, &found)?;

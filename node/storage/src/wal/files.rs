@@ -21,7 +21,7 @@ pub(crate) struct Begun {
     pub file: Box<dyn File>,
     pub path: String,
     pub header: SegmentHeader,
-    /// The header's checksum, where its chain begins.
+    /// The header's checksum, which starts the segment's checksum chain.
     pub chain: u32,
 }
 
@@ -37,12 +37,12 @@ pub(crate) struct Files {
     next_spare: u32,
     next_id: u32,
     standard_bytes: u64,
-    /// How much of the next spare file is allocated.
+    /// The number of bytes allocated so far for the next spare file.
     zeroed_bytes: u64,
 }
 
 impl Files {
-    /// Takes over a directory with these names in it; the next segment will be `next_id`.
+    /// Takes over a directory that contains the files `names`. The next segment will be `next_id`.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         dir: &str,
@@ -71,7 +71,7 @@ impl Files {
                 .context("open", || files.disk.display(&path))?;
             files.next_spare = files.next_spare.max(number.saturating_add(1));
             if bytes < files.standard_bytes {
-                // Of a time when the volume was smaller.
+                // This spare file is from a time when the volume was smaller.
                 let removed = files.disk.remove(&path);
                 removed.context("remove", || files.disk.display(&path))?;
                 continue;
@@ -85,7 +85,7 @@ impl Files {
         self.next_id
     }
 
-    /// Has files of at least these lengths in reserve, all of them at once.
+    /// Ensures that there is a separate spare file of at least each length in `wanted`.
     pub(crate) fn provide(&mut self, wanted: &[u32]) -> Result<(), Error> {
         let mut free: Vec<u64> = self.spares.iter().map(|spare| spare.bytes).collect();
         for &bytes in wanted {
@@ -118,8 +118,8 @@ impl Files {
         let _ = self.disk.remove(&self.path(TEMPORARY));
     }
 
-    /// Allocates a file of `bytes` up to `end`. If that completes it, it becomes a spare file.
-    /// Without room, no spare file has changed.
+    /// Allocates a file of `bytes` up to `end`. If that completes it, it becomes a spare file. If
+    /// there is not enough space, the existing spare files are unchanged.
     fn allocate(&mut self, bytes: u64, end: u64) -> Result<(), Error> {
         let start = std::mem::take(&mut self.zeroed_bytes).min(end);
         let temporary = self.path(TEMPORARY);
@@ -160,8 +160,8 @@ impl Files {
         Ok(())
     }
 
-    /// Makes the next segment out of a file in reserve. On return it is durable and visible.
-    /// Having no room here is fatal: callers make sure of it before they write anything.
+    /// Turns a spare file into the next segment, which is durable and visible on return. Running
+    /// out of space here is fatal, because callers must reserve it before they write anything.
     pub(crate) fn begin(
         &mut self,
         options: &WalOptions,
@@ -225,8 +225,8 @@ impl Files {
         self.spares.swap_remove(found)
     }
 
-    /// Puts a segment's file into reserve, or removes it. The name need not be durable: a segment
-    /// that reappears after a crash is older than the log says it is.
+    /// Keeps a segment's file as a spare, or removes it. This need not be durable: a segment that
+    /// reappears after a crash precedes the log's oldest segment, and is recycled again.
     pub(crate) fn recycle(&mut self, id: u32) -> Result<(), Error> {
         let name = segment::file_name(id);
         let path = self.path(&name);

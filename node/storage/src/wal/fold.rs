@@ -19,7 +19,7 @@ pub struct DamagedRange {
     /// The first log index in the range, inclusive.
     #[serde(serialize_with = "index")]
     pub from: LogIndex,
-    /// The last one; `None` when nothing readable follows.
+    /// The last log index in the range, inclusive, or `None` if no readable entry follows.
     #[serde(serialize_with = "maybe_index")]
     pub to: Option<LogIndex>,
 }
@@ -28,7 +28,7 @@ fn index<S: serde::Serializer>(index: &LogIndex, to: S) -> Result<S::Ok, S::Erro
     to.serialize_u64(index.0)
 }
 
-// The signature is serde's.
+// serde requires this signature.
 #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
 fn maybe_index<S: serde::Serializer>(index: &Option<LogIndex>, to: S) -> Result<S::Ok, S::Error> {
     match index {
@@ -37,14 +37,14 @@ fn maybe_index<S: serde::Serializer>(index: &Option<LogIndex>, to: S) -> Result<
     }
 }
 
-/// What must be known of a segment to release it.
+/// The facts about a segment that determine whether it can be released.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentState {
     pub id: u32,
-    /// Its header's base: the entry before its first.
+    /// The base in the segment's header: the index before its first entry.
     pub base: LogIndex,
     pub highest: LogIndex,
-    /// Whether its base was cut from the log later: then the log cannot begin with it.
+    /// Whether the base entry was later truncated. If so, the log cannot start with this segment.
     pub base_was_cut: bool,
 }
 
@@ -62,29 +62,29 @@ impl SegmentState {
 #[derive(Debug, Default)]
 pub(crate) struct Folded {
     pub base: Option<SnapshotMeta>,
-    /// The entries, contiguous behind `base`, whole.
+    /// The intact, contiguous entries after `base`.
     pub entries: Vec<Entry>,
-    /// Entries behind damage, in the order of their indexes, with holes.
+    /// The valid entries found after damage, in index order. There may be gaps.
     pub salvaged: Vec<Entry>,
-    /// What is in doubt; empty unless under repair.
+    /// The index ranges in doubt. Empty unless the log is under repair.
     pub damaged: Vec<DamagedRange>,
     /// The newest entry known to be committed that is part of the log; 0/0 when none is known.
     pub commit: EntryId,
-    /// Whether the log cannot be written behind its end: it goes on in a new segment.
+    /// Whether the log ends in damage, so that writing must resume in a new segment.
     pub needs_resume: bool,
     pub segments: Vec<SegmentState>,
-    /// The highest term of any entry found, also of salvaged and cut ones.
+    /// The highest term of any entry found, including salvaged and truncated ones.
     pub term: Term,
 }
 
 impl Folded {
-    /// The entry at the end of the whole part.
+    /// Returns the last entry of the intact part, or the base if that part is empty.
     pub(crate) fn last(&self) -> EntryId {
         let base = self.base.as_ref().map(|base| base.last).unwrap_or_default();
         self.entries.last().map_or(base, |entry| entry.id)
     }
 
-    /// Whether this very entry is in the whole part, or right before it.
+    /// Returns whether `id` matches the base or an intact entry, in both index and term.
     fn holds(&self, id: EntryId) -> bool {
         let base = self.base.as_ref().map(|base| base.last).unwrap_or_default();
         let found = self
@@ -107,9 +107,9 @@ impl Folded {
 
 struct Folder {
     log: Folded,
-    /// The first index in doubt of the damage being passed; the records that follow are salvaged.
+    /// The first index of the damaged range whose end has not been found yet.
     doubt: Option<LogIndex>,
-    /// Whether anything was salvaged since the doubt began.
+    /// Whether the replay has passed damage, so that further entries are salvaged.
     behind_damage: bool,
 }
 
@@ -162,7 +162,7 @@ impl Folder {
                 self.close_doubt(None);
                 self.log.entries.clear();
                 self.log.base = Some(header.base.clone());
-                // A snapshot holds nothing but what is committed.
+                // A snapshot contains only committed entries.
                 self.log.commit = header.base.last;
                 if header.whole {
                     self.log.damaged.clear();
@@ -183,7 +183,7 @@ impl Folder {
         }
     }
 
-    /// The log went on behind its whole part, which must still be whole now.
+    /// Handles a segment that resumed the log after its intact part, which must still be intact.
     fn resume(&mut self, header: &SegmentHeader) {
         let at = header.base.last;
         if at.index == LogIndex(0) {
@@ -207,8 +207,8 @@ impl Folder {
                 self.entry(entry);
             }
             Item::Cut(from) => self.cut(*from),
-            // Believed of the very entry that it names, and of no other in its place. Behind damage
-            // it speaks of entries that may be lost.
+            // Trust a commit mark only if both its index and term match an entry. After damage, it
+            // may refer to entries that are lost.
             Item::Mark { commit } if !self.behind_damage && self.log.holds(*commit) => {
                 self.log.commit = *commit;
             }
@@ -217,7 +217,7 @@ impl Folder {
                 self.log.damaged.clear();
                 self.log.salvaged.clear();
             }
-            // Written before the damage, though it stands behind it: it says nothing about it.
+            // This record follows the damage but was written before it, so it does not resolve it.
             Item::Repaired => {}
             Item::Seal { .. } | Item::Release { .. } | Item::Pad => {}
         }
@@ -225,7 +225,7 @@ impl Folder {
 
     fn entry(&mut self, entry: &Entry) {
         if !self.behind_damage && entry.id.index != self.log.last().index.next() {
-            // Whole records that do not fit together: something between them is lost.
+            // Valid records with a gap in their indexes mean that records between them are lost.
             self.damage();
         }
         if !self.behind_damage {
@@ -256,7 +256,7 @@ impl Folder {
         }
     }
 
-    /// Something is lost here; what follows is salvaged.
+    /// Records that data is lost at this point. Later entries are salvaged.
     fn damage(&mut self) {
         self.behind_damage = true;
         let whole = self.log.last().index;
@@ -268,11 +268,11 @@ impl Folder {
         self.doubt.get_or_insert(seen.next());
     }
 
-    /// Ends the doubt at the next readable entry, or without one.
+    /// Closes the damaged range at the next readable entry, or leaves it unbounded without one.
     fn close_doubt(&mut self, next: Option<LogIndex>) {
         if let Some(from) = self.doubt.take() {
-            // The next entry may stand lower: then the lost bytes held a cut, and what they put in
-            // its place ends right before it. At least one index stays in doubt.
+            // The next entry may have a lower index. Then the lost bytes held a truncation, and the
+            // replacement entries end right before it. At least one index stays in doubt.
             let from = next.map_or(from, |next| from.min(next));
             let to = next.map(|next| next.previous().max(from));
             self.log.damaged.push(DamagedRange { from, to });

@@ -66,24 +66,24 @@ const WATERMARK_FILE: &str = "watermark";
 pub const SEGMENT_BYTES: u32 = 16 << 20;
 /// Smallest length of a segment file: a header and one block.
 pub const SEGMENT_BYTES_MIN: u32 = 8192;
-/// A busy log writes its commit hint and the copy of its watermark about this often; an idle one
-/// at once.
+/// A busy log writes its commit hint every this many entries, and its watermark copy every
+/// `COPY_EVERY_SYNCS` syncs. An idle log writes both immediately.
 const HINT_EVERY: u64 = 1024;
 const COPY_EVERY_SYNCS: u32 = 64;
-/// Every segment keeps room for its seal.
+/// The space that every segment reserves for its seal record.
 const SEAL_BYTES: u32 = record_bytes(0) as u32;
 
 /// The identity and segment size with which a [`Wal`] is opened.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
-    /// Which log this is: the data directory's ID. Bytes of another one never validate.
+    /// The data directory's ID. Records written with another ID never validate.
     pub log_id: [u8; 16],
-    /// Which start of the member this is; must be above that of all earlier starts (W7).
+    /// The member's start counter. It must be higher than that of every earlier start (W7).
     pub incarnation: u64,
-    /// Whether this directory has been a member's: then a log must be there, and none is created.
+    /// Whether the directory belongs to a member. If so, the log must exist and is not created.
     pub was_member: bool,
-    /// Length of a segment file, at least `SEGMENT_BYTES_MIN`; a longer record gets a longer
-    /// file. On a small volume files are shorter.
+    /// The length of a segment file, at least `SEGMENT_BYTES_MIN`. A record that does not fit gets
+    /// a longer file. Files are shorter on a small volume.
     pub segment_bytes: u32,
 }
 
@@ -111,9 +111,9 @@ impl Small for Position {
 pub struct Wal {
     options: WalOptions,
     files: Files,
-    /// Term and vote, in one record: a vote counts in its term only.
+    /// The term and vote. They share one record, because a vote is valid only in its term.
     slots: Twin<HardState>,
-    /// The watermark outside the segments.
+    /// The copy of the watermark that is stored outside the segments.
     copy: Claim<Position>,
     file: Box<dyn File>,
     path: String,
@@ -121,19 +121,20 @@ pub struct Wal {
     stamp: Stamp,
     /// Checksum of the last record encoded.
     chain: u32,
-    /// Where the next record goes; what lies before it in `buf` is not yet written.
+    /// The position of the next record. The bytes in `buf` precede it and are not written yet.
     end: Position,
     buf: Vec<u8>,
     written_bytes: u64,
-    /// End of the last record that matters; marks do not.
+    /// The end of the last record, not counting marks and padding.
     data_end: Position,
     marked: Position,
     syncs_since_copy: u32,
     segments: VecDeque<SegmentState>,
-    /// Segments below this number go once the record that says so is durable.
+    /// A pending release: segments below this number are recycled once the log is synced up to this
+    /// position, which is the end of the `Release` record.
     release: Option<(u32, Position)>,
     shape: LogShape,
-    /// An entry known to be committed, for the next mark.
+    /// An entry known to be committed, which the next mark will record.
     commit: EntryId,
     commit_written: EntryId,
     repairing: bool,
@@ -141,12 +142,12 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Opens the log in `dir`, or creates it when there is none and there never was; judges what
-    /// is there, repairs a torn end, and answers what was found. Everything recovered is durable.
+    /// Opens the log in `dir`, or creates it if it never existed. Validates the log, truncates a
+    /// torn end, and returns the recovered state, all of which is durable.
     ///
     /// # Errors
-    /// A refusal ([`Error::LostPromise`], [`Error::Foreign`]), before anything was changed. Fatal
-    /// errors of the device. [`Error::NoSpace`] when the first segment finds no room.
+    /// [`Error::LostPromise`] or [`Error::Foreign`] if the log is rejected, before any change.
+    /// [`Error::NoSpace`] if there is no space for the first segment. Device errors are fatal.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &str,
@@ -155,24 +156,25 @@ impl Wal {
         Self::examine(disk, dir, options)?.recover()
     }
 
-    /// Reads and judges the log in `dir` and changes nothing, so that the verdict may be refused;
-    /// [`Examined::recover`] opens it. What an earlier process left in the page cache is synced.
+    /// Reads and validates the log in `dir` without changing it, so that the caller can act on the
+    /// verdict first. [`Examined::recover`] then opens it. Syncs any data that an earlier process
+    /// left in the page cache.
     ///
     /// # Errors
-    /// As [`Wal::open`], except for want of space.
+    /// The same as [`Wal::open`], except for [`Error::NoSpace`].
     pub fn examine(disk: Arc<dyn Disk>, dir: &str, options: WalOptions) -> Result<Examined, Error> {
         open::examine(disk, dir, options)
     }
 
-    /// Writes a batch behind the log: hard state first (two slots, each synced; only the newest of
-    /// the batch), then cuts and entries with one write. Not durable before [`Wal::sync`].
+    /// Appends a batch. First saves the batch's latest hard state, syncing both copies. Then writes
+    /// truncations and entries in one write. They are not durable until [`Wal::sync`].
     ///
     /// # Errors
     /// [`Error::NoSpace`] and [`Error::TooLarge`]: nothing was written, the same batch may be tried
     /// again. Anything else is fatal.
     ///
     /// # Panics
-    /// When entries do not continue the log: writing them would break it.
+    /// If the entries do not continue the log, because writing them would corrupt it.
     pub fn append(&mut self, batch: &[Persist]) -> Result<Position, Error> {
         self.guarded(|wal| {
             wal.reserve(batch)?;
@@ -191,7 +193,7 @@ impl Wal {
         })
     }
 
-    /// Makes everything appended durable, with one `fdatasync`; answers up to where.
+    /// Makes all appended records durable with one `fdatasync`, and returns the synced position.
     ///
     /// # Errors
     /// Always fatal (W6): a failed sync is never retried.
@@ -207,9 +209,9 @@ impl Wal {
         })
     }
 
-    /// To be called after a sync when nothing is queued behind it: writes a mark that says what is
-    /// synced (W2), in another block than what it covers, and the copy outside the segments.
-    /// Nothing waits for it; it is synced with whatever comes next.
+    /// Records the synced position in a mark and in the watermark file (W2). Call it after a sync
+    /// when no more writes are queued. The mark goes into a different block than the records it
+    /// covers. It is not synced until the next sync.
     pub fn note_idle(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {
             let synced = wal.stamp.synced;
@@ -228,11 +230,11 @@ impl Wal {
         })
     }
 
-    /// Remembers an entry known to be committed, for a faster start. Written lazily, with later
-    /// records.
+    /// Records an entry known to be committed, to speed up the next start. It is written lazily,
+    /// with later records.
     ///
     /// # Panics
-    /// When the log does not hold that entry: the next start would apply what stands in its place.
+    /// If the log does not hold that entry. The next start would apply the wrong one at its index.
     pub fn note_commit(&mut self, commit: EntryId) {
         assert!(
             self.shape.contains(commit),
@@ -242,8 +244,8 @@ impl Wal {
         self.commit = commit;
     }
 
-    /// After a snapshot was installed (its data being durable): the log restarts behind it, unless
-    /// it holds the snapshot's last entry; then it stays as it is. Durable on return.
+    /// Restarts the log after an installed snapshot, whose data must be durable. Leaves the log
+    /// unchanged if it holds the snapshot's last entry. Durable on return.
     ///
     /// # Errors
     /// [`Error::NoSpace`]: nothing has changed. [`Error::TooLarge`] for a membership beyond
@@ -267,16 +269,16 @@ impl Wal {
         })
     }
 
-    /// Gives back the segments that hold nothing above `up_to`: entries up to there must be applied
-    /// and synced by the state machine, or contained in an installed snapshot. The files are
-    /// recycled after the next sync. While the log is under repair, nothing is released.
+    /// Releases the segments that hold no entry above `up_to`. Entries up to that index must be
+    /// applied and synced by the state machine, or contained in an installed snapshot. The files
+    /// are recycled after the next sync. Releases nothing while the log is under repair.
     pub fn release(&mut self, up_to: LogIndex) -> Result<(), Error> {
         self.guarded(|wal| {
             let Some(oldest) = wal.releasable(up_to) else {
                 return Ok(());
             };
             if wal.room() < record_bytes(0) as u32 {
-                // The segment is full; the next one takes the record.
+                // The segment is full. A later call writes the record to the next one.
                 return Ok(());
             }
             mark!("log: segments are released");
@@ -288,8 +290,8 @@ impl Wal {
         })
     }
 
-    /// Ends a repair: the leader has filled or overwritten every entry in doubt, and the log is
-    /// whole up to its commit index. Durable on return; only then may this member vote again.
+    /// Ends a repair. The leader must have resent or overwritten every entry in doubt, so that the
+    /// log is intact up to its commit index. Durable on return. Only then may this member vote.
     pub fn repaired(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {
             if !wal.repairing {
@@ -305,19 +307,19 @@ impl Wal {
         })
     }
 
-    /// Allocates the next segment ahead of need, when there is none in reserve. Takes as long as
-    /// writing its zeros; to be called when there is nothing else to do.
+    /// Preallocates the next segment if there is no spare file. This fills the entire file with
+    /// zeros, so call it only when the log is idle.
     pub fn prepare(&mut self) -> Result<(), Error> {
         self.guarded(|wal| wal.files.provide(&[wal.options.segment_bytes]))
     }
 
-    /// Does a piece of [`Wal::prepare`] that is too short to delay an append much. Returns whether
-    /// nothing was left to do.
+    /// Does a step of [`Wal::prepare`] that is too short to delay an append much. Returns `true` if
+    /// there was nothing left to do.
     pub fn prepare_piece(&mut self) -> Result<bool, Error> {
         self.guarded(|wal| wal.files.prepare_piece())
     }
 
-    /// Up to where everything is durable.
+    /// Returns the position up to which the log is durable.
     pub const fn synced(&self) -> Position {
         self.stamp.synced
     }
@@ -332,12 +334,13 @@ impl Wal {
         self.slots.current().content
     }
 
-    /// The last entry appended, or the base of an empty log.
+    /// Returns the last entry appended, or the base if the log is empty.
     pub fn last(&self) -> EntryId {
         self.shape.last()
     }
 
-    /// Whether entries are in doubt: no vote, no acknowledgement before [`Wal::repaired`].
+    /// Returns whether entries are in doubt. If so, the member must not vote or acknowledge entries
+    /// before [`Wal::repaired`].
     pub const fn is_repairing(&self) -> bool {
         self.repairing
     }
@@ -363,7 +366,7 @@ impl Wal {
         self.slots.write(hard_state)
     }
 
-    /// Runs one operation; a fatal error ends the log for good.
+    /// Runs one operation. A fatal error stops the log permanently.
     fn guarded<T>(
         &mut self,
         operation: impl FnOnce(&mut Self) -> Result<T, Error>,
@@ -387,7 +390,7 @@ fn seed_for(options: &WalOptions, segment: u32) -> Seed {
     Seed::new(&options.log_id, segment, options.incarnation)
 }
 
-/// The ID of a record that is no entry.
+/// Returns the ID for a record that is not an entry. Its term is 0.
 const fn at(index: u64) -> EntryId {
     EntryId {
         term: quorate_raft::Term(0),
@@ -395,10 +398,10 @@ const fn at(index: u64) -> EntryId {
     }
 }
 
-/// Length of a file that holds one record of this size besides its header and seal.
+/// Returns the file length needed for a record of `bytes`, a segment header and a seal.
 const fn segment_for(bytes: u32, header: usize) -> u32 {
     let bytes = header as u32 + bytes + SEAL_BYTES;
-    // Room for the small record that may precede it.
+    // Leave space for a record without a payload, which may precede it.
     (bytes + record_bytes(0) as u32).next_multiple_of(BLOCK_BYTES as u32)
 }
 

@@ -22,30 +22,30 @@ use quorate_raft::{Entry, EntryId, HardState, SnapshotMeta, mark};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// What was found on disk. All of it is durable now.
+/// The state recovered from the WAL. All of it is durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     /// The Raft term and vote that were saved last, or the default for a new log.
     pub hard_state: HardState,
-    /// Where the log begins: the entry before the first one, and the membership in force there.
-    /// `None` for a log that begins with index 1.
+    /// The entry before the log's first one, and the membership at that entry. `None` for a log
+    /// that starts at index 1.
     pub base: Option<SnapshotMeta>,
-    /// The entries behind `base`, contiguous. Under repair, those ahead of the damage and those
-    /// that the leader has sent since.
+    /// The contiguous entries after `base`. Under repair, these are the entries before the damage
+    /// and those that the leader has sent since.
     pub entries: Vec<Entry>,
     /// The newest entry known to be committed, which is one of `entries` or the base; 0/0 for none.
     pub commit: EntryId,
-    /// What the log was judged to be. [`Verdict::Corrupt`] means under repair: no vote and no
-    /// acknowledgement before [`Wal::repaired`]; a single voter must halt instead.
+    /// The condition of the log. [`Verdict::Corrupt`] means that it is under repair: the member
+    /// must not vote or acknowledge before [`Wal::repaired`]. A single voter must halt instead.
     pub verdict: Verdict,
-    /// Which indexes are in doubt: this member may have held and acknowledged them.
+    /// The indexes in doubt. This member may have held and acknowledged those entries.
     pub damaged: Vec<DamagedRange>,
-    /// Whole entries found behind damage, with holes between. Each was written by this member once;
-    /// a cut or a replacement of it may be among what is lost.
+    /// Valid entries found after damage, possibly with gaps. This member wrote each of them, but a
+    /// lost record may have truncated or replaced it.
     pub salvaged: Vec<Entry>,
 }
 
-/// What lies in a log's directory, read and judged, nothing changed.
+/// The contents of a WAL directory and their classification, before recovery changes anything.
 pub(crate) struct Found {
     pub names: Vec<String>,
     pub dir_exists: bool,
@@ -75,8 +75,8 @@ impl Found {
     }
 }
 
-/// Reads and judges the log in `dir`. With [`OpenMode::ReadOnly`] the disk is not even asked to
-/// sync what is cached, so that a directory in use may be looked at.
+/// Reads and classifies the log in `dir`. With [`OpenMode::ReadOnly`], it does not even sync cached
+/// data, so that a directory in use can be inspected.
 pub(crate) fn load(
     disk: &dyn Disk,
     dir: &str,
@@ -120,7 +120,7 @@ pub(crate) fn load(
     let log_exists = !scans.is_empty();
     let copy = twin::Found::read(disk, &format!("{dir}/{WATERMARK_FILE}"), Some(log_id), mode)?;
     let claim = copy.newest().map(|record| record.content);
-    // A member that ever stood in a term, or voted, had a log.
+    // A member that ever saved a term or a vote must have had a log.
     let promised = hard_state.is_some_and(|newest| newest != HardState::default());
     let log_expected = !slots.is_missing() && (was_member || promised);
     let survey = survey(scans, claim, log_expected);
@@ -155,8 +155,8 @@ fn describe(found: &twin::Found<HardState>) -> SlotsFound {
     }
 }
 
-/// Reads a whole segment from the device, not from the page cache (W6). What an earlier process
-/// wrote and did not sync is synced first: what is recovered counts as durable.
+/// Reads an entire segment from the device, not from the page cache (W6). First syncs any unsynced
+/// writes of an earlier process, because recovered data is treated as durable.
 fn read_segment(
     disk: &dyn Disk,
     path: &str,
@@ -176,8 +176,8 @@ fn read_segment(
     if read_full(&*file, bytes, 0).is_ok() {
         return Ok(());
     }
-    // Some of it cannot be read. Take what can; the rest becomes bytes that are no record and not
-    // zeros either, for the table to judge.
+    // Part of the file is unreadable. Read it block by block, and fill the bad blocks with bytes
+    // that are neither a record nor zeros, so that the recovery table classifies them.
     for start in (0..bytes.len()).step_by(PIECE) {
         let end = (start + PIECE).min(bytes.len());
         if read_full(&*file, &mut bytes[start..end], start as u64).is_err() {
@@ -188,8 +188,8 @@ fn read_segment(
     Ok(())
 }
 
-/// A log that was read and judged. Nothing was changed: what the verdict means for the member may
-/// be decided before anything is ([`Examined::recover`]).
+/// A log that was read and classified, but not changed. The caller can act on the verdict before
+/// [`Examined::recover`] writes anything.
 pub struct Examined {
     disk: Arc<dyn Disk>,
     dir: String,
@@ -237,12 +237,12 @@ pub(super) fn examine(
 }
 
 impl Examined {
-    /// What was found. Durable only after [`Examined::recover`].
+    /// Returns the state that was found. It is durable only after [`Examined::recover`].
     pub const fn recovered(&self) -> &Recovered {
         &self.recovered
     }
 
-    /// Which files are damaged, where, and how, for people.
+    /// Returns a human-readable description of each damaged file, with the position and cause.
     pub fn damage(&self) -> Vec<String> {
         let judged = self.found.survey.segments.iter();
         let corrupt = judged.filter(|judged| judged.verdict() == Verdict::Corrupt);
@@ -258,11 +258,11 @@ impl Examined {
         told.collect()
     }
 
-    /// Acts on the verdict: creates what is new, cuts a torn end, goes on behind damage. Everything
-    /// recovered is durable then.
+    /// Acts on the verdict: creates a new log, truncates a torn end, or resumes after damage. All
+    /// recovered state is durable on return.
     ///
     /// # Errors
-    /// Fatal errors of the device. [`Error::NoSpace`] when the first segment finds no room.
+    /// [`Error::NoSpace`] if there is no space for the first segment. Device errors are fatal.
     pub fn recover(self) -> Result<(Wal, Recovered), Error> {
         let Self {
             disk,
@@ -280,7 +280,7 @@ impl Examined {
         }
         let name = format!("{dir}/{VOTE_FILE}");
         let mut slots = Twin::adopt(Arc::clone(&disk), &name, &found.slots).unwrap_or_else(|| {
-            // The table lets a log begin anew only where there was none.
+            // The recovery table allows a missing vote file only if there never was a log.
             Twin::new(
                 Arc::clone(&disk),
                 &name,
@@ -291,7 +291,7 @@ impl Examined {
         slots.mend()?;
         let name = format!("{dir}/{WATERMARK_FILE}");
         let copy = Claim::open(&*disk, &name, options.log_id, &found.copy)?;
-        // Names that an earlier process left in the cache are relied on from here.
+        // From here on we rely on directory entries that an earlier process may not have synced.
         disk.sync_dir(&dir).context("sync", || disk.display(&dir))?;
         let wal = continue_log(&disk, &dir, options, &found, &recovered, slots, copy)?;
         Ok((wal, recovered))
@@ -349,8 +349,8 @@ fn continue_log(
         files.recycle(*id)?;
     }
     if survey.void.is_some() {
-        // The next segment gets its number, and perhaps its file: under the old name a header that
-        // is cut short by a power loss would pass for a damaged segment.
+        // The next segment reuses this number, and perhaps the file. If the old name survived a
+        // power loss, a torn header would look like a damaged segment.
         disk.sync_dir(dir).context("sync", || disk.display(dir))?;
     }
     let mut shape = LogShape::new(recovered.base.clone().unwrap_or_default());
@@ -392,7 +392,7 @@ fn continue_log(
         end,
         buf: Vec::new(),
         data_end: end,
-        // What was found is synced, but no mark says so yet: the first idle moment writes one.
+        // The recovered records are synced, but have no mark yet. `note_idle` will write one.
         marked: Position::default(),
         syncs_since_copy: 0,
         segments,
@@ -406,7 +406,7 @@ fn continue_log(
     })
 }
 
-/// Begins the first segment of a new log, or one that resumes a log behind damage.
+/// Creates the first segment of a new log, or a segment that resumes a log after damage.
 fn begin_anew(
     files: &mut Files,
     options: &WalOptions,
@@ -437,14 +437,14 @@ fn begin_anew(
         base: shape.meta(),
     };
     let offset = header.bytes() as u32;
-    // Here, no room is a clean refusal: nothing was promised yet by this start.
+    // Running out of space is not fatal here, because this start has acknowledged nothing yet.
     let at_least = segment_for(0, header.bytes());
     files.provide(&[options.segment_bytes.max(at_least)])?;
     Ok((files.begin(options, at_least, header)?, offset))
 }
 
-/// Opens the last segment to write behind its end. A torn end is zeroed first, and that is synced,
-/// before anything is written there under the new incarnation (W4).
+/// Opens the last segment for appending. A torn end is zeroed and synced before the new incarnation
+/// writes anything there (W4).
 fn reopen(
     disk: &dyn Disk,
     dir: &str,

@@ -22,7 +22,7 @@ pub(crate) const ALIGN: usize = 8;
 /// Largest payload: the length has 24 bits.
 pub const PAYLOAD_BYTES_MAX: usize = (1 << 24) - 1;
 
-/// A place in the log: segment, and offset in it. Ordered as the log is written.
+/// A position in the log: a segment and an offset in it. Positions sort in write order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The segment's number, which is also its file name in hexadecimal.
@@ -54,16 +54,17 @@ impl fmt::Display for Position {
     }
 }
 
-/// What a record is. On disk: never renumber. 0 stays unused, so that zeros are no record (F6).
+/// The record type. The numbers are stored on disk and must not change. 0 is unused, so that zeros
+/// never form a record (F6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(crate) enum Kind {
     Empty = 1,
     Command = 2,
     Membership = 3,
-    /// Entries from `index` on are cut from the log.
+    /// Truncates the log: entries from `index` on are removed.
     Cut = 4,
-    /// Nothing new but the watermark; term and index are those of an entry known to be committed.
+    /// Carries the watermark. Its term and index identify an entry known to be committed.
     Mark = 5,
     /// The segment ends here; `index` is the segment that follows.
     Seal = 6,
@@ -91,7 +92,7 @@ impl Kind {
     }
 }
 
-/// Names what may validate: one log, one segment, one incarnation.
+/// A checksum seed that ties a record to one log, segment and incarnation.
 ///
 /// Computed once per segment and start, not per record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,21 +110,21 @@ impl Seed {
 pub(crate) struct Header {
     /// Checksum over the rest of the header and the payload.
     pub crc: u32,
-    /// That of the record before.
+    /// The checksum of the previous record.
     pub previous: u32,
     pub kind: Kind,
     /// Bytes of payload, without padding.
     pub payload_bytes: usize,
     pub incarnation: u64,
-    /// By kind.
+    /// A log index or a segment number, depending on `kind`.
     pub index: u64,
-    /// Of an entry, or of the one that a mark names.
+    /// The term of the entry, or of the committed entry that a mark names.
     pub term: u64,
     /// The watermark: everything before it was synced when this was written (W2).
     pub synced: Position,
 }
 
-/// What all records of one append share.
+/// The values that all records of one append share.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stamp {
     pub seed: Seed,
@@ -135,8 +136,8 @@ pub(crate) const fn record_bytes(payload_bytes: usize) -> usize {
     HEADER_BYTES + payload_bytes.next_multiple_of(ALIGN)
 }
 
-/// Appends a record that will stand at `offset` of its segment, with a payload written by `fill`;
-/// answers its checksum. Allocates nothing once `buf` has grown.
+/// Encodes a record for `offset` of its segment into `buf`, and returns its checksum. `fill` writes
+/// the payload. Does not allocate once `buf` is large enough.
 pub(crate) fn push(
     buf: &mut Vec<u8>,
     stamp: &Stamp,
@@ -202,11 +203,11 @@ impl HeaderReader {
         self.cached.1
     }
 
-    /// The header at the start of `bytes`, when one stands there and was written for exactly this
-    /// place. Nothing is believed before its checksum is.
+    /// Returns the header at the start of `bytes`, if it is valid and was written for exactly this
+    /// position. No field is trusted until the checksum matches.
     pub(crate) fn read(&mut self, bytes: &[u8], offset: u32) -> Option<Header> {
         let bytes = bytes.get(..HEADER_BYTES)?;
-        // The kind first: it rejects zeros and most other bytes without a checksum.
+        // Check the kind first. That rejects zeros and most other bytes without a checksum.
         let kind = Kind::from_byte(bytes[15])?;
         let synced = Position::unpack(u64_at(bytes, 40));
         // A watermark beyond the record itself cannot be true.
@@ -275,7 +276,7 @@ pub(crate) fn decode(header: &Header, payload: &[u8]) -> Result<Item, DecodeErro
     }
 }
 
-/// Kind of an entry's record, and the most bytes that its payload takes.
+/// Returns the kind of an entry's record, and the maximum size of its payload in bytes.
 pub(crate) fn entry_shape(entry: &Entry) -> (Kind, usize) {
     match &entry.payload {
         Payload::Empty => (Kind::Empty, 0),

@@ -10,23 +10,23 @@ use crate::recovery::Flaw;
 #[derive(Clone, Debug)]
 pub(crate) struct Scan {
     pub id: u32,
-    /// Its header, when that is whole and of this log and segment.
+    /// The segment header, if it is valid and matches this log and segment.
     pub header: Option<SegmentHeader>,
-    /// Whether its header is whole, but of another log.
+    /// Whether the header is valid, but belongs to another log.
     pub is_foreign: bool,
-    /// The records up to `end`, chained.
+    /// The valid, chained records before `end`.
     pub items: Vec<Item>,
-    /// Whole records behind `end`. They were written, but what lies between is not known.
+    /// The valid records after `end`. The records between `end` and them are unknown.
     pub later: Vec<Item>,
-    /// What stands at `end`; `None` when the segment is sealed there.
+    /// The flaw at `end`, or `None` if the segment is sealed there.
     pub flaw: Option<Flaw>,
-    /// The segment named by a seal, also by one behind `end`.
+    /// The next segment according to the seal, even if the seal is after `end`.
     pub next: Option<u32>,
-    /// The first position that is not a good record.
+    /// The first offset that does not hold a valid record.
     pub end: u32,
     /// Whether there is anything but zeros from `end` on.
     pub tail_is_dirty: bool,
-    /// Checksum of the last good record: the next one must name it.
+    /// The checksum of the last valid record, which the next record must contain.
     pub chain: u32,
     /// The highest watermark in any header or record.
     pub synced: Position,
@@ -109,7 +109,7 @@ pub(crate) fn scan(bytes: &[u8], id: u32, log_id: &[u8; 16]) -> Scan {
     scan
 }
 
-/// Goes along the chain; answers what ended it, `None` for a seal.
+/// Follows the chain of records. Returns the flaw that ended it, or `None` for a seal.
 fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<Flaw> {
     let mut incarnation = scan.incarnation;
     loop {
@@ -120,7 +120,7 @@ fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<F
             scan.tail_is_dirty = !zeros;
             return Some(if zeros { Flaw::Zeros } else { Flaw::Unreadable });
         };
-        // A good header counts as evidence, whatever became of the payload.
+        // A valid header counts as evidence even if its payload is damaged.
         scan.note(&header);
         scan.tail_is_dirty = true;
         let length = record::record_bytes(header.payload_bytes);
@@ -148,7 +148,7 @@ fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<F
     }
 }
 
-/// Looks for whole records behind the first bad position, on their alignment.
+/// Searches the aligned offsets after the first invalid position for valid records.
 fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) {
     let mut offset = (scan.end as usize).max(BLOCK_BYTES);
     while offset + HEADER_BYTES <= bytes.len() {
@@ -163,7 +163,7 @@ fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) {
             offset += record::ALIGN;
             continue;
         }
-        // The header is good, so its length is: payload bytes are never taken for records.
+        // The header is valid, so its length is too. Skip the payload: never parse it as records.
         offset += length;
         if !reader.body_matches(rest, &header) {
             continue;

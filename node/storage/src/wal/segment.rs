@@ -9,29 +9,29 @@ use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::codec::{Codec, MEMBERSHIP_IDS_MAX, Reader, codec, membership_bytes_max, u32_at};
 use quorate_raft::SnapshotMeta;
 
-/// Bytes that fail together: the header has blocks of its own, and marks are kept out of the block
-/// that holds what they cover (W2).
+/// The unit in which disk data is assumed to be lost. The header has dedicated blocks, and a mark
+/// never shares a block with the records it covers (W2).
 pub(crate) const BLOCK_BYTES: usize = 4096;
 
 const MAGIC: [u8; 8] = *b"QRT-WAL2";
-/// Ahead of the fields: magic, checksum, number of blocks.
+/// The size of the prefix before the fields: magic, checksum and block count.
 const PREFIX_BYTES: usize = 13;
 const FIELDS_BYTES_MAX: usize = 100;
 /// A header never has more blocks than the largest membership needs.
 const BLOCKS_MAX: usize = 12;
 
-/// Bytes that a header takes, with a membership of at most this size; records start behind it.
+/// Returns the header size for a membership of at most `membership_bytes`. Records start there.
 pub(crate) const fn header_bytes(membership_bytes: usize) -> usize {
     (PREFIX_BYTES + FIELDS_BYTES_MAX + membership_bytes).next_multiple_of(BLOCK_BYTES)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// After the last record of the segment before.
+    /// The segment continues after the last record of the previous segment.
     Continues,
-    /// Anew behind a snapshot: nothing older counts.
+    /// The log restarts after a snapshot. All older entries are discarded.
     Reset,
-    /// After damage, behind the last entry known to be whole; the leader fills in the rest.
+    /// The log resumes after the last intact entry before damage. The leader resends the rest.
     Resume,
 }
 
@@ -42,14 +42,14 @@ pub(crate) struct SegmentHeader {
     pub capacity: u32,
     pub incarnation: u64,
     pub start: Start,
-    /// Whether nothing was under repair when it began.
+    /// Whether the log was intact (not under repair) when this segment was started.
     pub whole: bool,
-    /// Checksum of the last record of the segment before; 0 when nothing is continued.
+    /// The checksum of the previous segment's last record, or 0 if this one does not continue it.
     pub previous: u32,
-    /// The oldest segment that was part of the log.
+    /// The log's oldest segment at the time this one was started.
     pub oldest: u32,
     pub synced: Position,
-    /// The entry before the first of this segment, and the membership there.
+    /// The entry before this segment's first one, and the membership at that entry.
     pub base: SnapshotMeta,
 }
 
@@ -91,7 +91,7 @@ impl SegmentHeader {
         header_bytes(membership_bytes_max(&self.base.membership))
     }
 
-    /// Its blocks, and their checksum, which is where the chain of this segment begins.
+    /// Returns the encoded header and its checksum, which starts the segment's checksum chain.
     pub(crate) fn encode(&self) -> (Vec<u8>, u32) {
         let bytes = self.bytes();
         assert!(
@@ -127,7 +127,7 @@ impl SegmentHeader {
         }
         let mut fields = Reader::new(&block[PREFIX_BYTES..], MEMBERSHIP_IDS_MAX);
         let header = fields.read::<Self>().ok()?;
-        // The length is covered by the checksum, and must be what the content says.
+        // The block count is covered by the checksum, and must match the size of the content.
         (header.bytes() == block.len()).then_some((header, crc))
     }
 }

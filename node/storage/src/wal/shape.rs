@@ -6,7 +6,7 @@ use quorate_base::codec::membership_bytes_max;
 use quorate_raft::{Entry, EntryId, LogIndex, Membership, Payload, SnapshotMeta, Term};
 use std::sync::Arc;
 
-/// Base, runs of equal terms, and memberships above the base.
+/// The log's base, its runs of entries with the same term, and its memberships after the base.
 #[derive(Clone, Debug)]
 pub(crate) struct LogShape {
     base: SnapshotMeta,
@@ -31,7 +31,7 @@ impl LogShape {
         &self.base
     }
 
-    /// The last entry, or the base's.
+    /// Returns the last entry, or the base if there is none.
     pub(crate) fn last(&self) -> EntryId {
         let term = self.runs.last().map_or(self.base.last.term, |run| run.1);
         EntryId {
@@ -40,7 +40,7 @@ impl LogShape {
         }
     }
 
-    /// Whether this very entry is in the log or right before it.
+    /// Returns whether `id` matches the base or an entry of the log, in both index and term.
     pub(crate) fn contains(&self, id: EntryId) -> bool {
         id.index >= self.base.last.index
             && id.index <= self.last
@@ -63,14 +63,14 @@ impl LogShape {
         self.last = entry.id.index;
     }
 
-    /// Removes `from` and all behind it.
+    /// Removes the entry at `from` and all later ones.
     pub(crate) fn cut(&mut self, from: LogIndex) {
         self.runs.retain(|run| run.0 < from);
         self.memberships.retain(|(index, _)| *index < from);
         self.last = from.previous();
     }
 
-    /// The largest membership that a segment header may have to hold, in bytes.
+    /// Returns the size in bytes of the largest membership that a segment header may have to hold.
     pub(crate) fn membership_bytes(&self) -> usize {
         let kept = self
             .memberships
@@ -79,7 +79,7 @@ impl LogShape {
         kept.fold(membership_bytes_max(&self.base.membership), usize::max)
     }
 
-    /// The log up to its end as the base of what follows: last entry and membership in force.
+    /// Returns the base for a new segment: the last entry and the current membership.
     pub(crate) fn meta(&self) -> SnapshotMeta {
         self.meta_at(self.last())
     }
@@ -110,7 +110,7 @@ impl LogShape {
         let term = self.term_at(base);
         self.base = self.meta_at(EntryId { term, index: base });
         self.memberships.retain(|(index, _)| *index > base);
-        // The run that the base lies in now begins right behind it.
+        // The run that contains the new base must start right after it.
         let inside = self
             .runs
             .partition_point(|run| run.0 <= base)

@@ -12,7 +12,7 @@ use quorate_raft::mark;
 pub(crate) struct Judged {
     pub scan: Scan,
     pub place: Place,
-    /// The row that applies; `None` for a sealed segment without a flaw.
+    /// The recovery rule that matched, or `None` for an intact, sealed segment.
     pub row: Option<&'static Row>,
 }
 
@@ -24,21 +24,21 @@ impl Judged {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
-    /// Its segments, oldest first, without holes: a missing one is there as [`Scan::missing`].
+    /// The log's segments, oldest first. A [`Scan::missing`] stands in for each gap.
     pub segments: Vec<Judged>,
     /// Files of segments released earlier.
     pub leftovers: Vec<u32>,
     /// An empty last segment whose predecessor was never sealed: a roll was interrupted (W8).
     pub void: Option<u32>,
-    /// X: everything before it is known to have been synced.
+    /// The watermark X. All data before it is known to have been synced.
     pub watermark: Position,
     pub incarnation: u64,
-    /// The number of the next segment: above every one that there is proof of.
+    /// The number of the next segment, which is above that of every segment known to have existed.
     pub next_id: u32,
 }
 
-/// Surveys scans in ascending order of their numbers. `copy` is the watermark from outside the
-/// segments; `log_expected` says that there must be a log even when no segment is left.
+/// Surveys `scans`, which must be sorted by segment number. `copy` is the watermark stored outside
+/// the segments. If `log_expected` is set, a log without any segment counts as damaged.
 pub(crate) fn survey(mut scans: Vec<Scan>, copy: Option<Position>, log_expected: bool) -> Survey {
     let mut survey = Survey::default();
     for scan in &scans {
@@ -83,9 +83,9 @@ pub(crate) fn survey(mut scans: Vec<Scan>, copy: Option<Position>, log_expected:
     survey
 }
 
-/// The oldest segment that is still part of the log, by headers and release records. A release
-/// counts also behind damage: its files are touched only after it was synced. Not so in a torn end:
-/// that is about to be cut off, and must not take files along whose release it would forget.
+/// Returns the log's oldest segment, according to headers and release records. A release record
+/// counts even after damage, because its files are recycled only after it is synced. It does not
+/// count in a torn end: that will be truncated, and the files would then appear to be missing.
 fn oldest(scans: &[Scan], watermark: Position) -> u32 {
     let headers = scans
         .iter()
@@ -103,7 +103,7 @@ fn oldest(scans: &[Scan], watermark: Position) -> u32 {
         _ => None,
     });
     let named = headers.chain(released).max();
-    // Without any evidence the log begins with the first file there is.
+    // Without any evidence, the log starts with the first existing file.
     named.unwrap_or_else(|| scans.first().map_or(0, |scan| scan.id))
 }
 
@@ -114,7 +114,7 @@ fn is_void(scans: &[Scan], watermark: Position) -> bool {
     let unused = last.items.is_empty()
         && last.later.is_empty()
         && matches!(last.flaw, Some(Flaw::Zeros | Flaw::Unreadable));
-    // A watermark at its start would say that the seal had been synced.
+    // A watermark at the start of the last segment would prove that the seal had been synced.
     unused && !before.is_sealed() && before.id + 1 == last.id && watermark < last.end_position()
 }
 
@@ -130,8 +130,8 @@ fn fill_holes(scans: &mut Vec<Scan>, first: u32, last: u32) {
     *scans = whole;
 }
 
-/// One entry stands for all that is missing in a row: a number read from a damaged file must not
-/// decide how much is allocated.
+/// Adds one placeholder for a run of missing segments, so that a number read from a damaged file
+/// cannot determine how much memory is allocated.
 fn push_missing(whole: &mut Vec<Scan>, from: u32, to: u32) {
     if from < to {
         mark!("log: a segment is missing");
@@ -139,7 +139,7 @@ fn push_missing(whole: &mut Vec<Scan>, from: u32, to: u32) {
     }
 }
 
-/// A segment continues its predecessor only if its header names the last record there.
+/// Flags each segment whose header does not name the last record of its sealed predecessor.
 fn mark_gaps(scans: &mut [Scan]) {
     for number in 1..scans.len() {
         let (before, rest) = scans.split_at_mut(number);

@@ -167,7 +167,7 @@ fn a_commit_index_is_believed_only_of_the_entry_it_was_written_for() {
     drop(wal);
     let (mut wal, recovered) = home.open();
     assert_eq!(recovered.commit, id(1, 2));
-    // What is cut is not committed, whatever has been said.
+    // A truncated entry is not committed, even if a mark names it.
     wal.append(&[persist(2, entries(2, 2..=4, 10))]).unwrap();
     wal.sync().unwrap();
     drop(wal);
@@ -240,7 +240,7 @@ fn released_segments_are_recycled_and_the_log_knows_where_it_begins() {
     );
     assert_eq!(recovered.entries[0].id.index, base.last.index.next());
     assert_eq!(recovered.entries.last().unwrap().id.index, LogIndex(300));
-    // Recycled files take new records, and their old ones never come back (F6).
+    // Recycled files receive new records, and their old records never reappear (F6).
     wal.append(&[persist(1, entries(1, 301..=600, 100))])
         .unwrap();
     wal.sync().unwrap();
@@ -307,7 +307,7 @@ fn f05_damage_behind_the_watermark_is_repaired_and_never_cut() {
     wal.append(&[persist(2, entries(1, 2..=3, 10))]).unwrap();
     wal.sync().unwrap();
     drop(wal);
-    // Sent by the leader, but not confirmed as whole: still in doubt.
+    // The leader resent the entries, but they stay in doubt until `repaired` is called.
     let (mut wal, recovered) = home.open();
     assert_eq!(recovered.verdict, Verdict::Corrupt);
     assert_eq!(recovered.entries, entries(1, 1..=3, 10));
@@ -341,7 +341,7 @@ fn a02_a_copy_of_the_vote_that_is_damaged_or_gone_is_replaced_by_the_other() {
         let (wal, recovered) = home.open();
         assert_eq!(recovered.hard_state.term, Term(7));
         drop(wal);
-        // Nor is a vote forgotten with one of its files.
+        // The vote also survives the loss of one of its files.
         std::fs::remove_file(home.file(name)).unwrap();
         let (wal, recovered) = home.open();
         assert_eq!(recovered.hard_state.vote, Some(MemberId(1)));

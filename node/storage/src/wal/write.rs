@@ -17,8 +17,8 @@ use crate::error::{Error, IoContext};
 use quorate_base::codec::membership_bytes_max;
 use quorate_raft::{Entry, EntryId, LogIndex, Payload, Persist, SnapshotMeta};
 
-/// Bytes of records after which they are written without waiting for the rest of the batch: one
-/// that brings a member up to date has many megabytes.
+/// The buffer is written once it reaches this size, even in the middle of a batch. A catch-up batch
+/// can have many megabytes.
 const BUFFER_BYTES: usize = 1 << 20;
 
 impl Wal {
@@ -38,13 +38,13 @@ impl Wal {
             room -= bytes;
         };
         for persist in batch {
-            // A cut, in case one is needed.
+            // Reserve space for a truncation record, in case one is needed.
             take(record_bytes(0));
             for entry in &persist.entries {
                 take(record_bytes(checked_payload_bytes(entry)?));
             }
         }
-        // A mark, or the record that the caller has in mind.
+        // Reserve space for a mark, or for a record without a payload that the caller will write.
         take(record_bytes(0));
         if wanted.is_empty() {
             Ok(())
@@ -53,7 +53,7 @@ impl Wal {
         }
     }
 
-    /// The most that the header of a segment begun during this batch can take.
+    /// Returns the maximum header size of a segment that is started during `batch`.
     pub(super) fn next_header_bytes(&self, batch: &[Persist]) -> usize {
         let entries = batch.iter().flat_map(|persist| &persist.entries);
         let new = entries.filter_map(|entry| match &entry.payload {
@@ -118,7 +118,7 @@ impl Wal {
         id: EntryId,
         fill: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), Error> {
-        // Records with a payload have made room before; the others need none but this.
+        // Callers have already made space for a record with a payload. This covers the others.
         self.make_room(0)?;
         let before = self.buf.len();
         self.chain = record::push(
@@ -147,8 +147,8 @@ impl Wal {
         self.roll(segment_for(bytes, header), Start::Continues, base)
     }
 
-    /// Fills the block up to its end, so that a mark lands in the next one; unless the segment has
-    /// no next one.
+    /// Pads the current block, so that a mark goes into the next one. Does nothing if the segment
+    /// has no space for that.
     pub(super) fn pad_to_block(&mut self) -> Result<(), Error> {
         let header = record_bytes(0) as u32;
         let block = BLOCK_BYTES as u32;
@@ -163,7 +163,7 @@ impl Wal {
         self.put(Kind::Pad, at(0), |buf| buf.resize(buf.len() + payload, 0))
     }
 
-    /// Bytes of records that still fit into the segment, beside its seal.
+    /// Returns how many bytes of records still fit in the segment, leaving space for its seal.
     pub(super) const fn room(&self) -> u32 {
         self.capacity - SEAL_BYTES - self.end.offset
     }
@@ -193,7 +193,7 @@ impl Wal {
         self.copy.write(self.stamp.synced)
     }
 
-    /// The segment that the log could begin with, when everything ahead of it may go.
+    /// Returns the segment that would become the oldest if entries up to `up_to` were released.
     pub(super) fn releasable(&self, up_to: LogIndex) -> Option<u32> {
         if self.repairing || self.release.is_some() {
             return None;
@@ -203,8 +203,8 @@ impl Wal {
             .iter()
             .take_while(|segment| segment.highest <= up_to)
             .count();
-        // The log may begin right behind what goes, or earlier, but never with the file of a base
-        // that was cut.
+        // The log may start at the first segment that is still needed, or earlier. It must not
+        // start at a segment whose base was truncated.
         let candidates = self.segments.iter().take(gone + 1).skip(1);
         candidates
             .filter(|segment| !segment.base_was_cut)
@@ -232,8 +232,9 @@ impl Wal {
         Ok(())
     }
 
-    /// Goes over to a new segment, in the order of W8: the new one is whole, visible and durable
-    /// before the old one is sealed, and takes no record before the seal is synced.
+    /// Switches to a new segment in the order that W8 requires. The new segment is complete,
+    /// visible and durable before the old one is sealed. It receives no record until the seal is
+    /// synced.
     pub(super) fn roll(
         &mut self,
         at_least: u32,
@@ -282,7 +283,7 @@ impl Wal {
         self.write_copy()
     }
 
-    /// Writes to a new segment from now on. Everything before it is synced.
+    /// Makes `begun` the current segment. All earlier records must be synced.
     pub(super) fn enter(&mut self, begun: files::Begun) {
         assert!(
             self.buf.is_empty(),

@@ -74,7 +74,7 @@ fn a_large_index_is_synced_in_pieces_only_in_the_background() {
         },
     )
     .unwrap();
-    // The cost then counts the syncs.
+    // With these latencies, the simulated cost equals the number of syncs.
     disk.set_latency(Latency {
         write_ns: 0,
         sync_ns: 1,
@@ -139,7 +139,7 @@ fn f03_a_compaction_that_is_not_durable_removes_nothing() {
 fn a_tombstone_does_not_go_before_what_it_hides() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
-    // A segment that is not worth rewriting hides one obsolete version of a key ...
+    // A segment that is not worth rewriting holds one obsolete version of a key ...
     machine.put("ghost", b"boo");
     for key in ["a", "b", "c", "d", "e"] {
         machine.put(key, &[1; 60]);
@@ -158,7 +158,7 @@ fn a_tombstone_does_not_go_before_what_it_hides() {
     drop(machine);
     let mut machine = Machine::open(&disk).unwrap();
     assert_eq!(machine.index.plain(), expected, "a deleted key came back");
-    // Once the segment before it is rewritten as well, the tombstone goes.
+    // Once the earlier segment is rewritten as well, the tombstone can be dropped.
     for key in ["a", "b", "c", "d", "e"] {
         machine.put(key, b"new");
     }
@@ -265,7 +265,7 @@ fn readers_go_on_while_segments_are_rewritten() {
         machine.flush().unwrap();
         machine.compact_fully().unwrap();
         machine.check_values();
-        // On a busy machine a round may be over before the reader has had its turn.
+        // On a busy machine, a round may end before the reader thread has run.
         while reads.load(Ordering::Relaxed) == before && !reading.is_finished() {
             std::thread::yield_now();
         }

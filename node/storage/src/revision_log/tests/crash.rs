@@ -7,10 +7,11 @@ use crate::revision_log::{Compacted, Error, MetaKind};
 use quorate_base::env::sim::{Loss, SimDisk};
 use std::collections::BTreeMap;
 
-/// The states that the log may be found in, by the index of their mark.
+/// The valid states of the log, by the index of their mark.
 type States = BTreeMap<u64, Plain>;
 
-/// Rolls, compactions and a snapshot; notes the state at every mark. Ends early when the disk does.
+/// Runs segment rolls, compactions and a snapshot, and records the state at every mark. Returns
+/// early if the disk fails.
 fn work(disk: &SimDisk, states: &mut States, synced: &mut u64) -> Result<(), Error> {
     let mut machine = Machine::open(disk)?;
     *synced = machine.applied;

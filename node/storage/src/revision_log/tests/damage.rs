@@ -8,9 +8,9 @@ use crate::revision_log::{Error, MetaKind, Scrubbed, Scrubber};
 use quorate_base::env::sim::{Loss, SimDisk};
 use quorate_raft::LogIndex;
 
-/// Opens a copy with one kind of damage, and checks that nothing wrong comes of it: all that can
-/// be read is what was written, all of it up to the last mark, and the history does not end before
-/// `mark_min`.
+/// Opens a damaged copy and checks it. All readable data must match what was written, and the log
+/// must not end before `mark_min`. If it reaches the last mark without errors, nothing may be
+/// missing.
 fn check(
     disk: &SimDisk,
     (expected, last): &(Plain, u64),
@@ -46,7 +46,7 @@ fn check(
     errors.into_iter().next()
 }
 
-/// Segments, manifest and watermark.
+/// Returns the log's files: segments, manifest and watermark.
 fn files(disk: &SimDisk) -> Vec<String> {
     disk.files()
         .into_iter()
@@ -90,7 +90,7 @@ fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
             let what = format!("bit flipped in {path} at {offset}");
             match check(&damaged, &expected, mark, &what) {
                 Some(Error::Corrupt { path: named, .. }) => {
-                    // Damage of the first header's version reads as a newer format, by design.
+                    // By design, a damaged version in the first header looks like a newer format.
                     assert!(
                         named.ends_with(&path[4..]),
                         "{what}: the error names {named}"
@@ -98,7 +98,7 @@ fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
                     found += 1;
                 }
                 Some(error) => panic!("{what}: {error}"),
-                // The watermark is a second proof; dead records and marks are not read.
+                // The watermark is redundant, and dead records and marks are not read.
                 None => harmless += 1,
             }
         }
@@ -215,7 +215,7 @@ fn a_later_mark_proves_that_earlier_damage_was_synced() {
         machine.flush().unwrap();
     }
     drop(machine);
-    // The watermark is lost, as a power loss may have it: marks alone are left to prove it.
+    // Erase the watermark, as a power loss can. Only the marks then prove what was synced.
     disk.overwrite("log/WATERMARK", Vec::new());
     disk.overwrite("log/WATERMARK.copy", Vec::new());
     disk.flip("log/00000001.rev", 80, 2);
@@ -290,7 +290,7 @@ fn recovery_after_damage_of_the_unsynced_tail_keeps_the_synced_mark() {
     assert_eq!(machine.opened.mark.applied.index, LogIndex(synced));
 }
 
-/// Goes on until the pass has ended; the bytes read.
+/// Scrubs until the pass ends, and returns the number of bytes read.
 fn scrub(scrubber: &mut Scrubber) -> Result<u64, Error> {
     let mut bytes = 0;
     while let Scrubbed::Read(read) = scrubber.step(100)? {
@@ -309,7 +309,7 @@ fn f10_the_scrub_finds_a_flipped_bit_anywhere_in_a_sealed_segment() {
     assert!(sealed.len() > 1, "{sealed:?}");
     let whole = scrub(&mut machine.log.scrubber()).unwrap();
     let len: usize = sealed.iter().map(|path| disk.bytes(path).len()).sum();
-    // All but header and trailer of each, which are verified as well.
+    // The count excludes each segment's header and trailer, which are also verified.
     assert_eq!(whole, len as u64 - 192 * sealed.len() as u64);
     for path in &sealed {
         for at in 0..disk.bytes(path).len() {
@@ -320,7 +320,7 @@ fn f10_the_scrub_finds_a_flipped_bit_anywhere_in_a_sealed_segment() {
         }
     }
     assert!(machine.log.reader().damage().is_some());
-    // A pass that has begun takes what compaction makes of the segments.
+    // A pass in progress tolerates compaction replacing its segments.
     let mut scrubber = machine.log.scrubber();
     scrubber.step(100).unwrap();
     machine.compact(machine.revision);

@@ -8,7 +8,7 @@ use crate::revision_log::{MetaKind, Options};
 use quorate_base::checksum::crc32c;
 use quorate_base::env::sim::SimDisk;
 
-/// Bytes as lines of sixteen.
+/// Formats a hex dump with 16 bytes per line.
 fn dump(bytes: &[u8]) -> String {
     let line = |(at, line): (usize, &[u8])| {
         let hex: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -30,7 +30,7 @@ fn check(name: &str, bytes: &[u8]) {
     assert_eq!(dump(bytes), golden, "the format of {name} has changed");
 }
 
-/// One record of each kind, in a sealed segment.
+/// Creates a log with one record of each kind, in a sealed segment.
 fn one_of_each(disk: &SimDisk) -> Machine {
     let options = Options {
         segment_bytes: 240,

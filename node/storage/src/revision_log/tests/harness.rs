@@ -35,23 +35,23 @@ pub fn at(index: u64) -> AppliedMark {
     }
 }
 
-/// A version: its value (`None` for a tombstone) and where it stands. [`Location::SHARED`]: the
-/// record is that of an interval.
+/// A version's value (`None` for a tombstone) and location. The location is [`Location::SHARED`] if
+/// a range deletion created the tombstone.
 type Version = (Option<Vec<u8>>, Location);
 
-/// Keys with their versions, opaque rows, and the compacted revision: what the state machine
-/// keeps, without its locations when compared.
+/// The state machine's state: keys with their versions, opaque rows, and the compacted revision.
+/// Comparisons ignore the locations.
 #[derive(Clone, Debug, Default)]
 pub struct Index {
     pub keys: BTreeMap<Vec<u8>, BTreeMap<Revision, Version>>,
     pub rows: BTreeMap<(MetaKind, Vec<u8>), Vec<u8>>,
     pub compacted: u64,
-    /// Deletions of intervals.
+    /// The locations of range deletions, by revision.
     intervals: BTreeMap<Revision, Location>,
 }
 
 impl Index {
-    /// Ends the keys that exist from `start` on and before `end`.
+    /// Deletes the existing keys in `start..end`.
     fn delete(&mut self, start: &[u8], end: &[u8], mod_rev: Revision, location: Location) {
         for (_, versions) in self.keys.range_mut(start.to_vec()..end.to_vec()) {
             let before = versions.range(..mod_rev).next_back();
@@ -62,7 +62,7 @@ impl Index {
         self.intervals.insert(mod_rev, location);
     }
 
-    /// Drops what a compaction makes obsolete, and answers where it stood.
+    /// Drops the versions that a compaction makes obsolete, and returns their locations.
     pub fn compact(&mut self, revision: u64) -> Vec<Location> {
         self.compacted = self.compacted.max(revision);
         let mut dead = Vec::new();
@@ -73,7 +73,7 @@ impl Index {
                 .find(|rev| rev.main <= revision)
                 .copied();
             let Some(newest) = newest else { continue };
-            // What an interval's deletion has ended at just this revision, only it names.
+            // A range deletion at exactly this revision does not list its keys, so keep the puts.
             let is_named = newest.main == revision && versions[&newest].1 == Location::SHARED;
             let named = versions.range(..newest).next_back().map(|(rev, _)| *rev);
             let named = named.filter(|_| is_named);
@@ -96,7 +96,7 @@ impl Index {
         dead
     }
 
-    /// Everything but locations, to compare.
+    /// Returns the state without locations, for comparison.
     pub fn plain(&self) -> Plain {
         let versions = self.keys.iter().flat_map(|(key, versions)| {
             versions
@@ -107,7 +107,7 @@ impl Index {
     }
 }
 
-/// What is compared of an index.
+/// The comparable part of an index: versions, rows and the compacted revision.
 pub type Plain = (
     Vec<(Vec<u8>, Revision, Option<Vec<u8>>)>,
     BTreeMap<(MetaKind, Vec<u8>), Vec<u8>>,
@@ -123,7 +123,7 @@ pub struct Machine {
     pub applied: u64,
 }
 
-/// When and by whom everything is done here.
+/// The packed time and author of every change in these tests.
 const MADE: u64 = 0x0102_0304_0506_0708;
 
 impl Machine {
@@ -141,7 +141,7 @@ impl Machine {
         }
     }
 
-    /// As [`Machine::open_with`], with the errors of reading values apart.
+    /// Like [`Machine::open_with`], but returns the errors from reading values separately.
     pub fn open_damaged(disk: &SimDisk, options: Options) -> Result<(Self, Vec<Error>), Error> {
         let mut index = Index::default();
         let (mut places, mut intervals, mut revision) = (Vec::new(), Vec::new(), 0);
@@ -256,7 +256,7 @@ impl Machine {
         versions.insert(mod_rev, (None, location));
     }
 
-    /// Deletes all keys from one on and before another, at the next revision.
+    /// Deletes all keys in `start..end` at the next revision.
     pub fn delete_range(&mut self, start: &str, end: &str) {
         self.revision += 1;
         let mod_rev = Revision {
@@ -312,7 +312,7 @@ impl Machine {
         Ok(())
     }
 
-    /// One step of a compactor.
+    /// Runs one step of a compactor.
     pub fn compactor_step(&mut self, compactor: &mut Compactor) -> Result<Compacted, Error> {
         let compacted = self.index.compacted;
         let keys = RefCell::new(&mut self.index.keys);

@@ -7,7 +7,7 @@ use quorate_base::env::sim::{Loss, SimDisk};
 use quorate_raft::LogIndex;
 use std::collections::BTreeMap;
 
-/// One thing that happens to a log.
+/// One operation or fault in a generated test case.
 #[derive(Clone, Debug)]
 enum Step {
     Put { key: u8, len: usize },
@@ -44,7 +44,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 struct World {
     disk: SimDisk,
     machine: Machine,
-    /// By index of the mark.
+    /// The state at each mark, by the mark's index.
     states: BTreeMap<u64, Plain>,
 }
 
@@ -102,7 +102,7 @@ impl World {
         self.machine.check_values();
     }
 
-    /// The process ends, and the log is opened again: it is at a mark that was synced, or later.
+    /// Reopens the log after a crash. It must be at the last synced mark or a later one.
     fn restart(&mut self, loss: Loss) {
         let synced = self.machine.log.synced().index.0;
         self.disk.lose_power(loss);

@@ -72,7 +72,7 @@ fn a_snapshot_becomes_the_log_with_its_mark_and_meta() {
     assert_eq!(copy.opened.installed, Some(installed));
     assert_eq!(copy.opened.mark, snapshot.mark());
     assert_eq!(copy.index.plain(), machine.index.plain());
-    // It is a log like any other.
+    // The installed log accepts writes like any other.
     copy.put("after", b"1");
     copy.mark();
     copy.flush().unwrap();
@@ -227,7 +227,7 @@ fn a_transfer_that_was_cut_goes_on_with_a_later_snapshot() {
     let arrived: Vec<u32> = (0..half).collect();
     send(&mut receiver, &first, &arrived);
     drop((receiver, first));
-    // The log goes on, in the segment that was copied into the first snapshot, and in a new one.
+    // The log grows, first in the segment that the first snapshot copied, and then in a new one.
     for round in 0..6u8 {
         machine.put(&format!("later-{round}"), &vec![round; 700_000]);
         machine.mark();
@@ -240,7 +240,7 @@ fn a_transfer_that_was_cut_goes_on_with_a_later_snapshot() {
             missing.len() <= count - half as usize,
             "{missing:?} of {count} are missing, and {half} had arrived"
         );
-        // What is new is fetched, and cut again.
+        // Send all missing chunks but one, so that the transfer is interrupted again.
         send(&mut receiver, &second, &missing[..missing.len() - 1]);
     }
     let last = machine.log.snapshotter().take(|_| Vec::new()).unwrap();
@@ -345,7 +345,7 @@ fn d03_d08_a_crash_at_every_change_of_an_install_leaves_the_old_or_the_new_state
                 }
             }
             drop(machine);
-            // Whatever it is, the install can be done again.
+            // In either state, the installation can be repeated.
             install(&crashed).unwrap();
             assert_eq!(Machine::open(&crashed).unwrap().index.plain(), new);
         }

@@ -26,7 +26,7 @@ fn a_record_of_a_rewritten_segment_is_not_looked_for_in_an_earlier_one() {
     tail.push(&mut vec![1; 64]);
     tail.roll(2, 64);
     assert_eq!(tail.get(1, 320, 64).unwrap(), vec![1; 64]);
-    // Segment 9 was written by compaction; the chunk before it in order begins further back.
+    // Compaction wrote segment 9. The chunk that sorts before it starts at a higher offset.
     assert_eq!(tail.get(9, 64, 64), None);
 }
 
