@@ -25,7 +25,7 @@ pub struct Archive {
     pub url: String,
     /// Set if the user's URL names a kept snapshot of this archive.
     pub kept: Option<String>,
-    /// If set, a download that fails is repeated for minutes. This is told when that starts.
+    /// If set, a failed download is retried for minutes. The function is called at the first retry.
     pub on_retry: Option<fn(&Error)>,
     pub(crate) keys: Keys,
     bucket: Arc<dyn Bucket>,
@@ -76,7 +76,7 @@ impl Archive {
         self.called("put", "write", name, self.bucket.put(name, sealed))
     }
 
-    /// Writes an object whose name is all that matters.
+    /// Writes an empty object, whose name carries all of its information.
     pub(crate) fn put_empty(&self, name: &str, rng: &Mutex<Box<dyn Rng>>) -> Result<(), Error> {
         self.put(name, self.seal(name, &[], rng))
     }

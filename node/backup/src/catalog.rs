@@ -1,4 +1,4 @@
-//! What an archive holds and what can be restored from it, by the names of its objects alone.
+//! The contents of an archive and its restorable points, derived only from object names.
 
 use crate::archive::Archive;
 use crate::error::Error;
@@ -35,7 +35,7 @@ pub struct Timeline {
     pub misnamed: Vec<String>,
     /// The bases that cannot be used, each with the name of a part that it lacks.
     pub broken: Vec<(Base, String)>,
-    /// Where it comes from. Version 0.1.1 does not record that.
+    /// The timeline's origin. Version 0.1.1 does not record one.
     pub origin: Option<Origin>,
     /// The timelines that it has replaced.
     pub claims: Vec<Claim>,
@@ -68,16 +68,16 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Lists only as much of each timeline as the lineage needs, which is usually a page of each
-    /// folder. A leader passes `is_own`, and gets its timelines from their newest complete base on.
-    /// It also gets the end of every other, because it may claim them.
+    /// Lists only as much of each timeline as the lineage needs, usually one page per folder. A
+    /// leader passes `is_own`, and gets its own timelines from their latest complete base on. It
+    /// also gets the end of every other timeline, because it may claim that they have ended.
     pub(crate) fn read_ends(
         archive: &Archive,
         is_own: Option<&dyn Fn(TimelineName) -> bool>,
     ) -> Result<Self, Error> {
         let (mut catalog, mut claimed) = (Self::default(), BTreeMap::new());
         let names = archive.timelines()?;
-        // Claims are on earlier timelines, unless an administrator has made them.
+        // A claim refers to an earlier timeline, unless an administrator created it.
         for name in names.iter().rev().copied() {
             let objects = archive.list(&format!("{name}/lineage"), None, None)?;
             let timeline = Timeline::of(name, &objects);
@@ -193,7 +193,7 @@ fn missing_part(folder: &str, base: &Base, parts: &[&str]) -> Option<String> {
 }
 
 impl Timeline {
-    /// Sorts the objects of a listing. A base counts as complete if its parts are among them.
+    /// Classifies the objects of a listing. A base is complete if all of its parts are listed.
     pub(crate) fn of(name: TimelineName, objects: &[Object]) -> Self {
         let folder = name.to_string();
         let mut timeline = Self {
@@ -250,8 +250,8 @@ impl Timeline {
         Ok(timeline)
     }
 
-    /// Lists the markers, which all count as complete, and the logs that could void a claim. The
-    /// newest timeline is the long one, and its logs matter only if there is a claim on it.
+    /// Lists the base markers, which all count as complete, and the logs that could void a claim.
+    /// The latest timeline has the most logs, and they matter only if there is a claim on it.
     fn list_tail(
         archive: &Archive,
         name: TimelineName,
@@ -362,7 +362,7 @@ pub(crate) fn end(start: Point, route: &[Log]) -> Point {
     }
 }
 
-/// Fails if there is a log after `end`, which means that the one that leads to it is missing.
+/// Fails if there is a log after `end`, because then a log between them is missing.
 pub(crate) fn check_complete(
     archive: &Archive,
     timeline: TimelineName,

@@ -18,7 +18,7 @@ const FORMAT: u16 = 1;
 const HEADER_BYTES: usize = 64;
 const SALT_AT: usize = 32;
 const CHECKSUM_BYTES: usize = 32;
-/// No object or body is larger, and nothing is allocated for one that claims to be.
+/// The maximum size of an object or body. Nothing is allocated for one that claims to be larger.
 pub(crate) const OBJECT_BYTES_MAX: u64 = 1 << 30;
 /// LZ4 cannot compress further than this.
 const RATIO_MAX: u64 = 256;
@@ -93,7 +93,7 @@ fn decrypt<'a>(
     let id = u64_at(header, 16);
     let why = match (id, keys.writing(), keys.find(id)) {
         (0, None, _) => return Ok(body),
-        // Otherwise anyone who can write to the bucket could replace an encrypted archive.
+        // Reject plaintext, or anyone with write access could replace an encrypted archive.
         (0, Some(_), _) => "is not encrypted. To read it anyway, remove --backup-key-file or the field `encryption`".to_owned(),
         (_, None, _) => format!("is encrypted with key {id:016x}. Give the key file with --backup-key-file, or its Secret in the field `encryption`"),
         (_, Some(_), None) => format!(

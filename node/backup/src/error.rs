@@ -12,14 +12,14 @@ pub enum Error {
     /// A call to the bucket failed.
     #[error("cannot {action} {object}: {source}{}", remedy(.source))]
     Bucket {
-        /// What was tried, as a verb.
+        /// The operation that failed, as a verb for the message.
         action: &'static str,
         /// The URL of the object or folder.
         object: String,
         /// The bucket's response.
         source: BucketError,
     },
-    /// An object is not what its name says.
+    /// An object's content is corrupt or does not match its name.
     #[error(
         "{object} is damaged or was renamed: {why}. Copy the original back, or restore an earlier \
          point that `quorate backup list` shows. If the cluster runs, `quorate backup wait \
@@ -45,7 +45,7 @@ pub enum Error {
     /// The archive does not have exactly one state for the requested point.
     #[error("{0}")]
     Target(String),
-    /// The URL could be listed, and nothing is there.
+    /// The listing of the URL succeeded, but is empty.
     #[error("{0} is empty. Check the URL")]
     Empty(String),
     /// The member cannot do this now.

@@ -16,7 +16,7 @@ use quorate_kv::CLOCK_TOLERANCE_MS;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// A cluster that runs writes at least twice in this time.
+/// A running cluster writes to its archive at least twice in this time.
 pub const ALIVE_MS: u64 = 600_000;
 pub(crate) const CHOOSE: &str = "Choose the timeline to restore, with --timeline or the field `timeline`. `quorate backup list` \
      describes them";
@@ -30,7 +30,7 @@ pub enum Kind {
     Created,
     /// The cluster has all data of the parent, but cannot append to it.
     Continued,
-    /// Likewise, because the parent's times are ahead of a corrected clock.
+    /// Like `Continued`, where the cause is that the parent's times are ahead of a corrected clock.
     Retimed,
     /// The cluster was restored from the parent.
     Restored,
@@ -53,7 +53,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Where a timeline comes from.
+/// The origin of a timeline: why, when and from which parent it was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// Why it was started.
@@ -97,7 +97,7 @@ impl Origin {
     }
 }
 
-/// The statement of one timeline that another has ended.
+/// One timeline's statement that another timeline has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The timeline that has ended.
@@ -106,7 +106,7 @@ pub struct Claim {
     pub rank: u64,
     /// The other timeline has no log after this index.
     pub index: u64,
-    /// It has no log after this time.
+    /// The other timeline has no log after this time, in milliseconds since 1970.
     pub unix_ms: u64,
 }
 
@@ -140,8 +140,9 @@ impl Timeline {
         ranks.max().or(self.seems_to_follow(other).then_some(0))
     }
 
-    /// Version 0.1.1 records no origin. Its timeline follows one that had ended when it started,
-    /// unless its revision is lower, as in a cluster that was created again.
+    /// Infers whether this timeline follows `other`, because version 0.1.1 records no origin. It
+    /// does if `other` had ended when it started, unless its revision is lower, as in a recreated
+    /// cluster.
     fn seems_to_follow(&self, other: &Self) -> bool {
         let first = self.bases.first().map(|it| it.at);
         let first = first.or(self.logs.first().map(|it| it.to));
@@ -279,10 +280,11 @@ impl Catalog {
         }
     }
 
-    /// Returns the claims that the cluster which writes `own`, and is at `now`, has yet to make.
+    /// Returns the claims that are due from the cluster that writes `own` and has reached `now`.
     ///
-    /// It claims each earlier relative once, when it has reached that timeline's revision. It also
-    /// repeats the claims of others, because those expire with their timelines.
+    /// It claims each earlier timeline with the same root once, when it has reached that timeline's
+    /// revision. It also repeats other timelines' claims, because those expire with their
+    /// timelines.
     pub(crate) fn due_claims(
         &self,
         own: TimelineName,
@@ -310,7 +312,7 @@ impl Catalog {
         self.timelines.iter().filter(is_due).map(claim).collect()
     }
 
-    /// If a wrong clock has dated the end of a timeline, returns the last point before that.
+    /// If a timeline ends with timestamps from a wrong clock, returns the last point before them.
     pub fn last_dated(&self, timeline: &Timeline, now_ms: u64) -> Option<Point> {
         let origins = self.timelines.iter().filter_map(|it| it.origin);
         let corrections =
@@ -320,7 +322,7 @@ impl Catalog {
         let (start, ends) = (timeline.bases.first(), timeline.logs.iter().map(|it| it.to));
         let first = start.map(|it| it.at).or(ends.clone().next());
         let mut steps = first.into_iter().chain(ends.clone()).zip(ends);
-        // A large correction needs a jump as proof, since the later clock can be the wrong one.
+        // Trust a large correction only if the times jump, since the later clock may be wrong.
         let is_small = corrected_ms.is_some_and(|it| timeline.extent().1 <= it + ALIVE_MS);
         let wrong = steps.find(|(before, after)| {
             let is_jump = after.unix_ms.saturating_sub(before.unix_ms) > ALIVE_MS;

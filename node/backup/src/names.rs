@@ -159,7 +159,7 @@ impl Log {
         (log.name(folder) == name && log.from.index <= log.to.position.index).then_some(log)
     }
 
-    /// The order in which logs can follow each other.
+    /// Returns a sort key that orders logs as they can follow each other.
     pub(crate) fn order(&self) -> (u64, bool, u64) {
         let only_moves_time = self.from == self.to.position;
         (self.to.position.index, only_moves_time, self.to.unix_ms)
@@ -201,7 +201,8 @@ impl Base {
         format!("{folder}/parts/{:016x}/{number:06}", self.id)
     }
 
-    /// The name of an empty object, by which a listing shows that the last part is missing.
+    /// Returns the name of an empty object that holds the part count, so that a listing reveals a
+    /// missing last part.
     pub(crate) fn count(&self, folder: &str, parts: u32) -> String {
         format!("{folder}/parts/{:016x}/count-{parts}", self.id)
     }

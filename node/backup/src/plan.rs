@@ -214,8 +214,8 @@ pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
     let mut logs = catalog::route_after(base.at, &timeline.logs);
     let first = logs.iter().position(|log| target.is_reached_at(log.to));
     let count = match (target, first) {
-        // Logs share a time if the clock was ahead. The records' own times decide among them. And
-        // a base's time is later than its snapshot, so writes from before that time can follow it.
+        // Logs share a time if the clock was ahead, and then the records' own times decide. A
+        // base's time is later than its snapshot, so writes from before that time can follow it.
         (Target::Time(_), Some(first)) => {
             let is_as_old = |it: &&Log| it.to.unix_ms == logs[first].to.unix_ms;
             first + logs[first..].iter().take_while(is_as_old).count()

@@ -17,7 +17,7 @@ const ABANDONED_MS: u64 = 24 * 3_600_000;
 /// Called with the number of objects that were deleted and their total. An error stops the work.
 pub type Progress<'a> = &'a mut dyn FnMut(usize, usize) -> Result<(), Error>;
 
-/// Applies the retention to `current`, which has just got `base`, and to the timelines that it
+/// Applies the retention to `current`, whose latest base is `base`, and to the timelines that it
 /// provably continues. Returns the number of deleted objects.
 pub(crate) fn expire(
     archive: &Archive,
@@ -63,8 +63,8 @@ pub(crate) fn expire(
     Ok(deleted)
 }
 
-/// Returns the timelines that `current` continues and itself, each with the time at which the next
-/// one started. The oldest is first. One that another cluster may still write is not among them.
+/// Returns `current` and the timelines that it continues, oldest first, each with the start time of
+/// the next one. Excludes a timeline that another cluster may still write.
 fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(TimelineName, u64)> {
     let (mut history, mut child) = (vec![(current, u64::MAX)], catalog.get(current));
     while let Some((name, origin)) = child.and_then(|it| Some((it.name, it.origin?))) {
@@ -80,7 +80,7 @@ fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(Ti
     history
 }
 
-/// Returns the markers before the anchor, and the parts that no remaining base needs.
+/// Returns the markers of bases older than `anchor`, and the parts that no remaining base needs.
 fn expired_bases(
     folder: &str,
     anchor: Option<&Base>,

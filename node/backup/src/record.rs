@@ -1,7 +1,7 @@
-//! What the backup keeps in the cluster's replicated state, as `NAME=VALUE` words.
+//! The backup's record in the cluster's replicated state, as space-separated `NAME=VALUE` pairs.
 //!
-//! The timeline's random name is the cluster's identity. A cluster that is created again with the
-//! same flags lacks it, and so cannot be mistaken for the old one. Unknown words are skipped.
+//! The timeline's random name identifies the cluster. A cluster that is recreated with the same
+//! flags lacks it, and so cannot be mistaken for the old one. Unknown pairs are skipped.
 
 use crate::lineage::Origin;
 use crate::names::TimelineName;
@@ -13,14 +13,14 @@ pub(crate) struct Record {
     pub timeline: Option<TimelineName>,
     /// The origin of that timeline, so that any leader can write it to the archive.
     pub origin: Option<Origin>,
-    /// The revision of that timeline which was restored. The cluster has no timeline yet then.
+    /// The revision restored from that timeline. Set until the cluster starts its own timeline.
     pub restored: Option<u64>,
     /// While uploads fail: the time up to which every change is archived.
     pub behind_ms: Option<u64>,
 }
 
 impl Record {
-    /// A restore appends its words to those of the old cluster, so later words override.
+    /// Parses a record. A restore appends its pairs to the old cluster's, so later pairs override.
     pub fn parse(text: &str) -> Self {
         let mut record = Self::default();
         for (name, value) in text.split(' ').filter_map(|it| it.split_once('=')) {

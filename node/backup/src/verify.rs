@@ -13,18 +13,18 @@ use quorate_kv::{HashKv, Revision};
 pub struct Verified {
     /// The end of the timeline.
     pub restored: Restored,
-    /// The number of keys there.
+    /// The number of keys at the end of the timeline.
     pub keys: u64,
-    /// What `HashKV` returns there.
+    /// The `HashKV` result at the end of the timeline.
     pub hash: u32,
     /// The number of bases that were read.
     pub bases: usize,
 }
 
-/// Checks by name that a timeline has no holes, and restores and opens its end.
+/// Checks from object names that a timeline has no gaps, and then restores and opens its end.
 ///
-/// Without `timeline`, it is the one that a restore would choose. With `is_deep`, every base and
-/// log is read, and each base must equal the one before it plus the logs between them.
+/// Without `timeline`, checks the one that a restore would choose. With `is_deep`, reads every base
+/// and log, and each base must equal the previous one plus the logs between them.
 pub fn verify(
     archive: &Archive,
     timeline: Option<&str>,

@@ -12,12 +12,12 @@ use tokio::sync::oneshot;
 /// Limits on the downloads in progress. One is always allowed.
 const OBJECTS_MAX: usize = 16;
 const BYTES_MAX: u64 = 32 << 20;
-/// A failed download is repeated this often. The pause grows by a tick each time, to 8 seconds, so
-/// the pauses add up to more than five minutes.
+/// The number of retries for a failed download. The pause grows by one `TICK` each time, up to 8
+/// seconds, so the pauses add up to more than five minutes.
 const RETRIES: u32 = 80;
 const TICK: Duration = Duration::from_millis(100);
 
-/// Repeats a download that has failed for a reason that may pass. `check` can end the waiting.
+/// Retries a download that failed with a possibly transient error. `check` can cancel the wait.
 pub(super) fn patiently<T>(
     archive: &Archive,
     mut result: Result<T, Error>,

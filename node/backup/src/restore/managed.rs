@@ -23,7 +23,7 @@ const DOWNLOAD_FILE: &str = "restore.download";
 /// Converts the snapshot file at a path of the destination's disk into a revision log.
 pub type ImportFile = fn(&str, &Destination) -> Result<(), String>;
 
-/// What the operator wants restored.
+/// A restore request from the operator.
 #[derive(Clone)]
 pub struct Request {
     /// Identifies the content of the request.
@@ -42,7 +42,7 @@ pub struct Request {
     pub is_forced: bool,
 }
 
-/// How far a request has come.
+/// The stage that a restore request has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The node lists or downloads the archive.
@@ -62,7 +62,7 @@ pub enum Stage {
 pub struct Progress {
     /// The token of the request.
     pub token: String,
-    /// How far it has come.
+    /// The stage that the request has reached.
     pub stage: Stage,
     /// The last error, or a warning about the restored data.
     pub message: Option<String>,
@@ -89,7 +89,7 @@ pub struct Restorer {
     import: ImportFile,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-    /// Never held during I/O, because `Identity` reads the progress.
+    /// This lock is never held during I/O, because the `Identity` RPC reads the progress.
     state: Mutex<State>,
     changed: Condvar,
     /// Held while a caller deletes files. It is acquired before `state`.

@@ -37,7 +37,7 @@ pub const BUMP_DEFAULT: u64 = quorate_kv::RESTORE_MARGIN;
 const FLUSH_BYTES: u64 = 8 << 20;
 /// A snapshot file is downloaded in pieces of this size.
 const FILE_PIECE_BYTES: u64 = 8 << 20;
-/// Retention can delete an object after the listing, so a restore is planned up to this often.
+/// The maximum number of plans per restore. Retention can delete an object after the listing.
 const PLANS_MAX: usize = 3;
 
 /// Called with the bytes done so far and their total. An error interrupts the restore.
@@ -46,7 +46,7 @@ pub type Observer<'a> = &'a mut dyn FnMut(u64, u64) -> Result<(), Error>;
 /// A directory for a revision log.
 #[derive(Clone)]
 pub struct Destination {
-    /// The file tree.
+    /// The file system that holds the directory.
     pub disk: Arc<dyn Disk>,
     /// The directory, which a restore replaces.
     pub dir: &'static str,
@@ -55,7 +55,7 @@ pub struct Destination {
 }
 
 impl Destination {
-    /// `identity` must be random, because it distinguishes these segments from all others.
+    /// Creates a destination. `identity` must be random, to make the segment nonces unique.
     pub fn new(disk: Arc<dyn Disk>, dir: &'static str, identity: u64) -> Self {
         let options = Options {
             background: false,
@@ -80,7 +80,7 @@ impl Destination {
     }
 }
 
-/// What a restore has produced.
+/// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
     /// The timeline, or `None` for a snapshot.
@@ -89,13 +89,14 @@ pub struct Restored {
     pub point: Point,
     /// The highest revision in the whole archive, which clients may have seen.
     pub highest_revision: u64,
-    /// Set if a damaged base was passed over.
+    /// A warning that is set if a damaged base was skipped.
     pub warning: Option<String>,
 }
 
 impl Restored {
-    /// Returns how a new cluster takes the data over. Its revision ends up `margin` above any in
-    /// the archive, so a second restore never goes back behind the cluster of the first.
+    /// Returns how a new cluster takes over the data. Its revision ends up `margin` above any in
+    /// the archive, so a second restore never starts below the revisions of the first one's
+    /// cluster.
     pub fn handover(&self, margin: u64) -> Handover {
         let bump = match margin {
             0 => 0,
@@ -292,7 +293,7 @@ impl Copy {
         })
     }
 
-    /// Appends a route up to the target, and makes it durable.
+    /// Appends the records of `logs` up to the target, and makes them durable.
     fn append(
         &mut self,
         archive: &Archive,

@@ -20,7 +20,7 @@ pub(crate) struct Slice {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Unusable {
     Damaged(&'static str),
-    /// The log does not tell which of its records precede the target time.
+    /// The log's timestamps do not determine which of its records precede the target time.
     Undated(&'static str),
 }
 
@@ -130,7 +130,7 @@ fn until_time(
         .iter()
         .rposition(Option::is_some)
         .map_or(0, |at| at + 1);
-    // From feature level 4 on, such rows are followed by a row with their time.
+    // From feature level 4 on, auth and keyspace rows are followed by a row with their time.
     let are_dated = later.is_some_and(|at| changed_at_ms(&records[at]).is_none());
     let grants_access = |it: &Record<'_>| {
         matches!(

@@ -151,7 +151,7 @@ impl Standby {
         Ok(copy.restored)
     }
 
-    /// Removes the copies other than the finished one. A failed promotion can still resume that.
+    /// Removes all copies except the finished one, which a failed promotion can still resume.
     pub fn tidy(to: &Destination) -> Result<(), Error> {
         remove_tree(&*to.disk, NEXT_DIR)?;
         Ok(remove_tree(&*to.disk, LAST_DIR)?)
@@ -181,7 +181,7 @@ impl Standby {
         let next = catalog.successor(source.timeline);
         let chosen = self.chosen(catalog).map(|it| catalog.successor(it.name));
         let mut rivals = catalog.current();
-        // The user has chosen among the known timelines, but not among those that fork off later.
+        // The user's choice covers the timelines known then, but not those that fork off later.
         let is_forked = catalog.get(next).is_some_and(|it| catalog.is_replaced(it));
         let line = catalog.continuations(next);
         rivals.retain(|it| {
@@ -201,7 +201,7 @@ impl Standby {
         Ok((next, Err(Error::Target(why))))
     }
 
-    /// A promotion without the bucket must also end above every revision that was seen there.
+    /// Records the archive's highest revision, which even a forced promotion must exceed.
     fn note_revision(&mut self, highest: u64) -> Result<(), Error> {
         let Some(copy) = &mut self.copy else {
             return Ok(());
@@ -233,7 +233,7 @@ impl Standby {
         let mut meter = Meter::new(route.iter().map(|log| log.bytes).sum(), observer);
         let folder = timeline.to_string();
         let appended = copy.append(archive, &folder, &route, Target::End, &mut meter);
-        // The logs before a failed download count too, so they must be durable.
+        // Logs appended before a failed download remain valid, so make them durable.
         let appended = copy.log.flush_all().map_err(Error::from).and(appended);
         let end = copy.restored.point;
         if let Err(Error::Storage(_)) = appended {
@@ -248,7 +248,7 @@ impl Standby {
         catalog::check_complete(archive, timeline, end, &logs)
     }
 
-    /// Builds the first copy, or one of the timeline that the user has chosen since.
+    /// Builds the first copy, or a new copy after the user has chosen another timeline.
     fn start_over(&mut self, archive: &Archive, observer: Observer<'_>) -> Result<(), Error> {
         let wanted = Selector {
             timeline: self.choice.clone(),

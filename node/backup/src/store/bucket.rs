@@ -207,8 +207,8 @@ pub(super) fn classify(error: &object_store::Error) -> BucketError {
     }
 }
 
-/// Keeps the server's words. The rest has timings, which change with every attempt, and the
-/// request's URL, which can contain a token.
+/// Extracts the server's message from an error. The rest has timings, which change with every
+/// attempt, and the request's URL, which can contain a token.
 pub(super) fn summary(text: &str) -> String {
     let text = text
         .rsplit_once(" - HTTP error: ")

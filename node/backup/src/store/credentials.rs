@@ -18,7 +18,7 @@ pub(super) const AZURE_KEY: &str = "AZURE_STORAGE_ACCOUNT_KEY";
 pub(super) const AZURE_SAS: &str = "AZURE_STORAGE_SAS_KEY";
 pub(super) const AZURE_ENDPOINT: &str = "AZURE_STORAGE_ENDPOINT";
 pub(super) const AZURE_SUFFIX: &str = "AZURE_STORAGE_ENDPOINT_SUFFIX";
-/// The key of a Secret, as Velero has it, whose value is a whole file.
+/// The Secret key under which Velero stores an entire credentials file.
 const WHOLE_FILE: &str = "cloud";
 
 /// Each name, and what other tools call it. Case and punctuation do not matter.
@@ -67,7 +67,7 @@ const NAMES: [(&str, &[&str]); 15] = [
 ];
 const CONNECTION_STRING: [&str; 2] = ["AZURE_STORAGE_CONNECTION_STRING", "connectionString"];
 
-/// The values by our names, and the names that look like settings but are not supported.
+/// The values by canonical name, and the names that look like settings but are not supported.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Entries {
     pub values: BTreeMap<&'static str, String>,
@@ -103,14 +103,14 @@ impl Entries {
         } else if CONNECTION_STRING.iter().any(|it| is_spelled(name, it)) {
             let mut pairs = value.split(';').filter_map(|it| it.split_once('='));
             pairs.try_for_each(|(name, value)| self.add(name, value))?;
-            // With a signature, only the endpoint names the account.
+            // With a shared access signature, only the endpoint names the account.
             let endpoint = self.values.get(AZURE_ENDPOINT).cloned().unwrap_or_default();
             let account = endpoint.split(['/', '.']).nth(2).unwrap_or_default();
             return self.add("AccountName", account);
         }
         match canonical(name) {
             _ if value.is_empty() => {}
-            // s3cmd has a switch here.
+            // In s3cmd's configuration, this setting is a boolean.
             Some(AWS_SSE) if value.eq_ignore_ascii_case("false") => {}
             Some(AWS_SSE) if value.eq_ignore_ascii_case("true") => return self.add(name, "AES256"),
             Some(AWS_KEY_ID)
@@ -133,7 +133,7 @@ impl Entries {
         Ok(())
     }
 
-    /// Adds a file: JSON, the CSV of the AWS console, or lines as shells, INI files and YAML have.
+    /// Adds a file: JSON, a CSV from the AWS console, or assignments in shell, INI or YAML syntax.
     pub fn add_file(&mut self, file: &str) -> Result<(), String> {
         if file.trim_start().starts_with('{') {
             let json = serde_json::from_str(file).map_err(|_| "is not valid JSON".to_owned())?;

@@ -101,7 +101,7 @@ impl HttpService for Http {
     }
 }
 
-/// Amazon S3 names the right region only in a header of its redirect.
+/// Returns an error message for a redirect. Amazon S3 names the right region only in a header.
 pub(super) fn wrong_region<T>(response: &http::Response<T>) -> Option<String> {
     let region = response.headers().get("x-amz-bucket-region")?;
     let region = region.to_str().ok()?;
@@ -109,7 +109,7 @@ pub(super) fn wrong_region<T>(response: &http::Response<T>) -> Option<String> {
         .then(|| format!("the bucket is in the region {region}. Set that as the region"))
 }
 
-/// The outer errors say only which layer failed.
+/// Returns the message of the innermost error. The outer ones only name the layer that failed.
 fn innermost(error: &(dyn Error + 'static)) -> String {
     let wrapped = error
         .downcast_ref::<io::Error>()

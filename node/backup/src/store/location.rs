@@ -95,7 +95,7 @@ impl Location {
 
     /// Checks a URL and its access settings. It reads no files.
     pub fn new(url: &str, access: Access) -> Result<Self, String> {
-        // A URL with a password or a token must not be repeated.
+        // Do not quote the URL in this error, because it may contain a password or a token.
         if url.contains('?') || url.split('/').nth(2).is_some_and(|it| it.contains('@')) {
             return Err(format!(
                 "the URL must not have a user, a password or a query. {SCHEMES}"

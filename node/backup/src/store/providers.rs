@@ -42,7 +42,8 @@ pub(super) fn build(
     ))
 }
 
-/// The parent must exist. Otherwise a volume that is not mounted would look like an empty archive.
+/// Returns the store for a directory archive. Its parent must exist, or an unmounted volume would
+/// look like an empty archive.
 pub(super) fn directory(location: &Location) -> Result<(Arc<dyn ObjectStore>, Path), String> {
     let (parent, name) = location
         .path
@@ -58,7 +59,7 @@ pub(super) fn directory(location: &Location) -> Result<(Arc<dyn ObjectStore>, Pa
     ))
 }
 
-/// The uploader and a restore retry for longer, and they report the failure while they do.
+/// Returns a short retry policy. Uploads and restores retry for longer, and report the failure.
 fn retry() -> RetryConfig {
     RetryConfig {
         max_retries: 3,
@@ -106,7 +107,7 @@ fn s3(location: &Location, secrets: &Secrets) -> Result<AmazonS3Builder, String>
             .collect(),
     };
     values.retain(|name, _| name.starts_with("AWS_"));
-    // The default of s3cmd names no region, so the library's own address is better.
+    // Ignore s3cmd's default endpoint, which has no region. The library derives a better one.
     let endpoint = values
         .remove(names::AWS_ENDPOINT)
         .filter(|it| it != "s3.amazonaws.com");

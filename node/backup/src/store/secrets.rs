@@ -13,7 +13,7 @@ use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What a client of the bucket is built from. It is rebuilt when this changes.
+/// The secrets from which a bucket client is built. The client is rebuilt when they change.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Secrets {
     /// The credentials, or `None` for those of the environment.
@@ -102,7 +102,8 @@ fn read_credentials(path: &Path) -> Result<Entries, String> {
     Ok(entries)
 }
 
-/// A builder that lacks a credential would fall back to the cloud's metadata service.
+/// Checks that the credentials are complete and well-formed. A builder that lacks one would fall
+/// back to the cloud's metadata service.
 fn check(provider: Provider, entries: &BTreeMap<&'static str, String>) -> Result<(), String> {
     let needed: &[&[&str]] = match provider {
         Provider::S3 => &[&[AWS_KEY_ID], &[AWS_SECRET]],

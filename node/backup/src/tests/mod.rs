@@ -19,7 +19,7 @@ fn keys(numbers: &[u8]) -> Keys {
     Keys::parse(lines.collect::<String>().as_bytes()).unwrap()
 }
 
-/// The state at an index, whose revision is the index too, and whose time is that many seconds.
+/// Returns a point whose index, revision and time in seconds all equal `index`.
 fn point(index: u64) -> Point {
     Point {
         position: Position {
@@ -267,7 +267,7 @@ fn retention_deletes_only_own_objects_that_are_old_by_both_clocks() {
         (at(5, 50).name(&own), 50, true),
         (base(5).part(&own, 0), 50, true),
         (log(3, 6).name(&own), 51, true),
-        // This base lacks its parts, the next is old only by the bucket, and the next by its name.
+        // This base has no parts. The next is old only by bucket time, the third only by name.
         (at(6, 60).name(&own), 60, true),
         (at(7, 95).name(&own), 70, true),
         (base(7).part(&own, 0), 70, true),

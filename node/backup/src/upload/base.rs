@@ -16,8 +16,8 @@ use std::time::Duration;
 
 const PUT_ATTEMPTS: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often a base checks whether the logs have reached it. The pause doubles, up to a minute in
-/// total.
+/// The number of checks for whether the logs have reached a new base. The pause doubles each time,
+/// to about a minute in total.
 const LOG_WAITS: u32 = 10;
 const LOG_PAUSE: Duration = Duration::from_millis(60);
 
@@ -32,8 +32,8 @@ pub(super) fn upload_base(
 ) -> Result<Base, Error> {
     let folder = timeline.to_string();
     let (base, parts) = upload_parts(shared, archive, &folder, &|_, _| {})?;
-    // A base that is ahead of the logs would look like the far side of a gap. The logs must also
-    // reach its time, or the listing would offer a time whose last writes are not archived.
+    // A base that is ahead of the logs would look as if it followed a gap. The logs must also reach
+    // its time, or the listing would offer a time whose last writes are not archived.
     for waits in 0..LOG_WAITS {
         shared.signal(|signals| signals.is_hurried = true);
         sleep(LOG_PAUSE * (1 << waits));
@@ -73,8 +73,8 @@ pub(super) fn upload_kept(
     Ok(base)
 }
 
-/// Applies the retention, if there is one, and extends it by the skew of the clock. If the time is
-/// not settled, that waits for a later base.
+/// Applies the retention, if there is one, extended by the clock skew. If the cluster's time is not
+/// settled, expiry is left to a later base.
 pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName, base: &Base) {
     let time = shared.handle.time();
     let Some(retention_ms) = shared.settings.retention_ms.filter(|_| time.is_settled) else {
@@ -157,7 +157,7 @@ fn take(shared: &Shared, archive: &Archive) -> Result<(SnapshotFile, Base), Erro
     Ok((file, base))
 }
 
-/// The marker has the number of parts, and the version that wrote it for people who inspect it.
+/// Writes a base's marker. It holds the part count and, for diagnosis, the Quorate version.
 fn put_marker(
     shared: &Shared,
     archive: &Archive,
@@ -180,7 +180,7 @@ fn put(shared: &Shared, archive: &Archive, name: &str, sealed: &bytes::Bytes) ->
     loop {
         shared.check_running()?;
         match archive.put(name, sealed.clone()) {
-            // A write-once bucket rejects the repetition of a request whose response was lost.
+            // A write-once bucket rejects the retry of a request whose response was lost.
             Err(_) if attempts > 1 && archive.has(name) => return Ok(()),
             Err(_) if attempts < PUT_ATTEMPTS => attempts += 1,
             result => return result,

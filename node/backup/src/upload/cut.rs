@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 
 /// The records that follow the archive's end.
 pub(super) struct Cut {
-    /// Its time is the latest that the records themselves prove.
+    /// The new log. Its end time is the latest one that the records' timestamps prove is covered.
     pub log: Log,
     pub records: Vec<u8>,
     /// Where the next log starts.
@@ -22,9 +22,9 @@ pub(super) struct Cut {
     pub is_full: bool,
 }
 
-/// Reads the durable records after `end`, and stops at the first mark after `bytes_max`. `place`
-/// is a hint from the previous cut. Timestamps that are ahead of `now_ms` prove no time. Returns
-/// `None` if this member does not have those records.
+/// Reads the durable records after `end`, and stops at the first mark after `bytes_max`. `place` is
+/// a hint from the previous cut. Timestamps too far ahead of `now_ms` are ignored. Returns `None`
+/// if this member does not have those records.
 pub(super) fn cut(
     log: &LogReader,
     end: Point,
@@ -99,7 +99,7 @@ fn read(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Relation {
     Contains,
-    /// The member has rewritten the segment that would tell.
+    /// The relation is unknown, because the member has rewritten the relevant segment.
     Unknown,
     Differs,
 }

@@ -27,7 +27,7 @@ pub(super) struct Survey<'a> {
 
 impl Uploader {
     /// Continues the cluster's timeline or starts a new one. Returns whether the listing is still
-    /// complete, which it is not if this has added to the lineage.
+    /// complete, which is false if this call wrote lineage objects.
     pub(super) fn join(&mut self, survey: &Survey<'_>) -> Result<bool, Error> {
         let Survey {
             archive,
@@ -240,7 +240,7 @@ impl Uploader {
     }
 }
 
-/// Describes the timelines that keep a restore from choosing `own` automatically.
+/// Describes the timelines that prevent a restore from choosing `own` automatically.
 pub(super) fn conflict(catalog: &Catalog, own: TimelineName) -> Option<String> {
     let mut others = catalog.current();
     others.retain(|it| it.name != own);

@@ -57,7 +57,7 @@ pub struct Tuning {
     pub base_age_ms: u64,
     /// A base is due after this many logs.
     pub base_logs: u64,
-    /// A base that only saves time in a restore comes at least this long after the last one.
+    /// The minimum time between the last base and one that would only speed up a restore.
     pub base_pause_ms: u64,
 }
 
@@ -75,7 +75,7 @@ impl Default for Tuning {
     }
 }
 
-/// Everything that an [`Archiver`] works with.
+/// The settings and dependencies of an [`Archiver`].
 pub struct Setup {
     /// The URL, the interval and the retention. `opener` applies the other settings.
     pub settings: Backup,
@@ -128,7 +128,7 @@ struct Shared {
 /// The progress of a kept snapshot.
 #[derive(Clone, Debug)]
 pub enum Keeping {
-    /// This many bytes of that many are uploaded.
+    /// The upload is running. The fields are the bytes uploaded and the total bytes.
     Running(u64, u64),
     /// It is complete.
     Done(Base),
@@ -315,7 +315,7 @@ impl Shared {
         self.clock.monotonic_ns() / 1_000_000
     }
 
-    /// Returns the time for a new object. A follower's must not be ahead of the leader's.
+    /// Returns the timestamp for a new object. A follower's must not be ahead of the leader's.
     fn unix_ms(&self) -> u64 {
         let time = self.handle.time();
         match self.handle.status().role {
@@ -328,7 +328,7 @@ impl Shared {
         Ok((self.opener)()?.counted(&self.metrics))
     }
 
-    /// Returns the state as this member's own uploads show it.
+    /// Returns a report based on this member's own uploads.
     fn own_report(&self) -> Report {
         let reader = self.handle.reader();
         let digest = reader.map(|it| it.log().snapshotter().newest_mark().digest);
@@ -390,7 +390,7 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// Waits for a signal or for `pause`, and takes the signals.
+    /// Waits for a signal or for `pause`. Returns the signals, and clears the one-time requests.
     fn signals(&self, pause: Duration) -> Signals {
         let mut signals = self.signals.lock();
         if !(signals.is_hurried || signals.is_awaited || signals.is_closing || signals.is_dropped) {

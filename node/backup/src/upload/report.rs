@@ -41,11 +41,11 @@ pub struct Report {
     pub health: Health,
     /// What is wrong, unless the health is [`Health::Ok`].
     pub problem: Option<String>,
-    /// Whether the problem is a failed request, after which the leader makes no check on demand.
+    /// Whether the problem is a failed request. If so, the leader does no checks on demand.
     pub is_failing: bool,
     /// The leader's URL, and whether it has encryption keys.
     pub(super) settings: (String, bool),
-    /// How long ago the leader has checked the archive.
+    /// The time since the leader last checked the archive, in milliseconds.
     pub checked_ms: Option<u64>,
     /// The cluster's timeline and its end.
     pub end: Option<(TimelineName, Point)>,
@@ -104,8 +104,7 @@ impl Report {
         }
     }
 
-    /// Returns the leader's report as a follower with `settings` gives it, `age_ms` after it
-    /// arrived.
+    /// Adapts the leader's report for a follower with `settings`, `age_ms` after it arrived.
     pub(super) fn relayed(mut self, age_ms: u64, settings: &(String, bool)) -> Self {
         if self.settings != *settings {
             let [theirs, ours] = [&self.settings, settings].map(|(url, is_encrypted)| {
@@ -136,7 +135,7 @@ impl Report {
         self
     }
 
-    /// Returns whether the health is a failure, or rests on a check that is at most this old.
+    /// Returns whether the report shows a failure, or is based on a check at most `age_ms` old.
     pub fn is_recent(&self, age_ms: u64) -> bool {
         let is_checked = self.checked_ms.is_some_and(|it| it <= age_ms);
         is_checked || self.is_failing || self.health == Health::Lagging
@@ -183,7 +182,7 @@ pub(super) struct State {
     pub listed: Option<Frontier>,
     /// The monotonic time of the leader's last complete check of the archive.
     pub checked_ms: Option<u64>,
-    /// What that check has found of other clusters.
+    /// A description of the competing timelines that the last check found.
     pub conflict: Option<String>,
     /// The monotonic time up to which every change is archived.
     pub caught_up_ms: u64,
@@ -195,7 +194,8 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Forgets what only a leader knows. Changes have been waiting since `caught_up_ms`.
+    /// Resets the state when the member gains or loses leadership. Changes have been waiting for
+    /// upload since `caught_up_ms`.
     pub fn change_role(&mut self, uploads: bool, caught_up_ms: u64) {
         *self = Self {
             uploads,
@@ -219,8 +219,9 @@ impl State {
         failures.find(|it| it.is_confirmed())
     }
 
-    /// `digest` is that of the member's newest state. The times are the monotonic one, the
-    /// interval, and the lag that the replicated state shows.
+    /// Builds the report. `digest` is that of the member's latest state. `times` holds the
+    /// monotonic time, the upload interval and the lag recorded in the replicated state, in
+    /// milliseconds.
     pub fn report(&self, digest: Option<u64>, times: (u64, u64, u64)) -> Report {
         let ((now_ms, interval_ms, recorded_lag_ms), frontier) = (times, self.frontier);
         let is_behind = frontier.is_none_or(|it| Some(it.end.position.digest) != digest);

@@ -52,7 +52,7 @@ pub(super) struct Uploader {
     pub place: Option<Place>,
     /// The ends of branches that have been compared with this member's history.
     pub proven: BTreeSet<Position>,
-    /// An index, and a time by which nothing later had been acknowledged.
+    /// An index and a time, such that no entry after the index had been acknowledged by that time.
     pub covered: Option<(u64, u64)>,
     base: Option<oneshot::Receiver<Result<Base, Error>>>,
     /// Monotonic times of the next round, listing and base, and of the next optional base.
@@ -160,7 +160,7 @@ impl Uploader {
     }
 
     fn note_failure(&mut self, error: &Error) {
-        // The request may have taken effect, and a write-once bucket would reject a repetition.
+        // List again: the request may have succeeded, and a write-once bucket would reject a retry.
         self.survey_ms = 0;
         let mut state = self.shared.state.lock();
         let problem = Problem::after(state.log_problem.as_ref(), error);
@@ -172,7 +172,7 @@ impl Uploader {
         let lag_ms = self.shared.own_report().lag_ms;
         if lag_ms > 0 && self.shared.record().behind_ms.is_none() {
             let since_ms = self.shared.handle.time().unix_ms.saturating_sub(lag_ms);
-            // The next failure tries again.
+            // If this fails, it is retried after the next failed upload.
             drop(self.shared.change_record(&self.shared.record(), |it| {
                 it.behind_ms = it.behind_ms.or(Some(since_ms))
             }));
@@ -215,7 +215,7 @@ impl Uploader {
         ))
     }
 
-    /// Learns how far the leader has come, so that this member holds no more than necessary.
+    /// Finds the archive's end, so that this follower holds no more segments than necessary.
     fn follow(&mut self) -> Result<(), Error> {
         let Some((writer, log)) = &self.source else {
             return Ok(());
@@ -301,7 +301,7 @@ impl Uploader {
             BARRIER_TIMEOUT,
         );
         let index = self.shared.await_durable(log)?;
-        // A snapshot from another leader replaces the log, and the old one stays behind.
+        // A snapshot from another leader may have replaced the log, which makes `log` stale.
         let current = self.shared.handle.reader().map(|reader| reader.log());
         let has_passed = passed == Some(Ok(())) && current.is_some_and(|it| it.is_same(log));
         if has_passed {
@@ -324,7 +324,7 @@ impl Uploader {
             self.shared.check_running()?;
             let (end, now_ms) = (frontier.end, self.shared.unix_ms());
             let cut = cut(log, end, self.place, (tuning.log_bytes, now_ms))?;
-            // Records from after the start of the next timeline would make this one look alive.
+            // Records from after the next timeline's start would make this one look active again.
             self.named = self.shared.record().timeline.or(self.named);
             let is_current = self.named.is_none_or(|it| it == frontier.timeline);
             let Some(mut cut) = cut.filter(|_| is_current) else {
@@ -369,7 +369,7 @@ impl Uploader {
         }
     }
 
-    /// Uploads from a follower on which a client waits, since the leader may take a whole interval.
+    /// Uploads from a follower whose client is waiting, since the leader may take a full interval.
     fn assist(&mut self, signals: Signals, now_ms: u64) -> Result<(), Error> {
         let Some((writer, log)) = self.source.clone() else {
             return Ok(());
@@ -408,7 +408,7 @@ impl Uploader {
         self.upload(&archive, &log).map(drop)
     }
 
-    /// A follower uploads only a base that its client has asked for.
+    /// Starts a base upload if one is due. A follower uploads a base only on a client's request.
     fn start_base(
         &mut self,
         archive: Archive,
