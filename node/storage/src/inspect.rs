@@ -54,7 +54,8 @@ pub struct Report {
 /// The content and condition of a data directory's identity file.
 #[derive(Clone, Debug, Serialize)]
 pub struct IdentityReport {
-    /// `unjoined`, `member`, `removed`, `missing`, `damaged` or `newer format`.
+    /// One of `unjoined`, `member`, `removed`, `stale`, `recovering`, `missing`, `damaged`,
+    /// `of two directories` or `newer format`.
     pub state: &'static str,
     /// Whether both copies are valid and equal.
     pub copies_equal: bool,
