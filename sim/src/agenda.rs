@@ -1,10 +1,10 @@
 //! A queue of scheduled events. It is short and most events are due soon, so a sorted list is
 //! faster than a tree.
 
-/// A moment, and the place among all that is due then.
+/// The time at which an event is due, and its order among the events due at that time.
 pub type Due = (u64, u64);
 
-/// Sorted so that what is due next comes last.
+/// The scheduled events, sorted so that the next one is last.
 pub struct Agenda<T>(Vec<(Due, T)>);
 
 impl<T> Agenda<T> {

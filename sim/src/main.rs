@@ -16,9 +16,9 @@ use std::time::Instant;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How many events are shown of a history that failed.
+/// The number of events that are shown for a failed run.
 const TAIL_LINES: usize = 25;
-/// The flags that make sense for many seeds only.
+/// The flags that apply only when running many seeds.
 const BATCH: [&str; 7] = [
     "seeds",
     "start",
@@ -153,7 +153,7 @@ fn one<M: Mixture>(seed: u64, args: &Args) -> Result<bool, String> {
     }
 }
 
-/// Says what failed, shows the end of the simplest history that fails alike, and how to replay it.
+/// Prints the violation, the last events of the smallest run that has it, and replay commands.
 fn report<M: Mixture>(options: &M, given: &Simpler, violation: &Violation) {
     println!("{violation}");
     println!("  {options}");
@@ -188,7 +188,7 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
 fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
     let jobs = args.jobs();
     if let Some(path) = &args.marks {
-        // A file that is of no use must not cost a whole run.
+        // Fail early if the file is unusable, rather than after running all seeds.
         add_to_file(&mut Marks::default(), path)?;
     }
     println!("sim: the first new seed is {}", args.start::<M>());
@@ -209,7 +209,8 @@ fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
     Ok(add_marks(batch.marks, args)? && batch.failed.is_empty())
 }
 
-/// Adds the marks of this run to the file, names the rare ones, and returns whether that will do.
+/// Adds this run's mark counts to the file, and prints the rare marks. Returns whether
+/// `--marks-min` is satisfied.
 fn add_marks(mut marks: Marks, args: &Args) -> Result<bool, String> {
     let Some(path) = &args.marks else {
         return Ok(true);

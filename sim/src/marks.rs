@@ -15,14 +15,14 @@ impl Default for Marks {
 }
 
 impl Marks {
-    /// Counts the history that this thread has just run.
+    /// Counts the marks that the last run on this thread has reached.
     pub fn count_history(&mut self) {
         for name in quorate_raft::marks::take() {
             *self.0.entry(name).or_default() += 1;
         }
     }
 
-    /// Adds the counts that an earlier run has printed. Marks that are gone since are left out.
+    /// Adds the counts that an earlier run has printed. Marks that no longer exist are ignored.
     ///
     /// # Errors
     /// A line is not a count and a name.
@@ -40,14 +40,14 @@ impl Marks {
         Ok(())
     }
 
-    /// Those that fewer than `count_min` histories have reached.
+    /// Returns the marks that fewer than `count_min` runs have reached.
     pub fn below(&self, count_min: u64) -> Self {
         let mut rare = self.clone();
         rare.0.retain(|_, count| *count < count_min);
         rare
     }
 
-    /// How many marks these are.
+    /// Returns the number of marks.
     pub fn count(&self) -> usize {
         self.0.len()
     }

@@ -8,36 +8,37 @@ use crate::violation::Violation;
 use quorate_base::env::sim::Tape;
 use std::fmt;
 
-/// Earlier seeds give no false evidence against a leader, so that they keep their recorded runs.
+/// The first seed that makes members falsely suspect their leader. Earlier seeds do not, so that
+/// they keep their recorded runs.
 pub const FIRST_FAILOVER_SEED: u64 = 7_000_001;
 
-/// The mixture of one seed, and how its history is run.
+/// The parameters that one seed selects, and the way to run a simulation with them.
 pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
-    /// What is told of a history that ended well.
+    /// The statistics of a run that passed.
     type Summary: Total;
-    /// What asks for this kind of history on the command line, with a space ahead.
+    /// The command-line flag that selects this simulation, with a leading space.
     const FLAG: &'static str;
     /// The default of `--start`. From this seed on, every workload can occur.
     const FIRST_SEED: u64 = 1;
-    /// Seeds that failed once, with what they found; all of them must pass for ever.
+    /// The regression seeds, each with the bug that it found. All of them must keep passing.
     const FAILED_ONCE: &'static str;
 
-    /// What `seed` stands for.
+    /// Returns the parameters that `seed` selects.
     fn draw(seed: u64) -> Self;
-    /// All kinds of fault and demand, the coarsest first: that is the order in which a failure is
-    /// made simpler.
+    /// Returns all fault and workload kinds, coarsest first. The shrinker disables them in this
+    /// order.
     fn kinds() -> &'static [Kind<Self>];
     /// The seed that it was drawn from.
     fn seed(&self) -> u64;
-    /// What can be made smaller.
+    /// Returns the sizes that the shrinker can reduce.
     fn size(&mut self) -> Size<'_>;
-    /// Runs the history from beginning to end.
+    /// Runs the simulation from beginning to end.
     fn run(&self, trace: &mut Trace) -> Result<Self::Summary, Violation>;
 
-    /// The same mixture without a kind of fault or demand.
+    /// Returns the same parameters with one fault or workload kind disabled.
     ///
     /// # Errors
-    /// There is no kind of that name; says which there are.
+    /// If no kind has that name. The message lists the valid names.
     fn without(mut self, name: &str) -> Result<Self, String> {
         let Some(kind) = Self::kinds().iter().find(|kind| kind.name == name) else {
             let names: Vec<&str> = Self::kinds().iter().map(|kind| kind.name).collect();
@@ -50,7 +51,7 @@ pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
         Ok(self)
     }
 
-    /// Names the kinds that are there.
+    /// Writes the names of the enabled kinds.
     fn write_kinds(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let there = Self::kinds().iter().filter(|kind| kind.is_in(self));
         for (number, kind) in there.enumerate() {
@@ -60,15 +61,15 @@ pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
     }
 }
 
-/// How large a history is.
+/// The size parameters of a run.
 pub struct Size<'o> {
-    /// First voters.
+    /// The initial number of voters.
     pub voters: &'o mut u64,
     /// Length of the fault phase, in hundredths of a second.
     pub ticks: &'o mut u64,
 }
 
-/// A kind of fault, or of demand, that a history can do without.
+/// A kind of fault or workload that can be disabled.
 pub struct Kind<O> {
     /// Its name on the command line and in reports.
     pub name: &'static str,
@@ -77,19 +78,19 @@ pub struct Kind<O> {
 }
 
 impl<O> Kind<O> {
-    /// Takes it out of the mixture.
+    /// Disables this kind in `options`.
     pub fn take_away(&self, options: &mut O) {
         (self.take_away)(options);
     }
 
-    /// Whether a mixture has it.
+    /// Returns whether this kind is enabled in `options`.
     #[must_use]
     pub fn is_in(&self, options: &O) -> bool {
         (self.is_there)(options)
     }
 }
 
-/// Kinds by name, each with the field that stands for it, and what that is when there is none.
+/// Defines kinds, each from its name, its options field, and the value that disables it.
 macro_rules! kinds {
     ($($name:literal: $field:ident = $none:expr;)*) => {
         &[$($crate::mixture::Kind {
@@ -105,7 +106,7 @@ pub(crate) fn one_of<T: Copy>(tape: &mut Tape, items: &[T]) -> T {
     *tape.pick(items).expect("there is something to choose from")
 }
 
-/// A rate, low, middling or up to `max`, which is 0 in all but `exists` seeds of a thousand.
+/// Draws a low, medium or high rate up to `max` in `exists` of 1,000 seeds, and 0 in the others.
 pub(crate) fn some(tape: &mut Tape, exists: u64, max: u64) -> u64 {
     let max = one_of(tape, &[max.div_ceil(10), max.div_ceil(3), max]);
     let rate = tape.between(1, max);

@@ -9,22 +9,22 @@ use crate::verdict::verdict;
 use crate::violation::Violation;
 use std::fmt;
 
-/// Shortest fault phase that is worth a try, in ticks.
+/// The shortest fault phase that the shrinker aims for, in ticks.
 const TICKS_MIN: u64 = 5;
 
-/// How a history differs from what its seed stands for.
+/// The ways in which a simplified run differs from the one that its seed selects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Simpler {
-    /// Kinds of fault or demand taken away, by name.
+    /// The names of the disabled fault and workload kinds.
     pub without: Vec<String>,
-    /// First voters, instead of the seed's.
+    /// The initial number of voters, which overrides the seed's.
     pub voters: Option<u64>,
     /// Ticks of the fault phase, instead of the seed's.
     pub ticks: Option<u64>,
 }
 
 impl Simpler {
-    /// This, and then `more`.
+    /// Combines these simplifications with `more`, whose sizes take precedence.
     #[must_use]
     pub fn and(&self, more: Self) -> Self {
         Self {
@@ -34,7 +34,7 @@ impl Simpler {
         }
     }
 
-    /// The mixture that is left of a seed's.
+    /// Applies these simplifications to the parameters of a seed.
     pub fn of<M: Mixture>(&self, mixture: M) -> Result<M, String> {
         let mut mixture = mixture;
         for name in &self.without {
@@ -47,7 +47,7 @@ impl Simpler {
     }
 }
 
-/// As arguments of the command line, with a space ahead of each.
+/// Formats the simplifications as command-line arguments, each with a leading space.
 impl fmt::Display for Simpler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.without.is_empty() {
@@ -63,7 +63,7 @@ impl fmt::Display for Simpler {
     }
 }
 
-/// The simplest history found that still violates the same property.
+/// Returns the simplifications for the smallest run found that violates the same property.
 pub fn shrink<M: Mixture>(mixture: &M, found: &Violation) -> Simpler {
     let fails = |candidate: &Simpler| {
         let Ok(simpler) = candidate.of(mixture.clone()) else {
@@ -93,7 +93,7 @@ pub fn shrink<M: Mixture>(mixture: &M, found: &Violation) -> Simpler {
         }
     }
     while ticks > TICKS_MIN {
-        // By half, or else by a tenth.
+        // Try to shorten the run by half, and otherwise by a tenth.
         let shorter = [ticks / 2, ticks - ticks.div_ceil(10)];
         let candidates = shorter.map(|ticks| Simpler {
             ticks: Some(ticks),

@@ -5,10 +5,10 @@
 use quorate_raft::{AppendOutcome, Entry, Envelope, Message, Notice, Payload, Persist};
 use std::collections::VecDeque;
 
-/// Who listens.
+/// The destination of trace lines.
 #[derive(Debug, Default)]
 pub enum Trace {
-    /// Nobody: lines are not even made.
+    /// Tracing is disabled, and lines are not even formatted.
     #[default]
     Off,
     /// Every line is printed.
@@ -51,7 +51,7 @@ fn stamped(now_us: u64, line: &str) -> String {
     format!("{:>9.3} ms  {line}", now_us as f64 / 1000.0)
 }
 
-/// A message in a few words.
+/// Describes a message in one line.
 pub(crate) fn message(envelope: &Envelope) -> String {
     let what = match &envelope.message {
         Message::PreVote { last } => format!("pre-vote request, last entry {last}"),
@@ -98,7 +98,7 @@ pub(crate) fn message(envelope: &Envelope) -> String {
     )
 }
 
-/// A write in a few words.
+/// Describes a write in one line.
 pub(crate) fn write(persist: &Persist) -> String {
     let vote = persist.hard_state.map(|state| {
         let vote = state.vote.map_or("none".to_owned(), |id| id.to_string());
@@ -109,7 +109,7 @@ pub(crate) fn write(persist: &Persist) -> String {
     format!("write {} starts:{vote} {entries}", persist.id.0)
 }
 
-/// A notice of the core in a few words.
+/// Describes a notice from the core in one line.
 pub(crate) fn notice(notice: &Notice) -> String {
     match notice {
         Notice::RoleChanged { to, term, why, .. } => {

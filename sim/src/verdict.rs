@@ -15,9 +15,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Of so many seeds, one runs twice and must give the same history.
+/// One in this many seeds runs twice, and must produce the same run both times.
 const SAMPLE: u64 = 101;
-/// After so many failures a batch ends.
+/// A batch stops after this many failures.
 const FAILURES_MAX: usize = 20;
 
 thread_local! {
@@ -25,11 +25,11 @@ thread_local! {
     static PANIC: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// What happened in a history, or in several.
+/// The statistics of one run, or the totals of several.
 pub trait Total: Copy + Default + Debug + PartialEq + Send {
-    /// Adds another history to this one; the sum is the same in whatever order.
+    /// Adds the statistics of another run. The sum does not depend on the order.
     fn add(&mut self, other: &Self);
-    /// How much has happened, for the rate.
+    /// Returns the number of events, from which the event rate is computed.
     fn events(&self) -> u64;
 }
 
@@ -57,7 +57,7 @@ pub fn verdict<M: Mixture>(mixture: &M, trace: &mut Trace) -> Result<M::Summary,
     caught(|| mixture.run(trace))
 }
 
-/// Runs a history whose panic is a violation as well.
+/// Runs a simulation, and converts a panic into a violation.
 pub fn caught<T>(run: impl FnOnce() -> Result<T, Violation>) -> Result<T, Violation> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -69,16 +69,16 @@ pub fn caught<T>(run: impl FnOnce() -> Result<T, Violation>) -> Result<T, Violat
     })
 }
 
-/// How many seeds went.
+/// The results of running a batch of seeds.
 #[derive(Debug)]
 pub struct Batch<M: Mixture> {
     /// Seeds run.
     pub seeds: usize,
-    /// What happened in those that ended well. Its hash stands for all of them.
+    /// The totals of the runs that passed. Its hash covers all of them.
     pub total: M::Summary,
-    /// The marked branches that they have reached.
+    /// The coverage probes (marks) that the runs have reached.
     pub marks: Marks,
-    /// Those that did not, by seed.
+    /// The runs that failed, ordered by seed.
     pub failed: Vec<(M, Violation)>,
 }
 
@@ -105,7 +105,7 @@ pub fn batch<M: Mixture>(
             match ended {
                 Ok(summary) => batch.total.add(&summary),
                 Err(violation) => {
-                    // At once: a long run takes an hour.
+                    // Print the failure immediately, because a long batch takes an hour.
                     println!("seed {seed}: {violation}");
                     batch.failed.push((mixture, violation));
                 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A broken promise.
+/// A violation of a checked property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Name of the property.

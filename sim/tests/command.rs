@@ -32,7 +32,7 @@ fn a_traced_seed_prints_the_same_bytes_twice() {
 
 #[test]
 fn totals_and_digest_do_not_depend_on_the_number_of_threads() {
-    // An earlier line tells the rate.
+    // Compare only the last line, because an earlier one has the rate, which varies.
     let totals = |jobs| {
         let output = sim(&["--seeds", "30", "--jobs", jobs]);
         let text = String::from_utf8(output.stdout).unwrap();
@@ -76,7 +76,7 @@ fn what_would_do_nothing_or_never_end_is_refused_before_a_seed_runs() {
 
 #[test]
 fn a_failure_is_shrunk_to_what_it_needs() {
-    // No window at all is refused when a member starts: a failure at hand in every build.
+    // A member rejects a window of 0 at startup, which provides a failure in every build.
     let mut options = Options::draw(5);
     options.window = 0;
     options.voters = 3;

@@ -16,7 +16,7 @@ fn history(seed: u64, trace: &mut Trace) -> Summary {
     }
 }
 
-/// Everything that happened in a seed, as it would be printed.
+/// Returns the full trace of a seed, as it would be printed.
 fn told(seed: u64) -> String {
     let mut trace = Trace::tail(usize::MAX);
     history(seed, &mut trace);
@@ -68,7 +68,7 @@ fn the_number_of_threads_changes_nothing() {
 
 #[test]
 fn a_failure_is_the_first_one_on_any_number_of_threads() {
-    // No window at all is refused when a member starts: a failure at hand in every build.
+    // A member rejects a window of 0 at startup, which provides a failure in every build.
     let mixture = |seed: u64| {
         let mut options = Options::draw(seed);
         if seed >= 7 {

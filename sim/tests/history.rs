@@ -21,7 +21,7 @@ impl Machine {
             background: false,
             ..Options::default()
         };
-        // As a node does at its start.
+        // A node also peeks at the members before it opens the store.
         Store::peek_members(disk, "history").unwrap();
         let (store, opened) = Store::open(Arc::new(disk.clone()), "history", options).unwrap();
         let index = opened.mark.applied.index.0;
@@ -68,8 +68,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Compacts until there is nothing left to do. What fails once is tried again; false when it
-    /// fails again, or has ended the log.
+    /// Compacts until no work is left, and retries one failure. Returns false after a second
+    /// failure or a fatal error.
     fn compact(&mut self) -> bool {
         let (mut compactor, mut failed) = (self.store.compactor(), false);
         loop {
@@ -83,7 +83,7 @@ impl Machine {
     }
 }
 
-/// Power is lost, in eight ways; all that was durable is there.
+/// Simulates eight different power losses, and checks that each preserves all durable data.
 fn lose_power(disk: &SimDisk, synced: LogIndex, context: &str) {
     for image in 0..8 {
         let disk = disk.fork(image);
@@ -103,8 +103,8 @@ fn n10_history_that_is_written_sealed_or_compacted_may_be_cut_off_anywhere() {
         let finished = machine.flush().is_ok() && machine.compact();
         let synced = machine.store.log().synced().index;
         lose_power(&disk, synced, &format!("stopped after {stop}"));
-        // Or only the process is gone, and what it has left in the cache is relied on until power
-        // is lost as well.
+        // Also kill only the process. The next one relies on the data left in the page cache, and
+        // then loses power.
         disk.kill_process();
         let machine = Machine::open(&disk);
         assert!(machine.index >= synced.0, "killed after {stop}");
@@ -177,7 +177,7 @@ fn c12_a_read_that_fails_in_a_compaction_does_not_cost_the_membership() {
 fn the_room_that_a_store_takes_does_not_change_by_a_restart() {
     let disk = SimDisk::new(1);
     let mut machine = Machine::open(&disk);
-    // Obsolete, in the segment that is written to.
+    // Create an obsolete version in the active segment.
     for value in 0..2 {
         machine.apply(Op::Put(Put {
             key: "key-0".into(),

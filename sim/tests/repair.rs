@@ -33,7 +33,7 @@ struct Cluster {
     network: VecDeque<Envelope>,
 }
 
-/// What every member of a new cluster begins with.
+/// Returns the initial state of every member of a new cluster.
 fn genesis() -> Persist {
     let voters = MEMBERS.map(MemberId);
     Persist {
@@ -96,7 +96,7 @@ impl Cluster {
         self.members.get_mut(&id).unwrap()
     }
 
-    /// Power is lost: what was not synced is kept, torn or gone.
+    /// Simulates a power loss. Unsynced data may be kept, torn or lost.
     fn crash(&mut self, id: MemberId) {
         let member = self.member(id);
         member.node = None;
@@ -147,7 +147,7 @@ impl Cluster {
         verdict
     }
 
-    /// One step of one member, and what it asks for: write, sync, report, send, apply.
+    /// Runs one step of a member, and processes its output: write, sync, report, send and apply.
     fn with(&mut self, id: MemberId, act: impl FnOnce(&mut Node, &mut Output)) {
         let member = self.members.get_mut(&id).unwrap();
         let (Some(node), Some(wal)) = (&mut member.node, &mut member.wal) else {
@@ -238,8 +238,8 @@ impl Cluster {
     }
 }
 
-/// What a member has written reaches its disk, the proof of its last sync too: power that goes
-/// before that, and then rot, are two faults, and together they read as a torn end.
+/// Syncs all of a member's files, including the proof of its last sync. Losing that proof in a
+/// power failure and then corrupting the data is a double fault, which looks like a torn write.
 fn write_back(disk: &SimDisk) {
     for name in disk.files() {
         let file = Disk::open(disk, &name, OpenMode::Existing).unwrap();
@@ -247,7 +247,7 @@ fn write_back(disk: &SimDisk) {
     }
 }
 
-/// Inverts some bits in what the log of a member holds.
+/// Flips a few bits in the used part of a member's log segments.
 fn rot(disk: &SimDisk, rng: &mut Tape) {
     let segments: Vec<String> = Disk::list(disk, DIR)
         .unwrap()
@@ -263,7 +263,7 @@ fn rot(disk: &SimDisk, rng: &mut Tape) {
     }
 }
 
-/// One history; answers whether the log was found damaged.
+/// Runs the scenario for one seed, and returns whether the log was found damaged.
 fn history(seed: u64) -> bool {
     let (one, two, three) = (MemberId(1), MemberId(2), MemberId(3));
     let mut rng = Tape::new(seed);
@@ -271,7 +271,7 @@ fn history(seed: u64) -> bool {
     cluster.with(one, |node, out| node.campaign(out));
     cluster.settle();
     cluster.propose(one, "all three");
-    // From here on an acknowledgement rests on the leader and member 3 alone.
+    // From here on, only the leader and member 3 store the acknowledged entries.
     cluster.crash(two);
     let writes = 1 + rng.next_u64() % 60;
     for write in 0..writes {
@@ -312,7 +312,7 @@ fn history(seed: u64) -> bool {
     if damaged {
         repaired(&mut cluster, three, proof, seed);
     }
-    // Now the acknowledgements rest on the member that was damaged again.
+    // With member 1 down, the quorum depends on the previously damaged member again.
     cluster.crash(one);
     cluster.tick(60);
     let leader = cluster
@@ -331,7 +331,7 @@ fn history(seed: u64) -> bool {
     damaged
 }
 
-/// Ends the repair as the replica does, and loses power right after it.
+/// Completes the repair as a member does, and loses power right afterward.
 fn repaired(cluster: &mut Cluster, id: MemberId, proof: EntryId, seed: u64) {
     let member = cluster.member(id);
     let node = member.node.as_mut().unwrap();

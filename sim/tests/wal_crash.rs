@@ -12,7 +12,7 @@ const STEPS: usize = 40;
 /// Crash images drawn at each point.
 const IMAGES: u64 = 3;
 
-/// Runs the work of a seed until the machine stops after so many operations.
+/// Runs the workload of a seed until the machine stops after `stop_after` operations.
 fn run(seed: u64, stop_after: u64) -> (SimDisk, Model, bool) {
     let disk = SimDisk::new(seed);
     disk.stop_after(stop_after);
@@ -42,7 +42,7 @@ fn crash_everywhere(seeds: std::ops::Range<u64>) {
     }
 }
 
-/// Recovers, crashing after every number of recovery's own operations, and then for good.
+/// Crashes recovery repeatedly, at a later operation each time, until it completes.
 fn recover_under_crashes(disk: &SimDisk, model: &Model, context: &str, image: u64) {
     let mut start = 2;
     for operations in (image..).step_by(2) {
@@ -57,7 +57,7 @@ fn recover_under_crashes(disk: &SimDisk, model: &Model, context: &str, image: u6
             );
             model.check(&recovered, context);
             disk.crash();
-            // Whatever was answered once is durable: a crash right afterwards changes nothing.
+            // A recovered state is durable, so an immediate second crash must not change it.
             let again = open(disk, start).map(|(_, again)| again);
             let again = again.unwrap_or_else(|error| panic!("{context}: {error}"));
             assert_eq!(again.entries, recovered.entries, "{context}");
@@ -92,7 +92,7 @@ fn f15_a_log_goes_on_through_one_crash_after_another() {
             model.check(&recovered, &context);
             model = Model::recovered(&recovered);
             disk.stop_after(draw.below(60));
-            // The error is the machine stopping, or there is none.
+            // The only possible error is that the machine has stopped.
             let _ = work(&mut wal, &mut model, &mut draw, STEPS);
             if draw.below(4) == 0 {
                 disk.kill_process()
@@ -147,7 +147,7 @@ fn f09_a_roll_that_is_cut_off_twice_is_no_damage() {
             let (mut wal, recovered) = open(&disk, 2).unwrap();
             let last = recovered.entries.last().unwrap().id.index;
             disk.stop_after(second);
-            // The error is the machine stopping, or there is none.
+            // The only possible error is that the machine has stopped.
             let _ = append(&mut wal, membership(last.next(), 101..190))
                 .and_then(|()| append(&mut wal, large(last.next().next())));
             disk.crash();

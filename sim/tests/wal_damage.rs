@@ -37,7 +37,7 @@ fn small_log() -> (SimDisk, Vec<Entry>) {
     (disk, entries)
 }
 
-/// What must hold for any recovery of the small log, whatever was damaged in it.
+/// Checks the properties that any recovery of the small log must have, whatever was damaged.
 fn check_small(recovered: &Recovered, entries: &[Entry], context: &str) {
     assert!(
         entries.starts_with(&recovered.entries),
@@ -47,7 +47,7 @@ fn check_small(recovered: &Recovered, entries: &[Entry], context: &str) {
     for entry in &recovered.salvaged {
         assert!(entries.contains(entry), "{context}: {entry:?}");
     }
-    // The first three were synced, and a mark says so: either they are there, or they are missed.
+    // A marker proves that the first three were synced, so losing them must be reported as damage.
     let whole = recovered.entries.len() >= 3;
     assert!(
         whole || recovered.verdict == Verdict::Corrupt,
@@ -96,7 +96,7 @@ fn f05_f10_every_bit_flip_gives_a_legal_verdict_and_never_a_wrong_entry() {
         let path = format!("{DIR}/{name}");
         let bytes = disk.durable(&path).unwrap();
         for (byte, content) in bytes.iter().enumerate() {
-            // All bits of what was written; one bit of each byte that is still zero, of a few.
+            // Flip every bit of the nonzero bytes, and one bit of every sixteenth zero byte.
             let bits = if *content != 0 {
                 0..8
             } else {
@@ -147,7 +147,8 @@ fn f10_f11_damage_in_a_long_log_is_noticed_and_never_served() {
             _ => None,
         };
         fault.into_iter().for_each(|fault| disk.inject(fault));
-        // Misdirected bytes are a disk's lie: the log must survive them, not see them.
+        // The disk reports success for these faults. The log must survive them, but cannot see
+        // them.
         work(&mut wal, &mut model, &mut draw, 10).unwrap();
         drop(wal);
         settle(&disk);
@@ -176,7 +177,7 @@ fn damage_one_sector(disk: &SimDisk, draw: &mut quorate_base::env::sim::Tape) {
     }
 }
 
-/// No entry comes back that was never written; what is there is the log of some moment.
+/// Checks that every recovered entry was written, and that the recovered log has no gaps.
 fn check_written(recovered: &Recovered, model: &Model, context: &str) {
     let written = |entry: &Entry| {
         model
@@ -215,7 +216,8 @@ fn f04_a_failed_sync_ends_the_log() {
         Err(Error::Stopped { .. })
     ));
     drop(wal);
-    // The pages count as clean, with old or new content: the next start asks the device.
+    // A failed sync leaves pages marked clean whatever the device holds, so recovery must bypass
+    // them.
     disk.kill_process();
     let (_, recovered) = open(&disk, 2).unwrap();
     disk.crash();

@@ -37,7 +37,7 @@ impl Moment {
         self.entries.last().map_or(self.base, |entry| entry.id)
     }
 
-    /// Whether a recovered log, which may begin anywhere at or behind ours, is this one.
+    /// Returns whether a recovered log equals this one. Its base may be at or after this one's.
     fn is(&self, recovered: &Recovered) -> bool {
         let base = recovered
             .base
@@ -53,14 +53,14 @@ impl Moment {
     }
 }
 
-/// Everything that was asked of a log, in order.
+/// Every state that was written to a log, in order.
 #[derive(Clone, Debug)]
 pub struct Model {
     /// The log after each record.
     pub moments: Vec<Moment>,
-    /// The hard states asked for, the first one being that of a new log.
+    /// The hard states that were written. The first one is that of a new log.
     pub hard_states: Vec<HardState>,
-    /// How many of the moments and hard states are known to be durable.
+    /// The indexes of the last moment and the last hard state that are known to be durable.
     pub durable: (usize, usize),
 }
 
@@ -100,8 +100,8 @@ impl Model {
         self.durable = (self.moments.len() - 1, self.hard_states.len() - 1);
     }
 
-    /// Checks that what was recovered is what a crash may leave: everything durable, and of the
-    /// rest a prefix.
+    /// Checks that recovery returned all durable data, followed by a prefix of the remaining
+    /// writes.
     pub fn check(&self, recovered: &Recovered, context: &str) {
         let hard_states = &self.hard_states[self.durable.1..];
         assert!(
@@ -120,7 +120,7 @@ impl Model {
         );
     }
 
-    /// The model of a log that was recovered as this, and goes on.
+    /// Returns a model that continues from a recovered log.
     pub fn recovered(recovered: &Recovered) -> Self {
         let base = recovered
             .base
@@ -156,7 +156,7 @@ pub fn command(term: Term, index: LogIndex, bytes: usize) -> Entry {
     }
 }
 
-/// Does `steps` random things to a log, as drawn from `rng`; stops at the first error.
+/// Runs `steps` random operations from `rng` on a log, and stops at the first error.
 pub fn work(wal: &mut Wal, model: &mut Model, rng: &mut Tape, steps: usize) -> Result<(), Error> {
     for _ in 0..steps {
         match rng.below(12) {
@@ -191,7 +191,8 @@ fn append(wal: &mut Wal, model: &mut Model, rng: &mut Tape) -> Result<(), Error>
         } else {
             newest
         };
-        // Cuts stay above what is durable, as far as the leader of a new term would cut.
+        // A new term may truncate the log, as a new leader would, but only above the durable
+        // entries.
         let floor = model.moments[model.durable.0].last().index;
         let room = last.0.saturating_sub(floor.0.max(model.now().base.index.0));
         let back = if new_term && room > 0 {

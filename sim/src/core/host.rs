@@ -16,13 +16,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct Host {
     /// Its identity.
     pub id: MemberId,
-    /// What it keeps across crashes.
+    /// The state that survives crashes.
     pub store: Store,
-    /// How often it has been started; events of an earlier life are void.
+    /// The incarnation, which counts the starts. Events for an earlier incarnation are ignored.
     pub life: u64,
     /// The running process, if any.
     pub running: Option<Box<Running>>,
-    /// Damage was found on its disk: it must not vote, and stays down here.
+    /// Whether damage was found on its disk. It must not vote, so this simulation keeps it down.
     pub damaged: bool,
 }
 
@@ -34,32 +34,32 @@ pub struct Running {
     pub out: Output,
     /// The state machine.
     pub machine: Machine,
-    /// Everything the core has asked to persist, as if it were durable already: the log in memory.
+    /// The in-memory log: everything that the core has asked to persist, whether durable or not.
     pub memory: Durable,
-    /// Persists up to here, all of them, have been reported durable.
+    /// All persists up to and including this one have been reported durable.
     pub complete: PersistId,
-    /// Reported, but with a gap before them.
+    /// The persists that were reported durable while an earlier one is still pending.
     pub scattered: BTreeSet<PersistId>,
     /// Messages that wait for a persist.
     pub waiting: VecDeque<(PersistId, Envelope)>,
-    /// Only some processes do, as in a cluster of mixed versions.
+    /// Whether this process sends receipts. Only some do, as in a mixed-version cluster.
     pub sends_receipts: bool,
     /// Reads that are registered.
     pub reads: BTreeMap<ReadId, Registered>,
-    /// Reads that are confirmed and wait for the machine.
+    /// The confirmed reads that wait for the state machine to reach their index.
     pub confirmed: Vec<(ReadId, LogIndex)>,
-    /// Requests proposed in this life: those that are applied here are acknowledged.
+    /// The requests proposed in this incarnation. Each is acknowledged when it is applied here.
     pub proposed: BTreeSet<u64>,
-    /// Commit index seen last.
+    /// The commit index at the last check.
     pub commit: LogIndex,
 }
 
-/// What was true when a read was registered.
+/// The state of the simulation when a read was registered.
 #[derive(Clone, Copy, Debug)]
 pub struct Registered {
-    /// Acknowledged before: the floor must not be lower.
+    /// The highest index acknowledged before the read. The read's floor must not be lower.
     pub due: LogIndex,
-    /// The moment, as a sequence number of the world.
+    /// The simulator's sequence number at that moment.
     pub sequence: u64,
     /// The term that the member led then, if it led.
     pub led: Option<Term>,
@@ -83,7 +83,7 @@ pub fn config(id: MemberId, options: &Options) -> Config {
 }
 
 impl Host {
-    /// A member that has never run.
+    /// Creates a member that has never run.
     #[must_use]
     pub fn new(id: MemberId, store: Store) -> Self {
         Self {
@@ -95,10 +95,10 @@ impl Host {
         }
     }
 
-    /// Starts the process on what is durable.
+    /// Starts the process from the durable state.
     ///
     /// # Errors
-    /// The core refuses what the store has recovered.
+    /// If the core rejects the state that the store has recovered.
     pub fn start(&mut self, options: &Options) -> Result<(), StartError> {
         let durable = self.store.durable();
         let node = Node::new(config(self.id, options), durable.restored())?;
@@ -122,7 +122,7 @@ impl Host {
 }
 
 impl Running {
-    /// Reports a persist to the core; messages that may leave now.
+    /// Reports a durable persist to the core, and returns the messages that may now be sent.
     pub fn persisted(&mut self, id: PersistId) -> Vec<Envelope> {
         self.node.persisted(id, &mut self.out);
         self.scattered.insert(id);
@@ -132,7 +132,7 @@ impl Running {
         self.released()
     }
 
-    /// Messages whose persist, and every earlier one, is durable.
+    /// Removes and returns the messages whose persist, and every earlier one, is durable.
     pub fn released(&mut self) -> Vec<Envelope> {
         let mut free = Vec::new();
         while self
@@ -145,7 +145,7 @@ impl Running {
         free
     }
 
-    /// Takes what the core says about reads; those that were confirmed, with their floor.
+    /// Processes the core's read results, and returns the confirmed reads with their floors.
     pub fn take_reads(&mut self, reads: Vec<ReadFloor>) -> Vec<(Registered, LogIndex)> {
         let mut ended = Vec::new();
         for read in reads {
@@ -165,7 +165,7 @@ impl Running {
         ended
     }
 
-    /// Where a snapshot at `index` stands, if the core still knows.
+    /// Returns the metadata for a snapshot at `index`, if the core still has it.
     #[must_use]
     pub fn meta_at(&self, index: LogIndex) -> Option<SnapshotMeta> {
         let (membership, membership_index) = self.node.membership_at(index)?;

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Machine {
     pub applied: LogIndex,
-    /// Digest over all of them, in order.
+    /// A digest of all applied entries, in order.
     pub digest: u64,
-    /// Where each request was applied.
+    /// The log index at which each request was applied.
     pub requests: BTreeMap<u64, LogIndex>,
 }
 
@@ -41,14 +41,14 @@ impl Machine {
     }
 }
 
-/// The number inside a command.
+/// Returns the request number that a command contains.
 pub fn request_of(bytes: &[u8]) -> u64 {
     let mut number = [0; 8];
     number.copy_from_slice(&bytes[..8]);
     u64::from_le_bytes(number)
 }
 
-/// A number that stands for everything in an entry.
+/// Returns a hash of an entry's ID and payload.
 pub fn fingerprint(entry: &Entry) -> u64 {
     let start = mix(mix(1, entry.id.term.0), entry.id.index.0);
     match &entry.payload {
@@ -75,7 +75,7 @@ pub fn fingerprint(entry: &Entry) -> u64 {
     }
 }
 
-/// Folds a number into a sum, order-dependent.
+/// Folds a number into a hash. The result depends on the order of the calls.
 pub fn mix(sum: u64, number: u64) -> u64 {
     let mixed = (sum ^ number)
         .wrapping_mul(0x0000_0100_0000_01b3)

@@ -5,14 +5,14 @@ use quorate_base::env::sim::Tape;
 use quorate_raft::MemberId;
 use std::collections::BTreeSet;
 
-/// Which links are cut.
+/// The simulated network, which tracks the links that are cut.
 #[derive(Clone, Debug, Default)]
 pub struct Net {
     cut: BTreeSet<(MemberId, MemberId)>,
 }
 
 impl Net {
-    /// Heals everything.
+    /// Restores all links.
     pub fn heal(&mut self) {
         self.cut.clear();
     }
@@ -22,7 +22,8 @@ impl Net {
         !self.cut.contains(&(from, to))
     }
 
-    /// Delays after which copies of a message arrive; none when it is lost.
+    /// Returns the delay of each delivered copy of a message, in microseconds, or none if it is
+    /// lost.
     pub fn copies(&self, options: &Options, faults: bool, tape: &mut Tape) -> Vec<u64> {
         let usual = tape.between(100, options.delay_us.max(100));
         if !faults {
@@ -41,8 +42,8 @@ impl Net {
         copies
     }
 
-    /// Cuts links in one of several shapes, around `aim` where one member stands out; what it did,
-    /// for the trace. Links that were cut before work again.
+    /// Replaces the current partition with a random one, and returns a description for the trace.
+    /// Partitions that single out a member use `aim`.
     pub fn partition(
         &mut self,
         members: &[MemberId],

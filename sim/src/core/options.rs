@@ -21,17 +21,17 @@ pub const ELECTION_TICKS: u32 = 10;
 pub enum Storage {
     /// The real write-ahead log on a simulated disk.
     Wal,
-    /// A model of a disk that takes several writes at once and finishes them in any order, which
-    /// the one file of the write-ahead log cannot show.
+    /// A model of a disk that accepts concurrent writes and completes them in any order. The
+    /// write-ahead log cannot do that, because it writes to a single file.
     Parallel,
 }
 
-/// The mixture of one seed.
+/// The parameters that one seed selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The seed.
     pub seed: u64,
-    /// First voters.
+    /// The initial number of voters.
     pub voters: u64,
     /// Length of the fault phase, ticks.
     pub ticks: u64,
@@ -47,14 +47,14 @@ pub struct Options {
     pub delay_us: u64,
     /// Crashes, per thousand ticks of the cluster.
     pub crash: u64,
-    /// Of a thousand crashes, those that come in the midst of the disk operations of a write, a
-    /// snapshot or a recovery (WAL only).
+    /// The crashes, per thousand, that happen between the disk operations of a write, a snapshot or
+    /// a recovery (WAL only).
     pub stop: u64,
     /// Partitions begun, per thousand ticks.
     pub partition: u64,
     /// Partitions ended, per thousand ticks.
     pub heal: u64,
-    /// Of a thousand crashes and partitions, those that are meant for a leader.
+    /// The crashes and partitions, per thousand, that target a leader.
     pub aim: u64,
     /// Longest sync, microseconds.
     pub sync_us: u64,
@@ -72,28 +72,28 @@ pub struct Options {
     pub one_size: bool,
     /// Reads, per thousand ticks and member.
     pub reads: u64,
-    /// Membership changes asked for, per thousand ticks.
+    /// Membership change requests, per thousand ticks.
     pub changes: u64,
-    /// Leadership transfers asked for, per thousand ticks.
+    /// Leadership transfer requests, per thousand ticks.
     pub transfers: u64,
     /// Applied entries between snapshots; 0 for none.
     pub snapshot_every: u64,
-    /// Chance that the log marks what is synced after a sync, per thousand (WAL only).
+    /// The chance, per thousand, that the WAL writes a sync marker after a sync (WAL only).
     pub idle: u64,
-    /// Members whose tick runs slow, and by how much (per thousand of the usual rate).
+    /// How much longer a tick takes on every third member, in thousandths of the usual period.
     pub slow_clock: u64,
     /// Bytes of one WAL segment.
     pub segment_bytes: u64,
-    /// The log of one member rots while it is down (WAL only).
+    /// Whether the log of one member is damaged while the member is down (WAL only).
     pub rot: bool,
-    /// Limit of one append and of the window, small in many seeds.
+    /// The maximum number of appends in flight. A value below 8 also limits each to 64 bytes.
     pub window: u64,
 }
 
-/// Bytes of the smallest command: the number of its request.
+/// The size of the smallest command in bytes, which holds only its request number.
 pub const COMMAND_BYTES_MIN: u64 = 8;
 
-/// All kinds, the coarsest first: that is the order in which a failure is made simpler.
+/// All fault and workload kinds, coarsest first. The shrinker disables them in this order.
 const KINDS: &[Kind<Options>] = kinds! {
     "changes": changes = 0;
     "transfers": transfers = 0;
@@ -114,7 +114,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "small-windows": window = 256;
 };
 
-/// Those that only the real log on its disk can suffer.
+/// The kinds that apply only to the real write-ahead log.
 const NEED_A_LOG: &[&str] = &["rot", "sync-errors", "stops"];
 
 impl Mixture for Options {
@@ -164,7 +164,7 @@ impl Mixture for Options {
             sync_error: some(tape, 250, 10),
             proposals: one_of(tape, &[30, 100, 300, 600]),
             batch: one_of(tape, &[1, 3, 3, 12]),
-            // Some of them fill sectors exactly, 48 bytes of the log's own included.
+            // Some of these sizes fill sectors exactly, including the log's 48 bytes of overhead.
             command_bytes: one_of(tape, &[COMMAND_BYTES_MIN, 16, 64, 80, 464, 3000]),
             one_size: tape.chance(500),
             reads: some(tape, 600, 300),

@@ -8,18 +8,19 @@ use crate::core::world::World;
 use crate::violation::{Violation, ensure};
 use quorate_raft::{MemberId, Term};
 
-/// Ticks that a healed cluster gets to settle while nobody applies anything: dozens of election
-/// timeouts. One that goes on gets longer: sent one at a time, hundreds of entries take a while.
+/// The ticks that a healed cluster gets to settle while no member applies anything, which is dozens
+/// of election timeouts. Progress restarts this timeout, because hundreds of entries take a while
+/// if they are sent one at a time.
 const HEALING_TICKS: u64 = 60 * ELECTION_TICKS as u64;
-/// But not for ever.
+/// The total ticks that a healed cluster gets to settle, even if it keeps making progress.
 const HEALING_TICKS_MAX: u64 = 20 * HEALING_TICKS;
-/// For how long clients go on after the healing, at least.
+/// The minimum number of ticks for which clients continue after the faults are healed.
 const TRAFFIC_TICKS: u64 = 8 * ELECTION_TICKS as u64;
-/// For how long a settled cluster must stay as it is.
+/// The number of ticks for which a settled cluster must remain stable.
 const STEADY_TICKS: u64 = 4 * ELECTION_TICKS as u64;
 
 impl World<'_> {
-    /// Ends all faults and starts whoever is down.
+    /// Ends all faults, and restarts the members that are down.
     pub(crate) fn heal(&mut self) -> Result<(), Violation> {
         self.log(|| "all faults are healed".to_owned());
         self.faults = false;
@@ -36,8 +37,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Lets a healed cluster serve, fall silent and settle, and asks whether it did. Ends as soon
-    /// as it has, and has stayed so for a while.
+    /// Runs the healed cluster until its clients have been served and have stopped, and checks that
+    /// it settles. Returns as soon as it has been stable for `STEADY_TICKS`.
     pub(crate) fn settle(&mut self) -> Result<(), Violation> {
         let end = self.healed_at + HEALING_TICKS_MAX * TICK_US;
         let mut settled: Option<(u64, Term)> = None;
@@ -75,7 +76,7 @@ impl World<'_> {
         })
     }
 
-    /// How far all running members have applied, together.
+    /// Returns the sum of the applied indexes of all running members.
     fn applied(&self) -> u64 {
         let running = self.hosts.values().filter_map(|host| host.running.as_ref());
         running.map(|running| running.machine.applied.0).sum()
@@ -86,16 +87,16 @@ impl World<'_> {
         self.checks.acknowledged.len() > self.acknowledged_at_healing
     }
 
-    /// Whether clients are silent: twice in the fault phase, since some bugs show only when traffic
-    /// stops, and after the healing once they are served again.
+    /// Returns whether clients are paused. They pause twice in the fault phase, because some bugs
+    /// appear only when traffic stops. After healing, they stop once they have been served again.
     pub(crate) fn quiet(&self) -> bool {
         let phase = self.now * 10 / (self.options.ticks * TICK_US);
         let healing = self.now.saturating_sub(self.healed_at);
         phase == 4 || phase == 7 || (healing > TRAFFIC_TICKS * TICK_US && self.served())
     }
 
-    /// Whether enough undamaged voters remain, in every membership that anybody may follow, to
-    /// demand that the cluster comes back.
+    /// Returns whether the cluster is required to recover, because every membership that a running
+    /// member uses still has a majority of undamaged voters.
     fn can_settle(&self) -> bool {
         let mut memberships = self
             .hosts

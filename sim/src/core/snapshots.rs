@@ -8,7 +8,7 @@ use crate::core::world::{Event, World};
 use crate::violation::Violation;
 use quorate_raft::{InstallOutcome, LogIndex, MemberId, SnapshotMeta, SnapshotWanted, Term};
 
-/// A snapshot on its way.
+/// A snapshot in transit.
 pub(crate) struct Transfer {
     from: MemberId,
     to: MemberId,
@@ -31,7 +31,7 @@ impl World<'_> {
         self.snapshot(member)
     }
 
-    /// Makes the machine durable and lets the log begin a little behind it.
+    /// Saves a snapshot of the state machine, and trims the log up to a few entries before it.
     pub(crate) fn snapshot(&mut self, member: MemberId) -> Result<(), Violation> {
         let keep = self.tape.below(6);
         let host = &self.hosts[&member];
@@ -47,8 +47,8 @@ impl World<'_> {
         let (Some(meta), Some(base)) = (running.meta_at(at), running.meta_at(base)) else {
             return Ok(());
         };
-        // W10: nothing durable runs ahead of the durable log, where this index may still be that of
-        // an older entry.
+        // W10: a snapshot must not be ahead of the durable log, which may still have an older entry
+        // at this index.
         if !durable.holds(meta.last) {
             return Ok(());
         }
@@ -146,7 +146,7 @@ impl World<'_> {
         if !fresh(self) {
             return Ok(());
         }
-        // Everything begun earlier comes before the snapshot on disk.
+        // All pending writes must reach the disk before the snapshot does.
         let life = self.hosts[&to].life;
         while self.hosts[&to].store.busy() {
             self.sync(to, life)?;

@@ -9,11 +9,11 @@ use crate::violation::Violation;
 use quorate_raft::{Change, MemberId, ReadId, RoleKind, SnapshotMeta};
 use std::sync::Arc;
 
-/// Most members that ever exist in one history.
+/// The maximum number of members that are created in one run.
 const MEMBERS_MAX: u64 = 9;
 
 impl World<'_> {
-    /// One tick's worth of everything.
+    /// Runs the client requests, administrative changes and faults of one tick.
     pub(crate) fn act(&mut self) -> Result<(), Violation> {
         let members: Vec<MemberId> = self.hosts.keys().copied().collect();
         for member in &members {
@@ -27,8 +27,8 @@ impl World<'_> {
     }
 
     fn clients(&mut self, member: MemberId) -> Result<(), Violation> {
-        // After the healing, enough traffic goes on to show that everything works again, and it
-        // ends early enough for all of it to settle.
+        // After healing, traffic continues until the cluster has shown that it serves again. It
+        // then stops, so that the cluster can settle.
         if self.quiet() {
             return Ok(());
         }
@@ -73,7 +73,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Those who believe that they lead.
+    /// Returns the members that consider themselves the leader.
     fn leaders(&self) -> Vec<MemberId> {
         let leads = |host: &&Host| {
             let running = host.running.as_ref();
@@ -86,7 +86,7 @@ impl World<'_> {
             .collect()
     }
 
-    /// A member for misfortune to strike: in some seeds a leader more often than not.
+    /// Picks the target of a fault. Some seeds prefer a leader.
     fn aimed(&mut self, members: &[MemberId]) -> MemberId {
         let leaders = self.leaders();
         let strike = if self.tape.chance(self.options.aim) && !leaders.is_empty() {
@@ -110,7 +110,7 @@ impl World<'_> {
             self.with_now(leader, |running| {
                 let _ = running.node.transfer_leadership(to, &mut running.out);
             })?;
-            // Now and then the call to take over reaches a process that knows no leader.
+            // Occasionally restart the target, so that it has no leader when `TimeoutNow` arrives.
             if self.faults && self.options.crash > 0 && self.sequence.is_multiple_of(32) {
                 self.crash(to);
                 self.restart(to)?;
@@ -127,7 +127,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Has some members believe that their leader is down, and campaign or withdraw.
+    /// Makes some members suspect that their leader is down, and then campaign or withdraw.
     fn suspect_leader(&mut self, members: &[MemberId]) -> Result<(), Violation> {
         for member in members {
             let choice = self.tape.below(4);
@@ -202,7 +202,7 @@ impl World<'_> {
             }
         }
         if self.tape.chance(self.options.crash / 8) {
-            // The power of the whole site.
+            // Simulate a power loss of the whole site.
             members.iter().for_each(|member| self.crash(*member));
         }
         if self.tape.chance(self.options.partition) {
@@ -216,14 +216,14 @@ impl World<'_> {
         }
     }
 
-    /// Lets the machine of a member stop within its next disk operations, wherever that is.
+    /// Makes a member's machine stop at a random one of its next disk operations.
     fn stop_soon(&mut self, member: MemberId, operations_max: u64) {
         let operations = self.tape.below(operations_max);
         self.host(member).store.stop_after(operations);
         self.log(|| format!("{member}: its machine stops after {operations} disk operations"));
     }
 
-    /// In seeds that have such crashes, recovery is interrupted as well (N10).
+    /// Sometimes interrupts a recovery too, in seeds that crash between disk operations (N10).
     pub(crate) fn maybe_stop_recovery(&mut self, member: MemberId) {
         let wanted = self.faults && self.options.crash > 0;
         if wanted && self.tape.chance(self.options.stop / 3) {
@@ -231,8 +231,8 @@ impl World<'_> {
         }
     }
 
-    /// Damages the log of a member that is down: only one member of a history, so that a minority
-    /// is enough to carry on.
+    /// Damages the log of a member that is down. At most one member per run is damaged, so that the
+    /// others can continue.
     pub(crate) fn maybe_rot(&mut self, member: MemberId) {
         if !self.faults || !self.options.rot || self.tape.chance(300) {
             return;
@@ -252,8 +252,8 @@ impl World<'_> {
     }
 }
 
-/// A command of a size: the number of its request, and bytes that depend on it. None
-/// but the number holds zeros, which could pass for bytes that were never written.
+/// Builds a command of the given size from the request number and filler derived from it. The
+/// filler has no zeros, which could be mistaken for bytes that were never written.
 fn command(request: u64, bytes: u64) -> Arc<[u8]> {
     let mut command = vec![request as u8 | 1; bytes as usize];
     command[..COMMAND_BYTES_MIN as usize].copy_from_slice(&request.to_le_bytes());

@@ -22,7 +22,7 @@ use quorate_raft::{
     Envelope, LogIndex, MemberId, Membership, Notice, Output, Persist, PersistId, SnapshotMeta,
 };
 
-/// What can happen.
+/// An event in the simulation.
 pub(crate) enum Event {
     /// Raft's clock ticks at a member.
     Tick { member: MemberId, life: u64 },
@@ -41,14 +41,14 @@ pub(crate) enum Event {
     Sync { member: MemberId, life: u64 },
     /// A crashed member starts again.
     Restart { member: MemberId },
-    /// Clients and misfortune act, once a tick.
+    /// The workload and the fault injector run, once per tick.
     Act,
 }
 
-/// How a seed ended well.
+/// The statistics of a run that passed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Stands for everything that happened, byte for byte.
+    /// A hash of the run, which identical runs share.
     pub hash: u64,
     /// Events handled.
     pub events: u64,
@@ -56,14 +56,15 @@ pub struct Summary {
     pub committed: u64,
     /// Requests acknowledged.
     pub acknowledged: u64,
-    /// Processes ended, with or without the power of their machine.
+    /// The number of process crashes, with or without a power loss.
     pub crashes: u64,
     /// Snapshots that replaced a log.
     pub installs: u64,
     /// Members that found their log damaged.
     pub damaged: u64,
-    /// Damage that no log could tell from a torn end: power was lost before the proof of a sync
-    /// was on disk, and what had been synced then rots. Outside of what is promised, so not done.
+    /// The number of skipped damages that no log could distinguish from a torn write: power is lost
+    /// before the proof of a sync is on disk, and the synced data is then corrupted. The guarantees
+    /// do not cover that case.
     pub undecidable: u64,
 }
 
@@ -79,7 +80,7 @@ impl Total for Summary {
             damaged,
             undecidable,
         } = other;
-        // In whatever order histories are added, the sum is the same.
+        // The sum does not depend on the order in which runs are added.
         self.hash = self.hash.wrapping_add(*hash);
         self.events += events;
         self.committed += committed;
@@ -95,7 +96,7 @@ impl Total for Summary {
     }
 }
 
-/// A cluster and its surroundings.
+/// A simulated cluster with its network, clock and checkers.
 pub struct World<'t> {
     pub(crate) options: Options,
     pub(crate) tape: Tape,
@@ -192,7 +193,7 @@ impl<'t> World<'t> {
         self.summary.hash = mix(self.summary.hash, number);
     }
 
-    /// All phases of a seed.
+    /// Runs the fault phase, heals all faults, and waits for the cluster to settle.
     fn history(&mut self) -> Result<(), Violation> {
         self.run_until(self.options.ticks * TICK_US)?;
         self.heal()?;
@@ -233,8 +234,8 @@ impl<'t> World<'t> {
         }
     }
 
-    /// Lets a running member do something, if it still lives the same life, and carries out what
-    /// its core asks for.
+    /// Runs `work` on a member if it is still running as incarnation `life`, and then processes the
+    /// core's output.
     pub(crate) fn with(
         &mut self,
         member: MemberId,
@@ -251,7 +252,7 @@ impl<'t> World<'t> {
         self.carry_out(member)
     }
 
-    /// Like [`World::with`], whichever life it is.
+    /// Like [`World::with`], for the member's current incarnation.
     pub(crate) fn with_now(
         &mut self,
         member: MemberId,
@@ -327,7 +328,7 @@ impl<'t> World<'t> {
         Ok(())
     }
 
-    /// Carries out what a member's core has asked for, until it asks for nothing more.
+    /// Processes the pending output of a member's core.
     fn carry_out(&mut self, member: MemberId) -> Result<(), Violation> {
         let Some(mut running) = self
             .hosts
@@ -345,7 +346,7 @@ impl<'t> World<'t> {
             snapshots,
             notices,
         } = std::mem::take(&mut running.out);
-        // Only a write or a snapshot changes the log, and a new membership is announced.
+        // Only a write or a snapshot changes the log, and a new membership produces a notice.
         let may_change_log = !persist.is_empty() || !notices.is_empty();
         if let Err(what) = self.persist(member, persist, &mut running)? {
             self.host(member).running = Some(running);
@@ -391,7 +392,7 @@ impl<'t> World<'t> {
         self.maybe_snapshot(member)
     }
 
-    /// Begins the writes that a member's core asks for. The inner error is the device's.
+    /// Starts the writes that a member's core has requested. The inner error is a disk error.
     fn persist(
         &mut self,
         member: MemberId,
@@ -471,13 +472,13 @@ impl<'t> World<'t> {
         Ok(())
     }
 
-    /// The disk of a member has failed, or its machine has stopped in the midst of something.
+    /// Crashes a member whose disk has failed, or whose machine has stopped during an operation.
     pub(crate) fn fail(&mut self, member: MemberId, what: &str) {
         self.log(|| format!("{member}: the disk failed: {what}"));
         self.crash(member);
     }
 
-    /// Ends the process of a member; what was not synced may be lost.
+    /// Kills the process of a member. Unsynced data may be lost.
     pub(crate) fn crash(&mut self, member: MemberId) {
         let host = self
             .hosts

@@ -62,7 +62,7 @@ pub fn start(world: &Arc<World>) {
     });
 }
 
-/// Whether the cluster has its first size, and nobody is waiting to vote or to be replaced.
+/// Checks that the cluster has its initial size, no learner, and no member awaiting replacement.
 pub fn has_settled(world: &World) -> Result<(), Violation> {
     let members = world.members();
     let mut all = members.iter();
@@ -90,7 +90,7 @@ fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
     let size = view.members.len() as u64;
     let change = if let Some(lost) = find(&|member| {
         let is_expendable = world.expendable.lock().contains(&member.id);
-        // A removal that was cut short has left a learner.
+        // An interrupted removal can leave the member as a learner.
         is_expendable && (member.learner || world.machine_of(member).awaits_replacement())
     }) {
         Change::Remove(lost.id)
@@ -109,7 +109,7 @@ fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
     through.note(&format!("receives the membership change {change:x?}"));
     through.ask(move |client| async move {
         let call = client.call(Terms::default());
-        // Whether it was made, the next step shows.
+        // The result is ignored, because the next step sees whether the change was made.
         let _ = match change {
             Change::Add(id, url) => call.add_learner(id, vec![url], view.index).await,
             Change::Promote(id) => call.promote_learner(id, view.index).await,
@@ -118,11 +118,12 @@ fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
     })
 }
 
-/// Makes a machine the member that was added for it, unless it is.
+/// Joins a machine to the cluster as the member that was added for it, unless it already has.
 fn join(machine: &Machine, member: &Member, view: &MembershipView, cluster_uuid: [u8; 16]) {
     let status = machine.status();
     let old = status.as_ref().map_or(0, |status| status.member_id);
-    // A removed member that knows it makes way by itself; its files stay, so only once.
+    // A member that knows of its removal moves its files aside automatically. They stay on the
+    // disk, so this is done only once.
     let has_room = !machine
         .disk
         .files()

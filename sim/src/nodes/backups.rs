@@ -29,7 +29,7 @@ const URL: &str = "s3://simulated";
 /// How long a healed bucket and cluster may take to archive everything.
 const CATCH_UP_MS_MAX: u64 = 400_000;
 
-/// What the members of a run back up to.
+/// The backup destination and tuning that the members of a run use.
 #[derive(Clone)]
 pub struct Store {
     pub archive: Archive,
@@ -40,7 +40,7 @@ pub struct Backups {
     bucket: Arc<SimBucket>,
     keys: quorate_backup::Keys,
     retention_ms: Option<u64>,
-    /// Copies of the archive from the time of the faults.
+    /// Copies of the archive that were taken during the fault phase.
     copies: Mutex<Vec<Archive>>,
     standby: Mutex<Option<(Standby, Destination)>>,
 }
@@ -148,7 +148,7 @@ impl Backups {
         }
     }
 
-    /// Every end that was seen within the retention must still be restorable.
+    /// Checks that every timeline end that was seen within the retention is still restorable.
     fn check_kept(
         &self,
         world: &World,
@@ -204,7 +204,7 @@ impl Backups {
         let (options, folders) = (&world.options, self.bucket.folders());
         let is_harmed =
             options.damage + options.data_loss + options.disk_errors + options.full_disks > 0;
-        // Leaders that start the first timeline at the same time each start their own.
+        // Leaders that start the first timeline concurrently each create a separate one.
         let is_established = catalog.timelines.iter().any(|it| {
             let name = it.name.to_string();
             !it.bases.is_empty() && folders.len() <= 2 && folders[0] == name && gap.contains(&name)
@@ -391,8 +391,8 @@ fn destination(disk: &SimDisk, tape: &mut Tape) -> Destination {
     Destination::new(disk.door(), "restored", tape.next_u64())
 }
 
-/// If the standby's timeline has expired, and so has its link to the current one, an administrator
-/// restarts the standby with a choice.
+/// Makes the standby catch up. If its timeline and the link to the current one have expired,
+/// restarts it with an explicit timeline, as an administrator would.
 fn catch_up(standby: &mut Standby, to: &Destination, archive: &Archive) -> Result<(), Error> {
     let Err(error) = standby.catch_up(archive, &mut |_, _| Ok(())) else {
         return Ok(());
@@ -482,7 +482,8 @@ fn check_reads(world: &World, machine: &Machine, tape: &mut Tape) -> Result<(), 
     }
 }
 
-/// A time includes every write that was acknowledged before it, and none that was sent after it.
+/// Checks a restored revision. A time target must include every write that was acknowledged before
+/// it, and none that was sent after it.
 fn check_target(world: &World, target: Target, restored: u64) -> Result<(), Violation> {
     let what = || format!("{target} was restored as revision {restored}");
     let Target::Time(unix_ms) = target else {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The longest time that a failing call hangs, and that its effect comes after it.
+/// The longest time that a failing call hangs. A late effect is delayed by up to twice this.
 const HANG_MS_MAX: u64 = 2000;
 
 pub struct SimBucket {
@@ -26,7 +26,7 @@ struct State {
     late: Vec<(u64, String, Option<Bytes>)>,
     /// Every top-level name that has existed, in the order of creation.
     folders: Vec<String>,
-    /// Of a thousand calls, those that fail.
+    /// The number of calls per thousand that fail.
     failures: u64,
     is_down: bool,
     latency_ms: u64,

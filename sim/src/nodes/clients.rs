@@ -43,7 +43,7 @@ pub fn start(world: &Arc<World>) {
 
 fn run(world: &World, number: u64, tape: &mut Tape) {
     let options = &world.options;
-    // What it believes of the keys, for writes on a condition.
+    // The client's last view of the keys, which it uses for conditional writes.
     let mut seen = Keys::new();
     let (mut machine, mut intent) = (world.any_machine(tape), tape.next_u64());
     // Values are large until all clients together have filled a sixteenth of a disk.
@@ -67,7 +67,7 @@ fn run(world: &World, number: u64, tape: &mut Tape) {
         if !answer.is_success() || tape.chance(200) {
             machine = world.any_machine(tape);
         }
-        // What has failed is often tried again, under a value that tells the two attempts apart.
+        // A failed request is often retried, with a new value that distinguishes the attempts.
         if answer.is_success() || tape.chance(500) {
             intent = tape.next_u64();
         }
@@ -79,7 +79,7 @@ fn run(world: &World, number: u64, tape: &mut Tape) {
 
 fn move_leaders(world: &World, tape: &mut Tape) {
     while world.pause(tape, world.options.transfers_ms) {
-        // It may not lead, or have nobody to take over.
+        // This may fail, because the member is not the leader or has no successor.
         world.any_machine(tape).ask(|client| async move {
             client
                 .call(Terms::default())
@@ -149,7 +149,7 @@ fn draw(tape: &mut Tape, options: &Options, seen: &Keys, value: String) -> Reque
     }
 }
 
-/// Asks one member, and records what it says.
+/// Sends a request to one member, and records the response.
 pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
     if machine.status().is_none() {
         return Answer::Refused("connection refused".to_owned());
@@ -168,7 +168,7 @@ pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
     answer
 }
 
-/// What a failure says about whether anything has happened.
+/// Classifies an error as a definite rejection or an unknown outcome.
 pub fn failure(error: &Status) -> Answer {
     let is_open = matches!(
         error.code,
@@ -303,7 +303,7 @@ pub fn interval(key: Option<String>) -> Interval {
     key.map_or(ALL, |key| Interval::Key(key.into()))
 }
 
-/// A value as it is stored: `name+N` is followed by N dots, which the history does without.
+/// Returns a value as it is stored: `name+N` is followed by N dots, which the history omits.
 fn padded(value: &str) -> Vec<u8> {
     let dots = value
         .split_once('+')

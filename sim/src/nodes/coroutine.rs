@@ -6,10 +6,10 @@ use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Room for the frames of a thread, in words.
+/// The stack size of a simulated thread, in machine words.
 const STACK_WORDS: usize = 512 << 10;
 
-/// What a thread is to do.
+/// The function that a simulated thread runs.
 pub type Work = Box<dyn FnOnce() + Send>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,13 +26,13 @@ pub struct Coroutine {
 }
 
 thread_local! {
-    /// Coroutines without work. Making one takes longer than most of what threads do.
+    /// Idle coroutines, kept for reuse. Creating one takes longer than most threads run.
     static IDLE: RefCell<Vec<Coroutine>> = const { RefCell::new(Vec::new()) };
-    /// Tells the coroutine that is resumed next to unwind instead of going on.
+    /// Makes the next resumed coroutine unwind instead of continuing.
     static IS_KILLED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// What a killed thread unwinds with.
+/// The panic payload with which a killed thread unwinds.
 struct Killed;
 
 impl Coroutine {
@@ -79,7 +79,7 @@ impl Coroutine {
         IDLE.with_borrow_mut(|idle| idle.push(self));
     }
 
-    /// Ends a thread where it waits: what is on its stack is dropped.
+    /// Kills a waiting thread by unwinding its stack.
     pub fn end(mut self) {
         let has_begun = self.replace_work(None).is_none();
         if has_begun {
@@ -90,7 +90,7 @@ impl Coroutine {
     }
 }
 
-/// Has the thread that calls it wait.
+/// Suspends the calling thread until the scheduler resumes it.
 pub fn rest() {
     yield_as(Turn::Rests);
     if IS_KILLED.take() {

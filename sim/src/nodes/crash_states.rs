@@ -10,17 +10,18 @@ use quorate_base::env::sim::Tape;
 use quorate_member::Phase;
 use std::sync::Arc;
 
-/// The length of a run.
+/// The number of consecutive syncs that are recorded.
 const SYNCS: usize = 16;
-/// Of a moment with more states than this, so many are drawn.
+/// The most crash states tested per sync. If there are more, a random sample is used.
 const STATES_MAX: u64 = 18;
-/// Time enough for a start on a disk that takes none.
+/// The time allowed for startup on a disk without latency, in milliseconds.
 const START_MS: u64 = 30;
 
 #[derive(Default)]
 pub struct Recording {
     syncs_left: usize,
-    /// The machine at each moment, and the last committed entry that it had promised to keep.
+    /// A copy of the machine before each sync, with the last committed index that was durable on
+    /// it.
     moments: Vec<(Arc<Machine>, u64)>,
 }
 
@@ -38,12 +39,12 @@ pub fn record(machine: &Machine) {
     recording.moments.push((fork, promised));
 }
 
-/// Records one run on one machine, and checks it.
+/// Records a series of syncs on one machine, and checks recovery from their crash states.
 pub fn enumerate(world: &World, tape: &mut Tape) {
     let machine = world.any_machine(tape);
     world.pause(tape, 8 * world.options.ticks);
     if tape.chance(500) {
-        // The run is then one of recovery, or of catching up.
+        // Restart the machine first, so that the recorded syncs are from recovery or catch-up.
         machine.lose_power();
         while world.has_faults() && !machine.runs() {
             sleep_ms(1);
@@ -65,7 +66,7 @@ pub fn enumerate(world: &World, tape: &mut Tape) {
 }
 
 fn recover(world: &World, machine: &Arc<Machine>, promised: u64, tape: &mut Tape) {
-    // Recovery may be cut off as well, any number of times.
+    // Recovery may be interrupted too, any number of times.
     while tape.chance(200) {
         machine.disk.stop_after(tape.below(30));
         machine.start();

@@ -33,7 +33,7 @@ impl Damage {
     }
 }
 
-/// The status of a running member without which two other voters remain.
+/// Returns the status of a running voter if the cluster has at least two other voters.
 pub fn dispensable(world: &World, machine: &Machine) -> Option<Arc<MemberStatus>> {
     let status = machine.status().filter(|_| !machine.is_lost())?;
     let voters = world.voters();
@@ -48,7 +48,7 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
         return;
     };
     let mut files = machine.disk.files();
-    // After a failed write, one copy of a small record may be all there is.
+    // After a failed write, a small record may have only one copy left, so damage only logs.
     if tape.chance(600) || machine.disk.has_fault() || machine.disk.faults_done() > 0 {
         files.retain(|file| file.ends_with(".wal") || file.ends_with(".rev"));
     }
@@ -67,7 +67,7 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
         3 => Damage::Removed,
         _ => Damage::WrongBit,
     };
-    // Only the history is read again while a member runs.
+    // Only the revision log is read again while a member runs.
     if !file.ends_with(".rev") || !matches!(damage, Damage::WrongBit) || tape.chance(300) {
         machine.kill();
     }
@@ -79,13 +79,13 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
             end.is_some() && end != end_of_log(&before, &status)
         };
         let forks = || seeds.map(|seed| machine.disk.fork(seed));
-        // Power may be lost before the next start, and the proof of the last sync with it.
+        // Power may be lost before the next start, which also loses the proof of the last sync.
         if is_unnoticed(forks()) || is_unnoticed(forks().map(only_synced)) {
             mark!("damage: not done, as it would pass for a torn end");
             return;
         }
     }
-    // The history is fetched again whatever it loses.
+    // The revision log needs no second copy, because a member fetches it again from its peers.
     if !file.starts_with("history/") && is_only_durable_copy(&machine.disk, file) {
         return machine.note(&format!(
             "skips damage to {file}, because its other copy is not synced"
@@ -114,8 +114,8 @@ fn only_synced(disk: SimDisk) -> SimDisk {
     disk
 }
 
-/// The last entry that a start would find, and the one before the first; `None` if it would notice
-/// damage.
+/// Returns the last entry and the base of the log that recovery would find, or `None` if recovery
+/// would detect damage.
 fn end_of_log(disk: &SimDisk, status: &MemberStatus) -> Option<[Option<EntryId>; 2]> {
     disk.forget_faults();
     let options = WalOptions::new(status.directory_id, u64::MAX);
@@ -125,7 +125,8 @@ fn end_of_log(disk: &SimDisk, status: &MemberStatus) -> Option<[Option<EntryId>;
     (log.verdict != Verdict::Corrupt).then(|| [last, log.base.as_ref().map(|base| base.last)])
 }
 
-/// Takes from a member what it has promised. It must stay out, and be replaced.
+/// Destroys durable state that a member has acknowledged. It must stop participating, and be
+/// replaced.
 pub fn lose_data(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
     let Some(before) = dispensable(world, machine) else {
         return;
@@ -161,7 +162,7 @@ pub fn lose_data(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
     world.expendable.lock().insert(before.member_id);
 }
 
-/// Whether every peer that the member will ever have has accepted this start of it.
+/// Returns whether every peer that the member will ever have has accepted its current incarnation.
 fn is_known_to_all(world: &World, status: &MemberStatus) -> bool {
     let others = status
         .peers

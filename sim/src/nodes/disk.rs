@@ -12,30 +12,31 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A disk that costs time.
+/// A disk whose operations take simulated time.
 #[derive(Clone)]
 pub struct Device {
     pub machine: Arc<Machine>,
-    /// Who uses it.
+    /// The process that uses the disk.
     pub process: Process,
 }
 
 impl Device {
-    /// Takes the time of a sync first: until it has passed, nothing is durable.
+    /// Sleeps for the sync latency and then syncs, so that nothing is durable until it has passed.
     fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         sleep(self.machine.draw_sync_time());
         crash_states::record(&self.machine);
         self.done(sync())
     }
 
-    /// Ends an operation.
+    /// Completes an operation: sleeps for its latency, and halts the process if the machine
+    /// stopped.
     fn done<T>(&self, result: io::Result<T>) -> io::Result<T> {
         let cost_ns = self.machine.disk.take_cost_ns();
         if cost_ns > 0 {
             sleep(Duration::from_nanos(cost_ns));
         }
         if result.is_err() && self.machine.disk.has_failed() {
-            // Nobody runs on a machine that has stopped.
+            // No thread may keep running on a machine that has stopped.
             self.machine.threads.stop(self.process);
             sleep(Duration::ZERO);
         }

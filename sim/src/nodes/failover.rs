@@ -1,4 +1,4 @@
-//! Tests fast failover: gives followers false evidence against their leader, and kills leaders.
+//! Tests fast failover: makes followers falsely suspect their leader, and kills leaders.
 //!
 //! During the faults, links flap, and some reject new connections as a firewall would. After
 //! healing, a drill checks the two promises that need an otherwise healthy cluster.

@@ -16,7 +16,7 @@ enum Fault {
     Kill,
     Terminate,
     LosePower,
-    /// Power is lost in the midst of what the disk does.
+    /// Power is lost between two disk operations.
     Stop,
     Suspend,
     FailDisk,
@@ -29,7 +29,7 @@ enum Fault {
 
 pub fn start(world: &Arc<World>) {
     world.spawn_daemon(|world, _| world.network.keep_alive());
-    // Only this machine loses what was durable, so that the others always have it.
+    // Only this machine loses durable data, so that the others always have a copy.
     let fragile = world.random() % world.options.voters;
     for (number, _) in world.machines.iter().enumerate() {
         world.spawn_daemon(move |world, tape| supervise(world, &world.machines[number], tape));
@@ -58,7 +58,7 @@ pub fn start(world: &Arc<World>) {
     }
 }
 
-/// Starts what does not run, sooner or later.
+/// Restarts the machine's process after a random delay whenever it is not running.
 fn supervise(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
     loop {
         machine.start();
@@ -123,14 +123,14 @@ fn strike(world: &World, machine: &Arc<Machine>, fault: Fault, tape: &mut Tape) 
             machine.disk.stop_after(tape.below(120));
             world.pause(tape, 2000);
             machine.lose_power();
-            // Perhaps again, while it recovers or catches up.
+            // Sometimes stop the machine again while it recovers or catches up.
             if !tape.chance(400) || !world.pause(tape, 2000) {
                 break;
             }
             machine.start();
         },
         Fault::Suspend => machine.suspend(|| _ = world.pause(tape, 15_000)),
-        // One at a time: what fails twice in a row is damage.
+        // Inject one error at a time, because two consecutive failures count as damage.
         Fault::FailDisk if machine.disk.has_fault() => {}
         Fault::FailDisk => {
             let faults = [
@@ -171,7 +171,7 @@ fn jump_clock(world: &World, machine: &Machine, tape: &mut Tape) {
     if machine.status().is_none_or(|it| it.applied == 0) {
         return;
     }
-    // A step forward is ignored only if a peer with the right time contradicts it.
+    // A forward jump is ignored only if a peer with the correct time contradicts it.
     let is_contradicted = machine.number == 0 && machine.has_settled_time();
     let sign = if tape.chance(500) && is_contradicted {
         1
@@ -213,7 +213,7 @@ fn on_network(world: &World, tape: &mut Tape) {
     while world.pause(tape, world.options.cuts_ms) {
         world.summary.lock().faults += 1;
         network.heal();
-        // Two sides, or whatever; one way, or both.
+        // Split the machines into two sides, in one direction or both, or cut random links.
         let side = tape.below(1 << machines.len());
         let is_inside = |machine: &Machine| (side >> machine.number) & 1 == 1;
         let (shape, mut cuts) = (tape.below(10), String::new());

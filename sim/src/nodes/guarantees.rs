@@ -26,9 +26,9 @@ pub enum Heard {
 /// One watcher on one stream.
 #[derive(Clone, Debug, Default)]
 pub struct Watched {
-    /// `None`: all.
+    /// The watched key, or `None` for all keys.
     pub key: Option<String>,
-    /// 0: from its creation on.
+    /// The start revision. 0 starts at the watcher's creation.
     pub start: i64,
     pub prev_kv: bool,
     pub no_put: bool,
@@ -37,7 +37,7 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// Where a client would resume after so many responses.
+    /// Returns the revision at which a client would resume after this many responses.
     pub fn next_after(&self, responses: usize) -> i64 {
         match self.heard[..responses].last() {
             Some(Heard::Created(revision)) if self.start == 0 => revision + 1,
@@ -76,7 +76,8 @@ impl Watched {
     }
 }
 
-/// `compactions` are the revisions at which somebody has asked for one.
+/// Checks the responses that one watcher received. `compactions` holds the revisions at which a
+/// compaction was requested.
 pub fn judge(
     watched: &Watched,
     revisions: &BTreeMap<i64, Keys>,
@@ -109,7 +110,7 @@ pub fn judge(
         };
         let mut expected = watched.expected(revisions, from, until);
         for (expected, found) in expected.iter_mut().zip(found) {
-            // G8: what a key was before the compacted revision is gone.
+            // G8: an event at the compacted revision may lack its previous value.
             expected
                 .before
                 .take_if(|_| found.before.is_none() && compactions.contains(&found.revision));

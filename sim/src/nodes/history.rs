@@ -24,22 +24,22 @@ pub type Keys = BTreeMap<String, Entry>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Writes all these keys at once. Unless `reading` is 0, the transaction also reads at that
-    /// revision, and is refused when it is compacted.
+    /// Writes all of these keys atomically. Unless `reading` is 0, the transaction also reads at
+    /// that revision, and is rejected if it is compacted.
     Put {
         keys: Vec<String>,
         value: String,
         reading: i64,
     },
-    /// `None`: all keys there are.
+    /// Deletes one key, or all keys if `key` is `None`.
     Delete { key: Option<String> },
-    /// Writes if the key was last modified at this revision; 0: if it does not exist.
+    /// Writes the key if its mod revision is `modified`. 0 means that the key must not exist.
     Swap {
         key: String,
         modified: i64,
         value: String,
     },
-    /// Reads one key, or all; at revision 0 the newest.
+    /// Reads one key, or all keys, at revision `at`. 0 means the latest revision.
     Read {
         key: Option<String>,
         at: i64,
@@ -64,9 +64,9 @@ pub enum Answer {
         revision: i64,
         state: Keys,
     },
-    /// It has not happened, and will not.
+    /// The request has had no effect, and never will.
     Refused(String),
-    /// It may have happened, or still happen.
+    /// The request may have taken effect, or may still do so.
     Unknown(String),
 }
 
@@ -110,7 +110,7 @@ impl Request {
     }
 }
 
-/// Compares what clients were told with all that the store held. `revisions` has every revision.
+/// Checks all client responses against the store's contents. `revisions` has every revision.
 pub fn judge(calls: &[Call], revisions: &BTreeMap<i64, Keys>) -> Result<(), Violation> {
     let places = places(calls, revisions)?;
     deletions_were_asked_for(calls, revisions)?;
@@ -120,7 +120,7 @@ pub fn judge(calls: &[Call], revisions: &BTreeMap<i64, Keys>) -> Result<(), Viol
     is_in_order(calls, &places)
 }
 
-/// Where each write has its place, by the number of the call; those that never happened have none.
+/// Returns the revision of each write by call index. Writes that had no effect are omitted.
 fn places(
     calls: &[Call],
     revisions: &BTreeMap<i64, Keys>,
@@ -173,7 +173,7 @@ fn places(
     Ok(places)
 }
 
-/// Whether an entry is what a write at `revision` makes of the one before.
+/// Checks that `entry` has the revisions and version that a write at `revision` must produce.
 fn follows(before: Option<&Entry>, entry: &Entry, revision: i64) -> Result<(), Violation> {
     let expected = (
         before.map_or(revision, |before| before.created),
@@ -193,7 +193,8 @@ fn deleted<'p>(before: &'p Keys, after: &'p Keys) -> impl Iterator<Item = &'p St
     before.keys().filter(|key| !after.contains_key(*key))
 }
 
-/// Deletions have no value that would tell them apart: there are at most as many as were asked for.
+/// Checks that no key was deleted more often than requested. Deletions are only counted, because
+/// they have no value that identifies them.
 fn deletions_were_asked_for(
     calls: &[Call],
     revisions: &BTreeMap<i64, Keys>,
@@ -223,7 +224,7 @@ fn deletions_were_asked_for(
     })
 }
 
-/// Whether an answer says what was the case at the revision it names.
+/// Checks that a response matches the store's contents at the response's revision.
 fn is_true(call: &Call, revisions: &BTreeMap<i64, Keys>) -> Result<(), Violation> {
     let at = |revision: i64| revisions.get(&revision);
     let wrote = |revision: i64| {
@@ -277,7 +278,7 @@ fn is_true(call: &Call, revisions: &BTreeMap<i64, Keys>) -> Result<(), Violation
     })
 }
 
-/// Whoever begins after somebody else has ended sees at least what that one saw.
+/// Checks that a request sees at least the revision of every one that ended before it started.
 fn is_in_order(calls: &[Call], places: &BTreeMap<usize, i64>) -> Result<(), Violation> {
     let place = |number: usize| {
         let call = &calls[number];
@@ -394,7 +395,7 @@ mod tests {
         call(times, request, Answer::Read { revision, state })
     }
 
-    /// What was done to that store, by three clients.
+    /// Returns the calls of three clients that produced those revisions.
     fn calls() -> Vec<Call> {
         let key = Some("k".to_owned());
         let deleted = Answer::Deleted {

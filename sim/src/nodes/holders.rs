@@ -13,7 +13,7 @@ use quorate_base::env::sim::Tape;
 use quorate_kv::{Interval, LeaseId, Put, RangeRequest};
 use quorate_node::client::Terms;
 
-/// Of the keys that have a lease.
+/// The prefix of the keys that have a lease.
 const PREFIX: &str = "kl";
 
 pub fn run(world: &World, tape: &mut Tape) {
@@ -39,7 +39,7 @@ fn hold(world: &World, tape: &mut Tape) -> Option<()> {
         let promised_ms = asked_ms + ttl_ms;
         machine.note(&format!("guarantees lease {id} until {promised_ms} ms"));
         loop {
-            // In time, or about when it becomes idle, or about when it expires.
+            // Renew on time, or near the moment when the lease becomes idle, or near its expiry.
             let last_ms = promised_ms.saturating_sub(world.now_ms() + 1);
             let early_ms = tape.below(ttl_ms / 2);
             sleep_ms(one_of(tape, &[early_ms, early_ms, ttl_ms / 2, last_ms]).min(last_ms));
@@ -66,7 +66,7 @@ fn hold(world: &World, tape: &mut Tape) -> Option<()> {
     }
 }
 
-/// Puts a key on the lease, and tells the history that it will be deleted. Returns its revision.
+/// Attaches a key to the lease, and records its future deletion. Returns the put's revision.
 fn attach(world: &World, lease: LeaseId, tape: &mut Tape) -> Option<i64> {
     let (key, value) = (format!("{PREFIX}{lease}"), "leased+0".to_owned());
     let (began_ns, leased) = (
@@ -134,7 +134,7 @@ fn check_alive(world: &World, id: LeaseId, attached: i64, promised_ms: u64) {
     }
 }
 
-/// Whether all leases have expired, and their keys with them.
+/// Checks that all leases have expired, and that their keys are deleted.
 pub fn have_ended(world: &World) -> Result<(), Violation> {
     let leased = RangeRequest {
         count_only: true,

@@ -39,7 +39,7 @@ use tokio::sync::{Notify, oneshot};
 pub const PEER_PORT: u16 = 2380;
 /// How long a process has between `SIGTERM` and `SIGKILL`.
 const GRACE_MS: u64 = 10_000;
-/// How long a caller waits for an answer: longer than a member does for a proposal.
+/// How long a caller waits for a response. It is longer than a member's proposal timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub struct Machine {
@@ -49,7 +49,7 @@ pub struct Machine {
     pub disk: SimDisk,
     pub clock: Arc<MachineClock>,
     pub threads: Arc<Threads>,
-    /// What the next process is started with; `None`: nothing is to run here.
+    /// The configuration of the next process, or `None` if nothing should run here.
     pub program: Mutex<Option<Program>>,
     pub binary: Mutex<Binary>,
     /// The identity of the calls of [`Machine::ask`].
@@ -70,23 +70,24 @@ pub struct Program {
     pub store: Option<Store>,
 }
 
-/// What has been done to the disk that is in a machine.
+/// The damage that has been injected into a machine's current disk.
 #[derive(Default)]
 pub struct Harm {
-    /// Something is damaged that other members can repair.
+    /// Whether the disk has damage that other members can repair.
     pub is_damaged: bool,
-    /// The member has lost what it promised, and must be replaced.
+    /// Whether the member has lost acknowledged state, and must be replaced.
     pub is_lost: bool,
-    /// What every start finds on it. A copy that is started again and again before it meets a peer
-    /// catches up with the count of starts that the peers have seen, and cannot be told apart.
+    /// An old disk image that is restored before every start. Otherwise, repeated starts without a
+    /// peer would raise its start count to the one that the peers have seen, which would make the
+    /// old copy undetectable.
     pub old_copy: Option<Image>,
 }
 
-/// Why a process has ended by itself.
+/// The reason why a process exited on its own.
 #[derive(Clone, Debug)]
 pub struct Exit {
     pub reason: String,
-    /// It will not start on this directory.
+    /// Whether the node refuses to start on this data directory.
     pub is_refusal: bool,
 }
 
@@ -99,7 +100,7 @@ struct State {
     ended_ns: u64,
     /// The mean time of a sync.
     sync_us: u64,
-    /// A sync of this process was slow enough to pass for a disk that hangs.
+    /// Whether a sync of this process was slow enough to look like a hung disk.
     has_stalled: bool,
 }
 
@@ -146,7 +147,7 @@ impl Machine {
         })
     }
 
-    /// The same machine with another disk, cut off from all others.
+    /// Returns a copy of this machine with another disk, isolated from all other machines.
     pub fn fork(&self, disk: SimDisk, seed: u64) -> Arc<Self> {
         let network = SimNetwork::new(&self.threads, seed, 1000);
         let blank = Self::new(
@@ -194,7 +195,7 @@ impl Machine {
         let machine = Arc::clone(self);
         self.threads.spawn_in(process, move || {
             let ended = machine.main(&program, process, seed);
-            // The other threads end with this one, and no thread can end itself.
+            // Clean up on another thread, because a thread cannot kill its own process.
             Arc::clone(&machine.threads).spawn_in(Process::default(), move || {
                 if machine.state.lock().process == Some(process) {
                     machine.exited(ended, machine.disk.faults_done() > errors);
@@ -242,7 +243,7 @@ impl Machine {
         let sigterm = Arc::new(Notify::new());
         self.state.lock().node = Some(Node {
             service: Service::new(
-                // So that watchers fall behind, and hear of progress, within a history.
+                // Small limits make watchers lag and get progress notifications within a run.
                 Config {
                     whole_bytes_max: 256 << (seed / 32 % 16),
                     watch_crowd: 1 + (seed / 8 % 4) as usize,
@@ -303,7 +304,7 @@ impl Machine {
         Some(self.node()?.service.backup_report()?.1)
     }
 
-    /// A node ends by itself only for a reason that lies outside of it.
+    /// Handles the exit of a node, and checks that an error exit has an external cause.
     fn exited(&self, ended: Result<(), LifecycleError>, had_disk_error: bool) {
         self.end();
         let Err(error) = ended else {
@@ -311,7 +312,7 @@ impl Machine {
         };
         let (reason, is_refusal) = (error.to_string(), error.is_refusal());
         self.note(&format!("has exited: {reason}"));
-        // Nobody becomes a member without room for its files.
+        // A new member may exit if it has no disk space for its files.
         let is_new = self.disk.durable("history/MANIFEST").is_none();
         let is_excused = had_disk_error
             || self.is_harmed()
@@ -346,7 +347,7 @@ impl Machine {
         self.end();
     }
 
-    /// What was not synced is gone, or a part of it.
+    /// Cuts the machine's power, which loses some or all of the unsynced data.
     pub fn lose_power(&self) {
         self.note("loses power");
         self.network.set_power(self.address, false);
@@ -359,7 +360,7 @@ impl Machine {
         let (process, node) = (state.process.take(), state.node.take());
         state.ended_ns = self.threads.now_ns();
         drop(state);
-        // What its threads would tidy up does not happen any more.
+        // Stop the disk first, so that cleanup code in the killed threads cannot change it.
         self.disk.kill_process();
         self.disk.stop_after(0);
         if let Some(process) = process {
@@ -377,14 +378,15 @@ impl Machine {
         self.note("is suspended");
         self.threads.stop(process);
         pause();
-        // A machine that has stopped stays so until it loses power.
+        // A machine whose disk has stopped it stays stopped until it loses power.
         if !self.disk.has_failed() {
             self.note("resumes");
             self.threads.resume(process);
         }
     }
 
-    /// During `pause` some threads of the process wait long for their turn, while others run.
+    /// Starves the process of CPU during `pause`, so that some threads are delayed while others
+    /// run.
     pub fn starve(&self, pause: impl FnOnce()) {
         self.note("is starved of CPU");
         self.threads.starve(self.state.lock().process);
@@ -392,7 +394,7 @@ impl Machine {
         self.threads.starve(None);
     }
 
-    /// Puts in an empty disk. The node on it waits to be told which member it is.
+    /// Installs an empty disk. The node then waits to be assigned a member identity.
     pub fn replace_disk(&self) {
         self.note("gets an empty disk");
         self.end();
@@ -435,7 +437,7 @@ impl Machine {
         !self.runs() && self.state.lock().ended_ns < moment_ns
     }
 
-    /// The last time that a process ended by itself on this disk.
+    /// Returns the last error exit of a process on this disk.
     pub fn exit(&self) -> Option<Exit> {
         self.state.lock().exit.clone()
     }
@@ -460,7 +462,7 @@ impl Machine {
         self.status().map(|status| status.phase)
     }
 
-    /// What the node says is damaged, or being repaired.
+    /// Describes the data that the node reports as damaged or under repair.
     pub fn damage(&self) -> Option<String> {
         if self.phase()? == Phase::Repairing {
             return Some("the WAL or the revision log".to_owned());
@@ -481,14 +483,14 @@ impl Machine {
         self.harm.lock().is_lost
     }
 
-    /// Whether its member is lost, and the node shows that.
+    /// Returns whether the member has lost its data, and its phase or its exit reflects that.
     pub fn awaits_replacement(&self) -> bool {
         let refuses = self.exit().is_some_and(|exit| exit.is_refusal);
         let stays_out = matches!(self.phase(), Some(Phase::Stale | Phase::Unjoined));
         self.is_lost() && (refuses || stays_out)
     }
 
-    /// Makes a call in the node's process, as a connection does. `None`: no answer came.
+    /// Runs a call in the node's process, as a connection does. Returns `None` without a response.
     pub fn serve<T: Send + 'static, F: Future<Output = T>>(
         &self,
         call: impl FnOnce(Arc<Service>) -> F + Send + 'static,
@@ -497,13 +499,13 @@ impl Machine {
         let process = self.state.lock().process?;
         let (answer, mut answered) = oneshot::channel();
         self.threads.spawn_in(process, move || {
-            // Whoever asked may have given up.
+            // The caller may have timed out.
             let _ = answer.send(wait(call(service)));
         });
         wait_for(&mut answered, CALL_TIMEOUT)?.ok()
     }
 
-    /// As [`Machine::serve`], for the client that does most of the work.
+    /// Like [`Machine::serve`], with a client that has this machine's default `caller`.
     pub fn ask<T: Send + 'static, F: Future<Output = T>>(
         &self,
         call: impl FnOnce(Client) -> F + Send + 'static,

@@ -59,30 +59,30 @@ use std::sync::{Arc, OnceLock};
 use threads::Threads;
 use world::{Stage, World};
 
-/// How long a healed cluster may take to settle. A member that found nobody to fetch a history from
-/// waits for minutes before it asks again, and so does the operator after a learner has failed.
+/// How long a healed cluster may take to settle. A member that found no peer to fetch the revision
+/// log from waits for minutes before it retries. So does the operator after a learner has failed.
 const HEALING_MS_MAX: u64 = 600_000;
-/// How long clients go on after the faults.
+/// How long clients continue after the faults end.
 const CALM_MS: u64 = 2_000;
 
-/// What happened in a history, or in several.
+/// The statistics of one run, or the totals of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Stands for everything that happened.
+    /// A hash of the thread schedule, which identical runs share.
     pub hash: u64,
     /// Simulated time.
     pub seconds: u64,
     /// Requests of clients.
     pub calls: u64,
-    /// Revisions that they have made.
+    /// The number of revisions that the requests created.
     pub revisions: u64,
-    /// What watchers were told.
+    /// The number of responses that watchers received.
     pub watch_responses: u64,
     /// Grants and keep-alives that were acknowledged.
     pub lease_promises: u64,
     /// Faults of machines and network.
     pub faults: u64,
-    /// States of a disk after a power loss that were recovered beside the history.
+    /// The number of post-crash disk states that were recovered outside the cluster.
     pub crash_states: u64,
     /// Passes of the operator.
     pub passes: u64,
@@ -136,7 +136,7 @@ fn run(options: &Options, trace: &mut Trace) -> Result<Summary, Violation> {
             });
         });
     }));
-    // A node refers to its machine, and would keep it for ever.
+    // A node holds a reference to its machine, so break that cycle to avoid a leak.
     machines.iter().for_each(|machine| machine.end());
     quorate_operator::sim::install(None);
     *trace = observer.take_trace();
@@ -213,7 +213,7 @@ fn has_healed(world: &World, kubernetes: Option<&Kubernetes>) -> Result<(), Viol
     machines.try_for_each(|machine| serves(world, &machine))
 }
 
-/// Whether a member is whole, takes a write, and reads what the others read.
+/// Checks that a member is undamaged, accepts a write, and serves reads up to date.
 fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
     let name = &machine.name;
     ensure(!machine.is_lost(), "id-once", || {
@@ -250,7 +250,7 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
     if !machine.may_be_damaged() {
         return Ok(());
     }
-    // An error may have ended the syncing of the history, which clients notice only much later.
+    // An error may have stopped the syncing of the revision log, which clients notice much later.
     world.eventually(CALM_MS, || {
         let files = machine.disk.files().into_iter();
         let mut synced = files

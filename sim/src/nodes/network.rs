@@ -18,26 +18,26 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Bytes on their way in one direction before a writer waits.
+/// The bytes in flight in one direction at which a writer blocks.
 const WINDOW_BYTES: usize = 256 << 10;
-/// How often somebody looks for connections that are lost.
+/// The interval between checks for lost connections.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long a wait lasts when nobody has said.
+/// The timeout that applies if none was set, which is one hour.
 const PATIENCE_NS: u64 = 3_600_000_000_000;
 
 struct State {
     tape: Tape,
-    /// The longest way.
+    /// The maximum one-way latency.
     latency_ns_max: u64,
     listeners: BTreeMap<SocketAddr, Weak<Backlog>>,
     connections: Vec<Weak<Connection>>,
-    /// What the first machine sends does not reach the second.
+    /// The cut links. Data from the first machine does not reach the second.
     cuts: BTreeSet<(IpAddr, IpAddr)>,
     /// The second machine refuses connections from the first, as a firewall does.
     rejects: BTreeSet<(IpAddr, IpAddr)>,
     /// Machines without power.
     powered_off: BTreeSet<IpAddr>,
-    /// Some of what is sent has a wrong bit.
+    /// Whether bits are occasionally flipped in the data that is sent.
     corrupts: bool,
     hosts: BTreeMap<String, IpAddr>,
     next_port: u16,
@@ -49,16 +49,15 @@ pub struct SimNetwork {
     state: Mutex<State>,
 }
 
-/// Callers that nobody has accepted yet.
+/// The incoming connections that have not been accepted yet.
 #[derive(Default)]
 struct Backlog {
     callers: Mutex<VecDeque<(End, SocketAddr)>>,
     wake: Condvar,
 }
 
-/// A connection.
 struct Connection {
-    /// Who has called, and who was called.
+    /// The machine that connected, and the machine that accepted.
     machines: [IpAddr; 2],
     wires: Mutex<Wires>,
     wake: Condvar,
@@ -67,7 +66,7 @@ struct Connection {
 struct Wires {
     /// What each end has sent.
     sent: [Sent; 2],
-    /// Neither end can use it any more.
+    /// Whether the connection was reset, so that neither end can use it.
     is_lost: bool,
     /// When both ends could last reach each other.
     well_ns: u64,
@@ -76,14 +75,14 @@ struct Wires {
 
 #[derive(Default)]
 struct Sent {
-    /// When each piece arrives, and what the other end has not read of it.
+    /// The arrival time and the unread bytes of each piece.
     pieces: VecDeque<(u64, Vec<u8>)>,
     bytes: usize,
-    /// Nothing follows.
+    /// Whether this end has shut down writing.
     ended: bool,
-    /// This end reads nothing more either.
+    /// Whether this end has also shut down reading.
     left: bool,
-    /// The machine lost power, and knows nothing of the connection.
+    /// Whether this end's machine lost power, and so has forgotten the connection.
     vanished: bool,
 }
 
@@ -114,7 +113,7 @@ impl SimNetwork {
         })
     }
 
-    /// The network as one machine knows it.
+    /// Returns the network interface of one machine.
     pub fn at(self: &Arc<Self>, machine: IpAddr) -> Arc<dyn Network> {
         Arc::new(Interface {
             network: Arc::clone(self),
@@ -153,12 +152,12 @@ impl SimNetwork {
         self.state.lock().rejects.clear();
     }
 
-    /// Ends every connection, with what is on its way.
+    /// Resets every connection, and drops the data in flight.
     pub fn reset(&self) {
         self.reset_where(|_| true);
     }
 
-    /// Resets the connections between two machines, whichever of them has called.
+    /// Resets the connections between two machines, whichever of them opened the connection.
     pub fn reset_between(&self, one: IpAddr, other: IpAddr) {
         self.reset_where(|machines| machines == [one, other] || machines == [other, one]);
     }
@@ -186,7 +185,7 @@ impl SimNetwork {
         }
     }
 
-    /// Has every end look again.
+    /// Wakes both ends of every connection, so that they check its state again.
     fn wake_all(&self) {
         let connections = self.state.lock().connections.clone();
         for connection in connections.iter().filter_map(Weak::upgrade) {
@@ -194,7 +193,7 @@ impl SimNetwork {
         }
     }
 
-    /// Ends connections whose ends have not reached each other for too long. Never ends.
+    /// Resets connections whose ends have been unreachable for too long. It never returns.
     pub fn keep_alive(&self) {
         loop {
             sleep(LOOK);
@@ -213,7 +212,7 @@ impl SimNetwork {
                 if is_well {
                     wires.well_ns = now_ns;
                 }
-                // A machine that is back knows nothing of what was before.
+                // A machine that has regained power resets the connections that it had before.
                 let is_unknown = is_well && wires.sent.iter().any(|sent| sent.vanished);
                 if is_unknown || wires.well_ns + wires.silence_ns_max < now_ns {
                     wires.is_lost = true;
@@ -229,7 +228,7 @@ impl SimNetwork {
         has_power(&from) && has_power(&to) && !state.cuts.contains(&(from, to))
     }
 
-    /// What arrives of these bytes.
+    /// Returns the bytes as they arrive, possibly with a flipped bit.
     fn carry(&self, bytes: &[u8]) -> Vec<u8> {
         let (mut state, mut bytes) = (self.state.lock(), bytes.to_vec());
         if state.corrupts && state.tape.chance(20) {
@@ -246,7 +245,7 @@ impl SimNetwork {
     }
 }
 
-/// The network at one machine.
+/// The network interface of one machine.
 struct Interface {
     network: Arc<SimNetwork>,
     machine: IpAddr,
@@ -307,7 +306,7 @@ impl Network for Interface {
     }
 }
 
-/// Where a process listens.
+/// A listening socket.
 struct SimListener {
     at: SocketAddr,
     backlog: Arc<Backlog>,
@@ -330,7 +329,8 @@ impl Listener for SimListener {
 }
 
 impl End {
-    /// Whether what the other end sends gets here, and the other way round.
+    /// Returns whether data from the other end arrives here, and whether data from here arrives
+    /// there.
     fn reach(&self) -> (bool, bool) {
         let (here, there) = (
             self.connection.machines[self.side],
@@ -340,7 +340,7 @@ impl End {
         (network.reaches(there, here), network.reaches(here, there))
     }
 
-    /// Rests until something may have changed; fails when that has taken too long.
+    /// Blocks until a wakeup or until `next_ns`. Fails if the deadline `until_ns` has passed.
     fn wait(
         &self,
         wires: &mut MutexGuard<'_, Wires>,
@@ -357,7 +357,7 @@ impl End {
         Ok(())
     }
 
-    /// Sends what there is room for; `None`: there is none.
+    /// Sends as many bytes as fit into the window, or returns `None` if the window is full.
     fn send(&self, wires: &mut Wires, bytes: &[u8]) -> io::Result<Option<usize>> {
         let is_gone = wires.sent[1 - self.side].left && self.reach().1;
         if wires.is_lost || wires.sent[self.side].ended || is_gone {
@@ -370,7 +370,7 @@ impl End {
             return Ok(None);
         }
         let arrives_ns = self.network.threads.now_ns() + self.network.latency_ns();
-        // Nothing overtakes what was sent before.
+        // Data never arrives before data that was sent earlier.
         let before_ns = sent.pieces.back().map_or(0, |(arrives_ns, _)| *arrives_ns);
         let piece = (
             arrives_ns.max(before_ns),

@@ -26,7 +26,7 @@ const NODE_CRATES: [&str; 6] = [
     "quorate_member",
     "quorate_node",
 ];
-/// Ends the name of a machine that is no part of the cluster, and may have a future of its own.
+/// The name suffix of a forked machine, which is outside the cluster and may diverge from it.
 pub const FORK: &str = "'";
 
 #[derive(Clone)]
@@ -43,14 +43,14 @@ struct State {
     digests: BTreeMap<(Option<char>, u64), u64>,
     violation: Option<Violation>,
     has_ended: bool,
-    /// The lines so far, without their numbers, once repeats are left out.
+    /// The lines traced so far, without their digits. It is set while repeated lines are omitted.
     noted: Option<BTreeSet<String>>,
 }
 
 impl Observer {
     pub fn new(threads: &Arc<Threads>, trace: Trace) -> Self {
-        // While `tracing` knows of one subscriber only, a thread without any that comes to a log
-        // line first switches it off for all threads.
+        // While `tracing` has only one subscriber, a thread without a subscriber that reaches a
+        // callsite first disables it for all threads. Registering a second one prevents that.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| Dispatch::new(NoSubscriber::new()));
         Self {
@@ -80,7 +80,8 @@ impl Observer {
         }
     }
 
-    /// A cluster that does not settle says the same for minutes, which would bury the cause.
+    /// Omits repeated lines from here on. A cluster that does not settle logs the same lines for
+    /// minutes, which would hide the cause.
     pub fn skip_repeats(&self) {
         self.note(|| "repeated lines are omitted from here on".to_owned());
         self.state.lock().noted = Some(BTreeSet::new());
@@ -120,7 +121,7 @@ impl Observer {
     }
 }
 
-/// Writes the fields of an event one after the other, its message without a name.
+/// Formats the fields of an event on one line. The message is written without its field name.
 struct Line(String);
 
 impl Visit for Line {

@@ -7,66 +7,67 @@ use crate::violation::Violation;
 use quorate_base::env::sim::Tape;
 use std::fmt;
 
-/// The mixture of one seed.
+/// The parameters that one seed selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The seed.
     pub seed: u64,
-    /// First voters.
+    /// The initial number of voters.
     pub voters: u64,
     /// Length of the fault phase, in hundredths of a second.
     pub ticks: u64,
     /// The longest pause between two faults of one machine, ms.
     pub calm_ms: u64,
-    /// How often, among those, a process is killed. The next ones likewise.
+    /// The relative weight of process kills among those faults. The fields up to `clocks` are
+    /// weights too.
     pub kills: u64,
-    /// A process is stopped gracefully.
+    /// The weight of graceful process stops.
     pub restarts: u64,
-    /// A machine loses power.
+    /// The weight of power losses.
     pub power: u64,
-    /// A machine stops in the midst of what its disk does, and loses power.
+    /// The weight of power losses between two disk operations.
     pub stops: u64,
-    /// A process does not run for a while.
+    /// The weight of temporary process suspensions.
     pub suspensions: u64,
-    /// An operation of the disk fails.
+    /// The weight of failed disk operations.
     pub disk_errors: u64,
-    /// There is no room on the disk for a while.
+    /// The weight of temporarily full disks.
     pub full_disks: u64,
-    /// Syncs take seconds for a while.
+    /// The weight of periods in which syncs take up to seconds.
     pub stalls: u64,
-    /// A file of one machine is damaged.
+    /// The weight of file damage, which affects only one machine.
     pub damage: u64,
-    /// That machine is wiped, gets an old copy of its disk, or loses its vote.
+    /// The weight of data loss on that machine: a wiped disk, an old disk image or a lost vote.
     pub data_loss: u64,
-    /// The calendar of a machine jumps.
+    /// The weight of wall-clock jumps.
     pub clocks: u64,
-    /// The longest pause between two changes of who reaches whom, ms; 0: everybody always does.
+    /// The longest pause between two changes to the network partitions, in ms; 0 for none.
     pub cuts_ms: u64,
     /// The longest pause between two series of connection resets, in ms; 0 for none.
     pub flaps_ms: u64,
     /// Whether the healed cluster is tested with a broken link and a killed leader.
     pub has_drill: bool,
-    /// The longest pause between two steps of changing the membership, ms; 0: it stays.
+    /// The longest pause between two steps of a membership change, in ms; 0 for no changes.
     pub changes_ms: u64,
     /// The longest pause between two transfers of leadership, ms; 0 for none.
     pub transfers_ms: u64,
-    /// Of a thousand looks at the history, those after which a part of it is forgotten.
+    /// The chance, per thousand, of a compaction each time the checker has copied new revisions.
     pub compactions: u64,
     /// The longest pause between two power losses of all machines, ms; 0 for none.
     pub blackouts_ms: u64,
-    /// Whether a run of syncs is recorded, and every state recovered that a crash could leave.
+    /// Whether a series of syncs is recorded, and recovery is tested on their crash states.
     pub crash_states: bool,
-    /// Whether disks fail, or lose power, in the midst of rare operations.
+    /// Whether disks fail, or lose power, during rare file operations.
     pub traps: bool,
-    /// Whether threads of one process after the other wait long for a core.
+    /// Whether one process after another is starved of CPU.
     pub starvation: bool,
     /// Whether leaders are asked which members may stop.
     pub stop_questions: bool,
-    /// Members compare their states, and would raise an alarm that stops all writes.
+    /// Whether members compare their states. A mismatch raises an alarm that stops all writes.
     pub compares: bool,
-    /// Clients that watch.
+    /// The number of watch clients.
     pub watchers: u64,
-    /// Clients that hold leases.
+    /// The number of clients that hold leases.
     pub holders: u64,
     /// Whether auth is enabled, and permissions are granted and revoked.
     pub has_auth: bool,
@@ -76,7 +77,7 @@ pub struct Options {
     pub has_moves: bool,
     /// Whether the members back up to a bucket, which a standby follows.
     pub has_backup: bool,
-    /// Of a thousand calls to the bucket, those that fail.
+    /// The number of bucket calls per thousand that fail.
     pub bucket_failures: u64,
     /// The longest time for which the bucket stays up or down, in ms; 0 if it is never down.
     pub bucket_outages_ms: u64,
@@ -88,17 +89,17 @@ pub struct Options {
     pub rollback_window_ms: u64,
     /// Whether the operator runs the cluster. The next four need it.
     pub operator: bool,
-    /// Of a thousand of its effects, those that fail, or whose answer is lost.
+    /// The rate, per thousand, at which the operator's effects fail or lose their response.
     pub operator_faults: u64,
-    /// Of a thousand of its passes, those that read old objects.
+    /// The number of reconcile passes per thousand that read stale objects.
     pub stale_reads: u64,
-    /// The longest pause until a label is taken off or a pod deleted, ms; 0 for never.
+    /// The longest pause before the user removes a label or deletes a pod, in ms; 0 for never.
     pub meddling_ms: u64,
     /// Whether all members but one are destroyed, and the quorum is recovered.
     pub disaster: bool,
-    /// The longest way between two machines, us.
+    /// The maximum one-way network latency, in microseconds.
     pub latency_us: u64,
-    /// How long a sync takes, us.
+    /// The mean duration of a sync, in microseconds.
     pub sync_us: u64,
     /// How many clients there are.
     pub clients: u64,
@@ -108,9 +109,9 @@ pub struct Options {
     pub pause_ms: u64,
     /// Bytes added to each value.
     pub value_bytes: u64,
-    /// Applied entries that the log keeps for those that lag.
+    /// The number of applied entries that the log keeps for lagging followers.
     pub kept_entries: u64,
-    /// Size of every disk, and so of all files on it, MiB.
+    /// The capacity of every disk in MiB, which also determines the sizes of its files.
     pub disk_mib: u64,
 }
 
@@ -159,7 +160,7 @@ const KINDS: &[Kind<Options>] = kinds! {
 /// The operator runs the clusters of the seeds that are multiples of this; they take longest.
 const OPERATOR_EVERY: u64 = 25;
 
-/// Earlier seeds have neither watchers nor leases, and so keep the histories that are on record.
+/// Earlier seeds have neither watchers nor leases, so that they keep their recorded runs.
 const FIRST_WATCHED_SEED: u64 = 100_001;
 
 /// Earlier seeds stay at the first feature level for the same reason, as does one in eight others.
@@ -177,13 +178,13 @@ const FIRST_KEYSPACE_SEED: u64 = 8_000_001;
 /// Earlier seeds have one cluster, for the same reason, as do 15 in 16 others.
 const FIRST_MOVE_SEED: u64 = 9_000_001;
 
-/// One of `values` in `exists` seeds of a thousand, else 0.
+/// Returns one of `values` in `exists` of 1,000 seeds, and 0 in the others.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
     one_of(tape, values) * u64::from(tape.chance(exists))
 }
 
 impl Options {
-    /// Draws the newer options. They come last, so that most seeds keep their history.
+    /// Draws the newer options. They are drawn last, so that most seeds keep their recorded runs.
     fn draw_additions(&mut self, tape: &mut Tape) {
         self.traps = tape.chance(120) && !self.disaster;
         self.starvation = tape.chance(100);
@@ -285,7 +286,7 @@ impl Mixture for Options {
             kept_entries: one_of(tape, &[1, 1, 20, 5000]),
             disk_mib: one_of(tape, &[16, 16, 32]),
         };
-        // The operator needs longer, and calmer machines, to get anything done.
+        // The operator needs more time and fewer faults to make progress.
         if options.operator {
             options.ticks *= 2;
             options.calm_ms *= 4;

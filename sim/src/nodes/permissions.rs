@@ -14,7 +14,7 @@ use quorate_node::sim::{Password, Status};
 
 const PASSWORD: &str = "password";
 
-/// How a user is known to the members.
+/// The credential with which a user authenticates.
 #[derive(Clone, Debug)]
 enum Proof {
     Certificate(String),
@@ -77,7 +77,8 @@ fn change(world: &World, tape: &mut Tape, op: AuthOp) -> Option<()> {
     })?
 }
 
-/// The user, its role and its key all have this name.
+/// Grants and revokes a permission, and checks that it is denied afterward. The user, its role and
+/// its key all have the given name.
 fn grant_and_revoke(world: &World, tape: &mut Tape, name: &str) -> Option<()> {
     let (user, role) = (|| name.to_owned(), || name.to_owned());
     let interval = Interval::Key(name.to_owned().into());
@@ -156,7 +157,7 @@ fn log_in(machine: &Machine, user: String) -> Option<String> {
     })?
 }
 
-/// Makes a request that needs the right to read, and returns whether it was served.
+/// Sends a request that needs read permission, and returns whether it was served.
 fn attempt(machine: &Machine, proof: &Proof, kind: Attempt, interval: &Interval) -> bool {
     let (proof, interval) = (proof.clone(), interval.clone());
     let served: Option<Result<(), Status>> = machine.serve(move |service| async move {

@@ -8,7 +8,7 @@ use quorate_base::env::sim::Tape;
 use quorate_kv::{Compact, Revision};
 use quorate_node::client::Terms;
 
-/// Copies what a member has beyond the last revision copied, and returns the new last one.
+/// Copies a member's revisions after the last copied one, and returns the new last revision.
 pub fn copy_from(world: &World, machine: &Machine) -> i64 {
     let last = || world.revisions.lock().len() as i64;
     let first = last() + 1;
@@ -26,7 +26,7 @@ pub fn copy_from(world: &World, machine: &Machine) -> i64 {
     last()
 }
 
-/// Copies and compacts, as long as there are faults.
+/// Copies and compacts revisions until the fault phase ends.
 pub fn follow(world: &World, tape: &mut Tape) {
     while world.pause(tape, 1000) {
         let machine = world.any_machine(tape);
@@ -38,7 +38,7 @@ pub fn follow(world: &World, tape: &mut Tape) {
                 physical: false,
             };
             world.compactions.lock().insert(compact.revision.0);
-            // It may be compacted further already, or nobody leads.
+            // This may fail, because the revision is already compacted or there is no leader.
             machine.ask(move |client| async move {
                 client.call(Terms::default()).compact(compact).await.is_ok()
             });

@@ -259,7 +259,7 @@ impl Tenant<'_> {
         }
     }
 
-    /// Tells the history that each key of this tenant may be deleted once more.
+    /// Records for the checker that each key of this tenant may be deleted once more.
     fn allow_deletes(&self) {
         for key in KEYS {
             let request = Request::Delete {
@@ -280,7 +280,8 @@ impl Tenant<'_> {
         });
     }
 
-    /// Compacts at a revision that root may not have copied yet, which root must still be able to.
+    /// Compacts the keyspace, possibly at a revision that root has not copied yet. Root must still
+    /// be able to read it.
     fn compact(&self, machine: &Machine, tape: &mut Tape) {
         let newest = self.world.revisions.lock().len() as u64;
         let revision = tape.between(1, newest + 10).cast_signed();
@@ -310,7 +311,7 @@ impl Tenant<'_> {
 
     /// Grants a lease, and tries to use one of root or of the other tenant.
     fn use_leases(&self, machine: &Machine, tape: &mut Tape) -> Option<()> {
-        // The table is read last, so that it knows the owner of every lease.
+        // The keyspace table is read last, so that it includes the owner of every lease.
         let reader = machine.reader()?;
         let (mut leases, table) = (reader.leases(), reader.keyspaces());
         let own = table.get(self.name)?.id;

@@ -21,24 +21,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// Which process a thread belongs to; 0 is the simulation's own, which nobody kills.
+/// The ID of a simulated process. 0 is the simulator's own, which faults never kill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Process(pub u64);
 
 /// The longest time until a thread that was woken runs.
 const WAKE_NS_MAX: u64 = 30_000;
-/// The same for one wake-up in twenty of a process that is starved.
+/// The longest extra delay in a starved process, which affects one wakeup in twenty.
 const STARVED_NS_MAX: u64 = 600_000_000;
-/// So many turns without any time passing, and somebody waits without resting.
+/// The most scheduling turns without time passing. More than this indicates a busy loop.
 const TURNS_PER_MOMENT_MAX: u64 = 1_000_000;
 
 struct Thread {
     process: Process,
-    /// Not here while it runs.
+    /// The thread's coroutine, or `None` while it runs.
     coroutine: Option<Coroutine>,
-    /// When it runs next, unless somebody wakes it earlier.
+    /// The time at which the thread runs next, unless it is woken earlier.
     due: Option<Due>,
-    /// Somebody has woken it since it began to rest.
+    /// Whether the thread was woken since it last blocked.
     woken: bool,
 }
 
@@ -50,23 +50,23 @@ struct State {
     due: Agenda<ThreadId>,
     alarms: BTreeMap<Due, Waker>,
     running: (ThreadId, Process),
-    /// Processes that do not run until they are told to go on.
+    /// The processes that do not run until they are resumed.
     stopped: BTreeSet<Process>,
     /// A process whose threads sometimes wait long for a core.
     starved: Option<Process>,
-    /// Threads whose turn has come while their process was stopped.
+    /// The threads that became due while their process was stopped.
     missed: Vec<(Process, ThreadId)>,
     names: BTreeMap<Process, String>,
-    /// Whose threads are being ended.
+    /// The process whose threads are being killed.
     dying: Option<Process>,
     turns: u64,
     hash: u64,
 }
 
-/// Everything that has to do with time, and with who runs.
+/// The scheduler and the virtual clock.
 pub struct Threads(Mutex<State>);
 
-/// As the node knows it.
+/// The `Scheduler` implementation that node code uses.
 struct Door(Arc<Threads>);
 
 impl Threads {
@@ -97,13 +97,13 @@ impl Threads {
         self.state().now_ns
     }
 
-    /// Stands for who ran when, so far.
+    /// Returns a hash of the schedule so far: which thread ran at which time.
     pub fn hash(&self) -> u64 {
         self.state().hash
     }
 
-    /// Runs `main` as the first thread, with all that it begins, until it has ended. A panic of any
-    /// thread is passed on. Whatever still runs then is ended.
+    /// Runs `main` as the first thread, along with the threads that it spawns, until it returns.
+    /// Remaining threads are then killed. A panic in any thread is propagated.
     pub fn run(self: &Arc<Self>, main: impl FnOnce() + Send + 'static) {
         install(Some(Rc::new(Door(Arc::clone(self)))));
         let first = self.begin(Process::default(), Box::new(main));
@@ -130,7 +130,7 @@ impl Threads {
         }
     }
 
-    /// A process without any thread yet, on the machine of this name.
+    /// Creates a process without threads on the named machine.
     pub fn new_process(&self, machine: &str) -> Process {
         let mut state = self.state();
         state.next += 1;
@@ -139,7 +139,7 @@ impl Threads {
         process
     }
 
-    /// The machine whose thread runs now.
+    /// Returns the name of the machine whose thread is running.
     pub fn running(&self) -> String {
         let state = self.state();
         let name = state.names.get(&state.running.1);
@@ -166,8 +166,8 @@ impl Threads {
         id
     }
 
-    /// Has the next thing happen: a task is woken whose time has come, or a thread runs until it
-    /// waits.
+    /// Processes the next event: either wakes a task whose timer has expired, or runs a thread
+    /// until it blocks.
     fn turn(&self) {
         let mut state = self.state();
         let alarm = state.alarms.first_key_value().map(|(due, _)| *due);
@@ -207,7 +207,7 @@ impl Threads {
         }
     }
 
-    /// A process that runs nothing until [`Threads::resume`]; others do not notice.
+    /// Suspends a process until [`Threads::resume`], without notifying other processes.
     pub fn stop(&self, process: Process) {
         self.state().stopped.insert(process);
     }
@@ -230,8 +230,8 @@ impl Threads {
         }
     }
 
-    /// Ends all threads of a process where they are. What they held is dropped, and cannot reach
-    /// anybody: whoever kills has seen to that.
+    /// Kills all threads of a process, which drops the values on their stacks. The caller must
+    /// ensure that those drops cannot affect anything outside the process.
     pub fn kill(&self, process: Process) {
         let before = self.state().dying.replace(process);
         while self.end_one(process) {}
@@ -240,7 +240,7 @@ impl Threads {
         state.stopped.remove(&process);
     }
 
-    /// Ends one more thread of a process that dies; false when there is none that waits.
+    /// Kills one more thread of a dying process. Returns false if no blocked thread is left.
     fn end_one(&self, process: Process) -> bool {
         let mut state = self.state();
         let found = state.threads.iter_mut().rev().find_map(|(id, thread)| {
@@ -265,7 +265,7 @@ impl Threads {
 }
 
 impl State {
-    /// Takes a thread away that has ended, whoever has woken it meanwhile.
+    /// Removes a thread that has exited, along with any wakeup that is still scheduled for it.
     fn forget(&mut self, id: ThreadId) -> Option<Thread> {
         let thread = self.threads.remove(&id)?;
         if let Some(due) = thread.due {
@@ -280,7 +280,7 @@ impl State {
         if self.starved == Some(thread.process) && self.tape.chance(50) {
             at_ns = at_ns.saturating_add(self.tape.below(STARVED_NS_MAX));
         }
-        // Those that are due at one moment run in whatever order.
+        // Threads that are due at the same time run in random order.
         let due = (at_ns, self.tape.next_u64());
         if let Some(before) = thread.due.replace(due) {
             self.due.remove(before);
@@ -316,7 +316,7 @@ impl Scheduler for Door {
         let mut state = self.0.state();
         let (id, process) = state.running;
         if state.dying == Some(process) {
-            // What it waits for comes from those that die with it, or not at all.
+            // Only another thread of the dying process can unblock this one, so kill the next one.
             state.turns += 1;
             assert!(
                 state.turns < TURNS_PER_MOMENT_MAX,
@@ -361,7 +361,7 @@ impl Scheduler for Door {
 /// The clock of one machine.
 pub struct MachineClock {
     threads: Arc<Threads>,
-    /// How far its calendar is from the true one.
+    /// The offset of its wall clock from the true time.
     pub ahead_ms: AtomicI64,
     /// A further difference, which lasts for seconds and ends with the process.
     pub jump_ms: AtomicI64,
@@ -405,7 +405,7 @@ impl Clock for MachineClock {
     }
 }
 
-/// Ends when its time has come.
+/// A timer future that completes at its due time.
 struct Alarm {
     threads: Arc<Threads>,
     due: Due,

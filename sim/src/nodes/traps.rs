@@ -9,13 +9,13 @@ use crate::mixture::one_of;
 use quorate_base::env::sim::{Fault, Tape};
 use std::sync::Arc;
 
-/// Parts of the paths that are aimed at.
+/// The path substrings that a trap can target.
 const TARGETS: [&str; 6] = ["identity", "peers", ".wal", ".rev", "MANIFEST", "incoming"];
 
 #[derive(Debug)]
 pub struct Trap {
     target: &'static str,
-    /// How often such a file may be opened, renamed, linked or removed unharmed.
+    /// The number of opens, renames, links or removals of such a file before the trap triggers.
     spared: u64,
     effect: Effect,
 }
@@ -23,7 +23,7 @@ pub struct Trap {
 #[derive(Clone, Copy, Debug)]
 enum Effect {
     Error(Fault),
-    /// The machine stops after so many more operations of its disk.
+    /// The machine stops after this many more disk operations.
     Stop(u64),
 }
 
@@ -56,10 +56,10 @@ pub fn set(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
     machine.disk.forget_faults();
 }
 
-/// Called before a node does something with the file of this name.
+/// Triggers the machine's trap if it is due. Called before a node accesses the file at `path`.
 pub fn touch(machine: &Machine, path: &str) {
     let sprung = machine.trap.lock().take_if(|trap| {
-        // The disk of a machine that has stopped must not come back to life.
+        // A trap must not reactivate the disk of a machine that has stopped.
         let is_target = path.contains(trap.target) && machine.runs() && !machine.disk.has_failed();
         let springs = is_target && trap.spared == 0;
         trap.spared = trap.spared.saturating_sub(u64::from(is_target));
@@ -70,7 +70,7 @@ pub fn touch(machine: &Machine, path: &str) {
     };
     machine.note(&format!("accesses {path}, which triggers {effect:?}"));
     match effect {
-        // One at a time: what fails twice in a row is damage.
+        // Inject one error at a time, because two consecutive failures count as damage.
         Effect::Error(_) if machine.disk.has_fault() => {}
         Effect::Error(fault) => machine.disk.inject(fault),
         Effect::Stop(operations) => machine.disk.stop_after(operations),

@@ -46,7 +46,7 @@ pub fn run(world: &World, tape: &mut Tape) {
     }
 }
 
-/// A watcher at a member that serves gets as far as the last revision that was copied.
+/// Checks that a watcher on a serving member reaches the last revision that was copied.
 pub fn catches_up(world: &World, machine: &Machine) -> Result<(), Violation> {
     let start = world.revisions.lock().len() as i64;
     let watchers = session(
@@ -72,7 +72,8 @@ pub fn catches_up(world: &World, machine: &Machine) -> Result<(), Violation> {
     )
 }
 
-/// Returns the watchers with what they have heard. That is recorded at once: the process may die.
+/// Runs watchers on one stream for `ms`, and returns them with their responses. Each response is
+/// recorded immediately, because the process may be killed.
 ///
 /// With a `tenant`, they watch in that keyspace, and are recorded with their stored keys.
 pub fn session(
@@ -153,7 +154,7 @@ pub fn session(
     world.watched.lock()[ours].to_vec()
 }
 
-/// `None` when the member has had no room for a watcher.
+/// Records a response for its watchers. Returns `None` if a watcher was rejected or canceled.
 fn note(
     response: &WatchResponse,
     large: Option<&[Event]>,

@@ -20,15 +20,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// How often a condition is looked at that wakes nobody.
+/// The polling interval for conditions that have no wakeup.
 pub const POLL_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     Faults,
-    /// No fault begins any more.
+    /// No new faults are injected.
     Healing,
-    /// Nor does a request.
+    /// No new faults are injected, and no new requests are sent.
     Quiet,
 }
 
@@ -42,15 +42,15 @@ pub struct World {
     pub watched: Arc<Mutex<Vec<Watched>>>,
     /// Every revision so far, from the first on.
     pub revisions: Mutex<BTreeMap<i64, Keys>>,
-    /// The revisions at which somebody has asked for one.
+    /// The revisions at which a compaction was requested.
     pub compactions: Mutex<BTreeSet<i64>>,
-    /// Members that have lost their data, or that somebody wants replaced.
+    /// The members that have lost their data, or whose replacement was requested.
     pub expendable: Mutex<BTreeSet<u64>>,
     pub summary: Mutex<Summary>,
-    /// Threads begun by [`World::spawn`] that have not ended.
+    /// The number of threads started by [`World::spawn`] that are still running.
     pub actors: AtomicUsize,
     stage: Mutex<Stage>,
-    /// Of the member that had applied most, when somebody looked last.
+    /// The status of the member with the highest applied index that has been observed.
     furthest: Mutex<Option<Arc<MemberStatus>>>,
     tape: Mutex<Tape>,
 }
@@ -96,7 +96,7 @@ impl World {
         })
     }
 
-    /// Begins a thread that must end before the history does.
+    /// Spawns a thread that must exit before the run ends.
     pub fn spawn(self: &Arc<Self>, work: impl FnOnce(&World, &mut Tape) + Send + 'static) {
         self.actors.fetch_add(1, Ordering::Relaxed);
         self.spawn_daemon(|world, tape| {
@@ -105,7 +105,7 @@ impl World {
         });
     }
 
-    /// Begins a thread that nobody waits for.
+    /// Spawns a thread that the run does not wait for.
     pub fn spawn_daemon(self: &Arc<Self>, work: impl FnOnce(&World, &mut Tape) + Send + 'static) {
         let (world, mut tape) = (Arc::clone(self), Tape::new(self.random()));
         self.threads
@@ -133,14 +133,15 @@ impl World {
         *self.stage.lock() = stage;
     }
 
-    /// Waits for up to `ms_max`, but not beyond the faults. Returns whether they go on.
+    /// Sleeps for up to `ms_max`, but not past the fault phase. Returns whether that phase
+    /// continues.
     pub fn pause(&self, tape: &mut Tape, ms_max: u64) -> bool {
         let left_ms = (10 * self.options.ticks).saturating_sub(self.now_ms());
         sleep_ms(tape.between(1, ms_max).min(left_ms + 1));
         self.has_faults()
     }
 
-    /// Lets time pass, up to the first violation.
+    /// Runs the simulation for `ms`, or until the first violation.
     pub fn run_for(&self, ms: u64) -> Result<(), Violation> {
         for passed_ms in (0..ms).step_by(POLL_MS as usize) {
             sleep_ms(POLL_MS.min(ms - passed_ms));
@@ -149,7 +150,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets time pass until `check` passes; fails as it does when that takes too long.
+    /// Runs the simulation until `check` passes. Returns its error if that takes over `ms_max`.
     pub fn eventually(
         &self,
         ms_max: u64,
@@ -180,7 +181,7 @@ impl World {
         machine.expect("members run on these machines")
     }
 
-    /// The newest membership that anybody has been seen to apply.
+    /// Returns the latest membership that any member has been observed to apply.
     pub fn members(&self) -> Vec<(Member, Arc<Machine>)> {
         let mut furthest = self.furthest.lock();
         let live = self.machines.iter().filter_map(|machine| machine.status());

@@ -7,7 +7,7 @@ use crate::violation::{Violation, ensure};
 use quorate_raft::{EntryId, LogIndex, MemberId, Membership, RoleKind};
 
 impl Checks {
-    /// Looks at what a member has committed since it was looked at last.
+    /// Checks the entries that a member has committed since the last check.
     pub fn commits(&mut self, id: MemberId, hosts: &Hosts) -> Result<(), Violation> {
         let Some(running) = hosts.get(&id).and_then(|host| host.running.as_ref()) else {
             return Ok(());
@@ -51,7 +51,7 @@ impl Checks {
         Ok(())
     }
 
-    /// The highest index that anyone has committed.
+    /// Returns the highest index that any member has committed.
     pub fn last_committed(&self) -> LogIndex {
         self.committed
             .last_key_value()

@@ -7,8 +7,8 @@ use crate::violation::{Violation, ensure};
 use quorate_raft::{Entry, MemberId, Payload, RoleKind, SnapshotMeta};
 
 impl Checks {
-    /// A member is about to write an entry; if it carries a membership and the member leads, the
-    /// rules for changes apply. `memory` does not hold the entry yet.
+    /// Checks the rules for membership changes when a leader is about to write a membership entry.
+    /// `memory` does not hold the entry yet.
     pub fn membership_appended(
         &self,
         id: MemberId,
@@ -62,19 +62,19 @@ impl Checks {
         })
     }
 
-    /// The membership in force is the newest in the log, else that at its base.
+    /// Checks that a member uses the latest membership in its log, or else that of the log's base.
     pub fn membership_in_force(&self, id: MemberId, running: &Running) -> Result<(), Violation> {
         let (newest, index) = running.memory.newest_membership();
         let followed = running.node.membership();
         ensure(
-            // Most often it is the very same object.
+            // Usually both are the same object, which saves the comparison.
             std::ptr::eq(followed, newest) || followed == newest,
             "config-from-log",
             || format!("{id} uses membership {followed:?}, but its log has {newest:?} at {index}"),
         )
     }
 
-    /// A snapshot stands at a committed entry, with the membership in force there.
+    /// Checks that a snapshot ends at a committed entry, and has the membership in effect there.
     pub fn snapshot(
         &self,
         id: MemberId,

@@ -7,7 +7,7 @@ use crate::violation::{Violation, ensure};
 use quorate_raft::{EntryId, Envelope, HardState, MemberId, Message, Persist, RoleKind, Term};
 
 impl Checks {
-    /// A member changed its role.
+    /// Checks a member that has changed its role.
     pub fn role(
         &mut self,
         id: MemberId,
@@ -42,7 +42,8 @@ impl Checks {
             || format!("{id} leads term {term} without the votes of a quorum of {membership:?}"),
         )?;
         let base = running.memory.base.last.index;
-        // Late votes may elect it when a later term has committed more. It commits nothing then.
+        // Delayed votes can elect a leader after a later term has committed more entries. It need
+        // not have those, because it cannot commit anything.
         let owed = self.committed_in.range(..=term).map(|(_, last)| last).max();
         let committed = self.committed.range(base.next()..);
         for (index, (committed, _)) in committed.take_while(|(index, _)| Some(*index) <= owed) {
@@ -60,8 +61,8 @@ impl Checks {
         Ok(())
     }
 
-    /// A member is about to write its vote for another, whose log must not be behind its own: the
-    /// term of the last entry decides, between equal terms the length. `memory` does not hold the
+    /// Checks a vote that a member is about to write for another member. The candidate's log must
+    /// not be behind the voter's, by last term and then by length. `memory` does not hold the
     /// entries of the same write yet.
     pub fn granted(
         &self,
@@ -90,7 +91,7 @@ impl Checks {
         })
     }
 
-    /// A vote leaves a member: for itself with a request, for another with a grant.
+    /// Checks that a member votes once per term. A vote request counts as a vote for its sender.
     pub fn vote(&mut self, envelope: &Envelope) -> Result<(), Violation> {
         let candidate = match envelope.message {
             Message::Vote { last, .. } => {

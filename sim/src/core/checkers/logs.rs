@@ -8,7 +8,7 @@ use crate::violation::{Violation, ensure};
 use quorate_raft::{Entry, LogIndex, MemberId, Persist, RoleKind};
 
 impl Checks {
-    /// A member is about to write these entries; `memory` does not hold them yet.
+    /// Checks the entries that a member is about to write. `memory` does not hold them yet.
     pub fn appended(
         &mut self,
         id: MemberId,
@@ -42,7 +42,7 @@ impl Checks {
         Ok(())
     }
 
-    /// The log in the core ends where its writes and snapshots say.
+    /// Checks that the core's log ends where its writes and snapshots end.
     pub fn log_is_as_written(&self, id: MemberId, running: &Running) -> Result<(), Violation> {
         let (last, written) = (running.node.last(), running.memory.last());
         ensure(last == written, "log-shape", || {
@@ -76,7 +76,7 @@ impl Checks {
         })
     }
 
-    /// A member applied an entry.
+    /// Applies an entry to a member's state machine, and compares its digest with the others'.
     pub fn applied(
         &mut self,
         id: MemberId,
@@ -95,7 +95,7 @@ impl Checks {
         })
     }
 
-    /// What a leader believes of its peers is on their disks.
+    /// Checks that each peer has durably stored the log up to the leader's match index for it.
     pub fn matches_are_durable(&self, id: MemberId, hosts: &Hosts) -> Result<(), Violation> {
         let Some(running) = hosts.get(&id).and_then(|host| host.running.as_ref()) else {
             return Ok(());
@@ -108,7 +108,7 @@ impl Checks {
                 continue;
             };
             let durable = host.store.durable();
-            // A newer term may have cut what this leader, not knowing of it, still counts on.
+            // A newer term that this leader has not seen may have truncated the peer's log.
             if durable.hard_state.term > running.node.term() || peer.matched == LogIndex(0) {
                 continue;
             }

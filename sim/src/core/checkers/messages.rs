@@ -8,13 +8,13 @@ use crate::violation::{Violation, ensure};
 use quorate_raft::{AppendOutcome, Envelope, HardState, Message};
 
 impl Checks {
-    /// A message leaves its sender, whose disk holds `durable`.
+    /// Checks an outgoing message against `durable`, the contents of its sender's disk.
     pub fn sent(&mut self, envelope: &Envelope, durable: &Durable) -> Result<(), Violation> {
         self.vote(envelope)?;
         self.resent(envelope)?;
         let on_disk = durable.hard_state;
         let missing = match &envelope.message {
-            // These promise nothing.
+            // These messages do not depend on durable state.
             Message::PreVote { .. }
             | Message::PreVoteResponse { .. }
             | Message::Received { .. }
@@ -29,7 +29,7 @@ impl Checks {
                 outcome: AppendOutcome::Matched { last },
             } => {
                 term_missing(on_disk, envelope).or_else(|| {
-                    // A later term may have cut what an older acknowledgement speaks of.
+                    // A later term may have truncated the entries that this response acknowledges.
                     let held = durable.last().index >= *last || on_disk.term > envelope.term;
                     (!held).then(|| format!("the log up to {last} (on disk: {})", durable.last()))
                 })

@@ -21,36 +21,37 @@ use std::collections::BTreeMap;
 /// Every member of the simulation.
 pub type Hosts = BTreeMap<MemberId, Host>;
 
-/// What the checkers remember.
+/// The facts about the run so far that the checkers need.
 #[derive(Default)]
 pub struct Checks {
-    /// Who led each term.
+    /// The leader of each term.
     leaders: BTreeMap<Term, MemberId>,
-    /// Whom each member voted for, in any of its lives.
+    /// The vote of each member in each term, across restarts.
     votes: BTreeMap<(MemberId, Term), MemberId>,
-    /// Where the log of each candidate ends, by what it said when it asked for votes.
+    /// The last log entry of each candidate, according to its vote request.
     campaigns: BTreeMap<(MemberId, Term), EntryId>,
     /// Every entry that was ever appended: its content and the term before it.
     entries: BTreeMap<EntryId, (u64, Option<Term>)>,
-    /// What was committed at each index.
+    /// The term and fingerprint of the entry that was committed at each index.
     pub committed: BTreeMap<LogIndex, (Term, u64)>,
     /// The highest index that was first committed in each term.
     committed_in: BTreeMap<Term, LogIndex>,
-    /// When each heartbeat round of a leader began to leave, as a sequence number of the world.
+    /// The simulator's sequence number at which each heartbeat round of a leader was first sent.
     rounds: BTreeMap<(MemberId, Term, u64), u64>,
-    /// The newest round of a leader that each member's answer has reached it for.
+    /// For each leader and term, the latest heartbeat round that it has seen each member respond
+    /// to.
     answers: BTreeMap<(MemberId, Term), BTreeMap<MemberId, u64>>,
-    /// By leader, term and peer.
+    /// The recent traffic between a leader and a peer, by leader, term and peer.
     links: BTreeMap<(MemberId, Term, MemberId), steps::Link>,
     /// Digest of the machine after each index.
     digests: BTreeMap<LogIndex, u64>,
-    /// Where each acknowledged request stands.
+    /// The log index of each acknowledged request.
     pub acknowledged: BTreeMap<u64, LogIndex>,
     /// Highest index at which a request was acknowledged so far.
     pub floor: LogIndex,
 }
 
-/// Whether those that count are a majority of the voters, of both halves while joint.
+/// Returns whether a majority of the voters satisfies `counts`, in both halves if joint.
 fn is_quorum(membership: &Membership, counts: impl Fn(&MemberId) -> bool) -> bool {
     let mut halves = [&membership.voters, &membership.outgoing].into_iter();
     halves

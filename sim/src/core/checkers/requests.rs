@@ -8,13 +8,13 @@ use crate::violation::{Violation, ensure};
 use quorate_raft::{Envelope, LogIndex, MemberId, Message, RoleKind, Term};
 
 impl Checks {
-    /// A request was applied by the member that proposed it: its client is told.
+    /// Records that the proposing member has applied a request and acknowledged it to the client.
     pub fn acknowledge(&mut self, request: u64, index: LogIndex) {
         self.acknowledged.insert(request, index);
         self.floor = self.floor.max(index);
     }
 
-    /// A read was confirmed with `floor`; `due` was acknowledged before it was registered.
+    /// Checks that a read's `floor` covers `due`, which was acknowledged before the read started.
     pub fn read(&self, id: MemberId, floor: LogIndex, due: LogIndex) -> Result<(), Violation> {
         ensure(floor >= due, "read-floor", || {
             format!(
@@ -24,7 +24,7 @@ impl Checks {
         })
     }
 
-    /// A heartbeat leaves a leader; `sequence` numbers the moment.
+    /// Records the sequence number at which a leader first sent a heartbeat round.
     pub fn heartbeat_sent(&mut self, envelope: &Envelope, sequence: u64) {
         if let Message::Heartbeat { round, .. } = envelope.message {
             self.rounds
@@ -33,7 +33,7 @@ impl Checks {
         }
     }
 
-    /// An answer to a heartbeat reaches the leader.
+    /// Records a heartbeat response that has reached the leader.
     pub fn heartbeat_answered(&mut self, envelope: &Envelope) {
         if let Message::HeartbeatResponse { round } = envelope.message {
             let answers = self
@@ -45,8 +45,8 @@ impl Checks {
         }
     }
 
-    /// `read-context-fresh`: a leader confirms a read of its own only with answers to heartbeats
-    /// that left after the read was registered, from a quorum (E2).
+    /// Checks `read-context-fresh`: a leader confirms its own read only after a quorum has
+    /// responded to heartbeats that were sent after the read was registered (E2).
     pub fn confirmed_freshly(
         &self,
         leader: MemberId,
@@ -69,7 +69,7 @@ impl Checks {
         })
     }
 
-    /// Everything acknowledged is in this state.
+    /// Checks that `machine` contains every acknowledged request.
     pub fn nothing_lost(&self, id: MemberId, machine: &Machine) -> Result<(), Violation> {
         for (request, index) in &self.acknowledged {
             let found = machine.requests.get(request);
@@ -80,7 +80,8 @@ impl Checks {
         Ok(())
     }
 
-    /// After the healing: one leader, everybody equal, nothing waiting. Answers the leader's term.
+    /// Checks that, after all faults have ended, there is one leader, all members have the same
+    /// state and nothing is pending. Returns the leader's term.
     pub fn settled(&self, hosts: &Hosts) -> Result<Term, Violation> {
         let leaders: Vec<MemberId> = hosts
             .values()

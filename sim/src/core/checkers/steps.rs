@@ -10,18 +10,19 @@ use crate::core::options::ELECTION_TICKS;
 use crate::violation::{Violation, ensure};
 use quorate_raft::{EntryId, Envelope, MemberId, Message, RoleKind};
 
-/// What a leader has had to do with one peer lately.
+/// The recent traffic between a leader and one peer.
 #[derive(Default)]
 pub struct Link {
-    /// Ticks since the peer has answered.
+    /// The number of ticks since the peer last responded.
     silent_ticks: u32,
     pub has_answered: bool,
-    /// The entry with which the last appends began, and how many did since a tick or an answer.
+    /// The first entry of the latest append, and the number of appends that have started with it
+    /// since the last tick or response.
     repeated: Option<(EntryId, u32)>,
 }
 
 impl Checks {
-    /// Hands a message to a member.
+    /// Delivers a message to a member, and checks its effect.
     pub fn step(&mut self, envelope: Envelope, running: &mut Running) -> Result<(), Violation> {
         let Envelope { from, to, term, .. } = envelope;
         let (before, ours) = (running.node.hard_state(), running.memory.last());
@@ -92,7 +93,7 @@ impl Checks {
         })
     }
 
-    /// A member is about to tick: one that leads has heard from a quorum lately.
+    /// Checks, before a member's tick, that a leader has recent responses from a quorum.
     pub fn tick(&mut self, id: MemberId, running: &Running) -> Result<(), Violation> {
         if running.node.role() != RoleKind::Leader {
             return Ok(());
@@ -113,7 +114,7 @@ impl Checks {
         })
     }
 
-    /// A message leaves: between two ticks, entries are sent again once at most.
+    /// Checks that entries are resent at most once between two ticks.
     pub fn resent(&mut self, envelope: &Envelope) -> Result<(), Violation> {
         let Envelope { from, to, term, .. } = *envelope;
         let Message::Append { entries, .. } = &envelope.message else {
@@ -132,7 +133,8 @@ impl Checks {
     }
 }
 
-/// A follower's read is confirmed without a round only where it and its leader are a quorum.
+/// Checks that a leader confirms a follower's read without a heartbeat round only if the two form a
+/// quorum.
 fn confirmed_by_the_two(
     follower: MemberId,
     leader: MemberId,

@@ -12,10 +12,10 @@ use quorate_storage::Position;
 use quorate_storage::inspect::inspect;
 use std::fmt;
 
-/// What a failing read takes along, and the length of a segment's header.
+/// The size of the block that a read error affects, which is also that of a segment header.
 const BLOCK_BYTES: usize = 4096;
 
-/// What happens to the bytes.
+/// The way in which the bytes are damaged.
 #[derive(Clone, Copy)]
 enum Kind {
     WrongBit(u64),
@@ -23,7 +23,7 @@ enum Kind {
     Unreadable(usize),
 }
 
-/// One damage, not done yet.
+/// A planned damage to one file, which has not been applied yet.
 pub(super) struct Harm {
     file: String,
     kind: Kind,
@@ -32,12 +32,12 @@ pub(super) struct Harm {
 }
 
 impl Harm {
-    /// Chooses a place and a kind; `None` where nothing would change.
+    /// Chooses a location and a kind of damage. Returns `None` if it would change nothing.
     pub(super) fn draw(disk: &SimDisk, tape: &mut Tape) -> Option<Self> {
         let file = pick_file(disk, tape)?;
         let bytes = disk.durable(&path(&file))?;
         let last = bytes.iter().rposition(|byte| *byte != 0)?;
-        // Headers are a small part of what is read; records are most of it.
+        // Headers are a small part of the data that is read, so usually damage a record.
         let behind_header = last > BLOCK_BYTES && tape.chance(900);
         let from = if behind_header { BLOCK_BYTES } else { 0 };
         let place = from + tape.below((last + 1 - from) as u64) as usize;
@@ -54,7 +54,7 @@ impl Harm {
         Some(Self { file, kind, first })
     }
 
-    /// Does it.
+    /// Applies the damage to `disk`.
     pub(super) fn inflict(&self, disk: &SimDisk) {
         let path = path(&self.file);
         match self.kind {
@@ -64,8 +64,8 @@ impl Harm {
         }
     }
 
-    /// Whether bytes before `synced` are hit that nothing on the damaged disk proves to have been
-    /// synced.
+    /// Returns whether the damage hits bytes before `synced` although no watermark on the damaged
+    /// disk proves that they were synced.
     pub(super) fn is_undecidable(&self, damaged: &SimDisk, synced: Position) -> bool {
         let Some(segment) = segment_number(&self.file) else {
             return false;
@@ -90,7 +90,7 @@ impl fmt::Display for Harm {
     }
 }
 
-/// A file of the log: most often a segment, the one written last or one of those before it.
+/// Picks a file of the log, usually a segment and most often the latest one.
 fn pick_file(disk: &SimDisk, tape: &mut Tape) -> Option<String> {
     let files = disk.list(DIR).ok()?;
     let segments: Vec<&String> = files
@@ -105,12 +105,12 @@ fn pick_file(disk: &SimDisk, tape: &mut Tape) -> Option<String> {
     }
 }
 
-/// Lets a process that died before the machine did leave nothing in the page cache, as a start
-/// does.
+/// Syncs each file and drops its page cache, as startup does. A killed process can leave data
+/// there.
 pub(super) fn read_from_device(disk: &SimDisk) {
     for file in disk.list(DIR).unwrap_or_default() {
         if let Ok(file) = disk.open(&path(&file), OpenMode::Existing) {
-            // Between two lives there are no faults: neither can fail.
+            // Neither call can fail, because no faults are injected while the member is down.
             let _ = file.sync().and_then(|()| file.drop_cache(0, 0));
         }
     }
@@ -120,12 +120,12 @@ fn path(file: &str) -> String {
     format!("{DIR}/{file}")
 }
 
-/// The number of a segment, by the name of its file.
+/// Parses a segment number from its file name.
 fn segment_number(file: &str) -> Option<u32> {
     u32::from_str_radix(file.strip_suffix(".wal")?, 16).ok()
 }
 
-/// Reads back what [`Position`] prints.
+/// Parses the text that [`Position`] prints.
 fn parse_position(text: &str) -> Option<Position> {
     let (segment, offset) = text.split_once("+0x")?;
     Some(Position {

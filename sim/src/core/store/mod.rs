@@ -14,20 +14,20 @@ use quorate_raft::{
     Entry, EntryId, HardState, LogIndex, Membership, Payload, Persist, Restored, SnapshotMeta, Term,
 };
 
-/// What survives a crash, as plain values.
+/// The state that survives a crash, as plain values.
 #[derive(Clone, Debug, Default)]
 pub struct Durable {
     /// Term and vote.
     pub hard_state: HardState,
-    /// What the log begins after.
+    /// The snapshot position after which the log starts.
     pub base: SnapshotMeta,
     /// The log after `base`, contiguous.
     pub entries: Vec<Entry>,
     /// The newest snapshot of the state machine, at or above `base`.
     pub machine: Machine,
-    /// Where that snapshot stands, with the membership in force there (C10).
+    /// The position of that snapshot, with the membership in effect there (C10).
     pub machine_meta: SnapshotMeta,
-    /// A commit index that the log remembers; it may be behind.
+    /// The commit index that the log has stored, which may be outdated.
     pub commit: LogIndex,
 }
 
@@ -48,7 +48,7 @@ impl Durable {
             .map(|entry| entry.id.term)
     }
 
-    /// The entries after `after` up to `up_to`, as far as they are here.
+    /// Returns the stored entries after `after`, up to and including `up_to`.
     pub fn between(&self, after: LogIndex, up_to: LogIndex) -> impl Iterator<Item = &Entry> {
         let first = after.max(self.base.last.index).next();
         let start = usize::try_from(first.0 - self.base.last.index.0 - 1);
@@ -59,7 +59,7 @@ impl Durable {
             .take_while(move |entry| entry.id.index <= up_to)
     }
 
-    /// Whether an entry is here: in the log, or contained in what precedes it.
+    /// Returns whether an entry is in the log, or is covered by the log's base.
     pub fn holds(&self, id: EntryId) -> bool {
         id.index < self.base.last.index || self.term_at(id.index) == Some(id.term)
     }
@@ -74,7 +74,7 @@ impl Durable {
         }
     }
 
-    /// Appends one entry, cutting whatever stands at or above its place.
+    /// Appends one entry, after truncating any entries at or above its index.
     pub fn append(&mut self, entry: &Entry) {
         let Some(offset) = entry.id.index.0.checked_sub(self.base.last.index.0 + 1) else {
             return; // below the base: contained in the snapshot
@@ -90,7 +90,7 @@ impl Durable {
         self.entries.push(entry.clone());
     }
 
-    /// Drops the log up to `meta.last`; keeps what follows it only where the two agree (D1, D2).
+    /// Drops the log up to `meta.last`. Later entries stay only if the log matches it (D1, D2).
     pub fn rebase(&mut self, meta: &SnapshotMeta) {
         if meta.last.index < self.base.last.index {
             return;
@@ -104,7 +104,7 @@ impl Durable {
         self.base = meta.clone();
     }
 
-    /// Keeps a snapshot and lets the log begin after `base`.
+    /// Stores a snapshot, and trims the log to start after `base`.
     pub fn save_snapshot(&mut self, machine: &Machine, meta: &SnapshotMeta, base: &SnapshotMeta) {
         assert!(
             base.last.index <= meta.last.index,
@@ -115,7 +115,7 @@ impl Durable {
         self.rebase(base);
     }
 
-    /// What a restarted member begins with.
+    /// Returns the state from which a restarted member starts.
     pub fn restored(&self) -> Restored {
         Restored {
             hard_state: self.hard_state,
@@ -149,29 +149,29 @@ pub enum Store {
     Wal(Box<wal::WalStore>),
 }
 
-/// How a start from disk ended.
+/// The outcome of recovering from disk.
 pub enum Recovery {
     /// Ready to start.
     Ready,
     /// Damage was found and reported: the member must not vote. Carries the verdict.
     Damaged(String),
-    /// The machine stopped before recovery was through.
+    /// The machine stopped before recovery completed.
     Stopped,
 }
 
-/// What became of an attempt to damage a disk.
+/// The outcome of an attempt to damage a disk.
 pub enum Damage {
     /// There was nothing to damage.
     None,
-    /// It would hit synced bytes whose proof was lost with the power: no log could tell them from
-    /// a torn end, so nothing was done.
+    /// The damage was skipped. It would hit synced bytes whose proof of sync was lost in a power
+    /// failure, and no log can distinguish that from a torn write.
     Undecidable,
-    /// It is done; says what.
+    /// The damage was applied. Carries its description.
     Done(String),
 }
 
 impl Store {
-    /// What is durable, as the checkers see it.
+    /// Returns the durable state, as the checkers see it.
     pub fn durable(&self) -> &Durable {
         match self {
             Self::Parallel(store) => &store.durable,
@@ -179,8 +179,8 @@ impl Store {
         }
     }
 
-    /// Hands over a persist; it becomes durable at some later [`Store::finish`]. After an error the
-    /// member must stop at once.
+    /// Starts a persist, which becomes durable at a later [`Store::finish`]. After an error, the
+    /// member must stop immediately.
     pub fn begin(&mut self, persist: Persist, tape: &mut Tape) -> Result<(), String> {
         match self {
             Self::Parallel(store) => {
@@ -191,7 +191,7 @@ impl Store {
         }
     }
 
-    /// Lets the log remember an entry that is committed; nothing waits for it.
+    /// Records a committed entry in the log, without waiting for that to be durable.
     pub fn note_commit(&mut self, commit: EntryId) {
         match self {
             Self::Parallel(_) => {}
@@ -204,7 +204,7 @@ impl Store {
         matches!(self, Self::Wal(_))
     }
 
-    /// The machine will stop after so many more disk operations.
+    /// Makes the machine stop after this many more disk operations.
     pub fn stop_after(&mut self, operations: u64) {
         match self {
             Self::Parallel(_) => {}
@@ -212,7 +212,7 @@ impl Store {
         }
     }
 
-    /// From now on nothing fails and no machine stops.
+    /// Disables all further disk failures and machine stops.
     pub fn calm(&mut self) {
         match self {
             Self::Parallel(_) => {}
@@ -228,8 +228,8 @@ impl Store {
         }
     }
 
-    /// Finishes work that was begun: the names of the persists that may now be reported, in the
-    /// order to report them.
+    /// Completes pending writes. Returns the IDs of the persists that may now be reported, in the
+    /// order in which to report them.
     pub fn finish(&mut self, tape: &mut Tape) -> Result<Vec<quorate_raft::PersistId>, String> {
         match self {
             Self::Parallel(store) => Ok(store.finish(tape)),
@@ -245,7 +245,7 @@ impl Store {
         }
     }
 
-    /// Saves a snapshot of the machine, standing at `meta`, and lets the log begin after `base`.
+    /// Saves a snapshot of the state machine at `meta`, and trims the log to start after `base`.
     pub fn save_snapshot(
         &mut self,
         machine: &Machine,
@@ -261,7 +261,7 @@ impl Store {
         }
     }
 
-    /// Loses what was not synced, as `tape` decides.
+    /// Simulates a crash. `tape` decides which unsynced data is lost.
     pub fn crash(&mut self, tape: &mut Tape) {
         match self {
             Self::Parallel(store) => store.crash(tape),

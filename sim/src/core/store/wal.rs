@@ -14,29 +14,30 @@ use quorate_raft::{EntryId, HardState, LogIndex, MemberId, Persist, PersistId, S
 use quorate_storage::{Error, Position, Recovered, Verdict, Wal, WalOptions};
 use std::sync::Arc;
 
-/// Where the log lies on the simulated disk.
+/// The directory of the log on the simulated disk.
 pub(super) const DIR: &str = "wal";
-/// How many more things a power loss might have left are looked at, each time.
+/// The number of alternative post-crash disk states that are checked at each crash.
 const IMAGES: u32 = 4;
 
-/// The store.
+/// A store that uses the real write-ahead log.
 pub struct WalStore {
-    /// What is durable, by the log's own word.
+    /// The state that the log has reported as durable.
     pub durable: Durable,
     disk: SimDisk,
     options: WalOptions,
     wal: Option<Wal>,
     /// Written and not synced.
     written: Vec<Persist>,
-    /// Up to where the log has said that everything is synced.
+    /// The position up to which the log has reported everything as synced.
     synced: Position,
-    /// The disk was damaged: that may be found from now on.
+    /// Whether the disk was damaged, so that recovery may legitimately report damage.
     rotten: bool,
-    /// No recovery has ended since: more damage might hit the proof of the first.
+    /// Whether no recovery has completed since the last damage. More damage is skipped until then,
+    /// because it could destroy the proof of the first.
     awaits_verdict: bool,
-    /// How recovery would have ended, had the power loss left something else behind.
+    /// The result of recovering the alternative post-crash disk states.
     otherwise: Result<(), String>,
-    /// Chance of a mark after a sync, per thousand.
+    /// The chance, per thousand, that a sync marker is written after a sync.
     idle: u64,
     sync_error: u64,
 }
@@ -73,7 +74,7 @@ impl WalStore {
         Wal::open(Arc::new(self.disk.clone()), DIR, self.options.clone())
     }
 
-    /// What a start would find after a power loss that left this behind: nothing synced is missing.
+    /// Recovers an alternative post-crash disk state, and checks that no synced data is missing.
     fn check_image(&self, disk: SimDisk) -> Result<(), String> {
         let mut options = self.options.clone();
         options.incarnation += 1;
@@ -90,7 +91,7 @@ impl WalStore {
     }
 
     pub(super) fn begin(&mut self, persist: Persist, tape: &mut Tape) -> Result<(), String> {
-        // Term and vote are synced at once, and seldom.
+        // Term and vote are synced immediately but rarely, so their syncs fail at a higher rate.
         if persist.hard_state.is_some() && self.sync_error > 0 && tape.chance(10 * self.sync_error)
         {
             self.disk.inject(Fault::SyncFails);
@@ -138,7 +139,7 @@ impl WalStore {
             self.durable.take(&persist);
             done.push(persist.id);
         }
-        // A busy log writes no marks, an idle one does soon.
+        // Only an idle log writes sync markers, so simulate becoming idle after some syncs.
         if tape.chance(self.idle) {
             wal.note_idle().map_err(|error| error.to_string())?;
         }
@@ -155,7 +156,7 @@ impl WalStore {
         let Some(wal) = &mut self.wal else {
             return Ok(());
         };
-        // A snapshot of our own log only lets old segments go; one from the leader may replace it.
+        // A local snapshot only releases old segments. One from the leader may replace the log.
         let installed = meta.last == base.last;
         let result = if installed {
             wal.save_base(base)
@@ -196,7 +197,8 @@ impl WalStore {
             return Damage::Undecidable;
         }
         harm.inflict(&self.disk);
-        // The proof by which it can be told must not go with a power loss during the recovery.
+        // Make the proof of sync durable, so that a power loss during recovery cannot hide the
+        // damage.
         read_from_device(&self.disk);
         (self.rotten, self.awaits_verdict) = (true, true);
         Damage::Done(harm.to_string())
@@ -241,8 +243,8 @@ impl WalStore {
         Ok(Recovery::Ready)
     }
 
-    /// Ends an installation that was interrupted between the snapshot and the log: the log begins
-    /// behind the snapshot, unless it holds the snapshot's last entry (D3).
+    /// Completes a snapshot installation that was interrupted before the log was updated. The log
+    /// restarts after the snapshot, unless it holds the snapshot's last entry (D3).
     fn finish_installation(&self, wal: &mut Wal, found: &Recovered) -> Result<(), Error> {
         let base = &self.durable.base;
         let log_base = found
@@ -256,7 +258,7 @@ impl WalStore {
         wal.save_base(base)
     }
 
-    /// What the log and the snapshot beside it amount to.
+    /// Combines the recovered log with the stored snapshot.
     fn adopt(&self, found: &Recovered) -> Result<Durable, String> {
         let log_base = found.base.clone().unwrap_or_default();
         let first = log_base.last.index.next();
@@ -278,7 +280,7 @@ impl WalStore {
         Ok(state)
     }
 
-    /// Everything that was synced is there; what is there beyond it was at least written.
+    /// Checks that all synced data was recovered, and that anything beyond it had been written.
     fn judge(&self, recovered: &Durable) -> Result<(), String> {
         let votes: Vec<HardState> = std::iter::once(self.durable.hard_state)
             .chain(self.written.iter().filter_map(|persist| persist.hard_state))
@@ -292,8 +294,8 @@ impl WalStore {
         let mut expected = self.durable.clone();
         let mut matches = same_log(&expected, recovered);
         for entry in self.written.iter().flat_map(|persist| &persist.entries) {
-            // The cut is a record of its own, ahead of the entry that asks for it: power may be
-            // lost between the two. What it cuts is not committed.
+            // A truncation is a separate record before the entry that causes it, so power may be
+            // lost between the two. The truncated entries are not committed.
             let before = expected.entries.len();
             expected
                 .entries

@@ -37,7 +37,7 @@ pub fn run(kubernetes: &Kubernetes, machine: &Arc<Machine>, tape: &mut Tape) {
     }
 }
 
-/// `None` while a file of the pod is missing.
+/// Builds the node's configuration from a pod, or returns `None` while one of its files is missing.
 fn program(kubernetes: &Kubernetes, name: &str) -> Option<Program> {
     let store = kubernetes.api.store();
     let pod = store.object("pods", name)?;
@@ -56,7 +56,7 @@ fn program(kubernetes: &Kubernetes, name: &str) -> Option<Program> {
     })
 }
 
-/// Returns when the pod is deleted and its process has ended.
+/// Runs a pod until it is deleted and its process has exited.
 fn run_pod(kubernetes: &Kubernetes, machine: &Arc<Machine>, name: &str, tape: &mut Tape) {
     kubernetes.state.lock().stopped.remove(&machine.number);
     machine.start();

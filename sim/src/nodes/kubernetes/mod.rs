@@ -33,15 +33,15 @@ pub struct Kubernetes {
 
 #[derive(Default)]
 struct State {
-    /// The smallest size that the spec has ever asked for.
+    /// The smallest `replicas` value that the spec has ever had.
     replicas_min: u64,
-    /// The slot of every member that has voted.
+    /// The ordinal of every member that has ever been a voter, by member ID.
     voted: BTreeMap<u64, u64>,
     /// The UIDs of the pods that the user has deleted.
     evicted: BTreeSet<String>,
-    /// Slots that were ready when the operator stopped them, and have no new pod yet.
+    /// The ordinals that were ready when the operator stopped them, and have no new pod yet.
     stopped: BTreeSet<u64>,
-    /// The version of the objects with which the last pass found nothing to do.
+    /// The API server's version at the last reconcile pass, if that pass found nothing to do.
     idle_at: Option<u64>,
 }
 
@@ -98,7 +98,7 @@ impl Kubernetes {
         }
     }
 
-    /// A field of an object; null without either.
+    /// Returns a field of an object, or null if the object or the field does not exist.
     fn field(&self, resource: &str, name: &str, pointer: &str) -> Value {
         let store = self.api.store();
         let object = store.object(resource, name);
@@ -112,8 +112,8 @@ impl Kubernetes {
         object.is_some_and(|object| object["metadata"]["deletionTimestamp"].is_null())
     }
 
-    /// The operator takes neither vote nor volume from a member without a reason, and leaves a
-    /// majority running.
+    /// Checks that the operator does not remove a voter or its PVC without a reason, and that it
+    /// keeps a majority running.
     fn check_voters(&self) {
         let (world, voters) = (&self.world, self.world.voters());
         let voters = voters
@@ -140,7 +140,7 @@ impl Kubernetes {
             });
         }
         let stopped = voters.values().filter(|slot| state.stopped.contains(slot));
-        // Of one or two voters, none can be restarted without a gap.
+        // With one or two voters, any restart interrupts the quorum, so one stop is allowed.
         let has_quorum = stopped.count() <= (voters.len().saturating_sub(1) / 2).max(1);
         world.observer.ensure(has_quorum, "keeps-quorum", || {
             format!(
@@ -150,7 +150,7 @@ impl Kubernetes {
         });
     }
 
-    /// Whether the cluster is what its spec says, and the operator at rest.
+    /// Checks that the cluster matches its spec, and that the operator is idle.
     pub fn has_converged(&self) -> Result<(), Violation> {
         let wanted = self.field("kvclusters", CLUSTER, "/spec/replicas");
         let wanted = wanted.as_u64().expect("the spec has a size");

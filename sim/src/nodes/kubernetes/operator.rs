@@ -72,7 +72,7 @@ fn run_until_crash(kubernetes: &Kubernetes, runtime: &Runtime, tape: &mut Tape) 
             Requeue::Refused => 15_000,
             Requeue::Idle => 60_000,
         };
-        // Its watches wake it earlier.
+        // A change to any object ends the pause early, as the operator's watches would.
         let until_ms = world.now_ms() + if is_stale { 0 } else { pause_ms };
         sleep_ms(if pause_ms == 0 { 10 } else { 5 * POLL_MS });
         while world.now_ms() < until_ms && api.store().version == version {
@@ -81,8 +81,8 @@ fn run_until_crash(kubernetes: &Kubernetes, runtime: &Runtime, tape: &mut Tape) 
     }
 }
 
-/// Waits for a future as a simulated thread does. The runtime only moves calls through the queue of
-/// the Kubernetes client: it has no clock, and never waits.
+/// Blocks the simulated thread on a future. The Tokio runtime only drives the Kubernetes client's
+/// request queue. It has no clock, and never blocks.
 fn block_on<T>(runtime: &Runtime, future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     wait(poll_fn(|context| {
@@ -133,7 +133,7 @@ impl Io for Kubernetes {
         let machine = Arc::clone(world.machine_at(url));
         Connection::new(tower::service_fn(move |request| {
             let (machine, (answer, answered)) = (Arc::clone(&machine), oneshot::channel());
-            // A call goes its way, whether the operator still waits for it or not.
+            // A call is delivered even if the operator has stopped waiting for it.
             world.spawn_daemon(move |world, tape| {
                 let _ = answer.send(deliver(world, &machine, request, tape));
             });
@@ -145,7 +145,7 @@ impl Io for Kubernetes {
     }
 }
 
-/// Carries a gRPC call to the admin service of a node, and its answer back.
+/// Delivers a gRPC call to a node's admin service, and returns the response.
 fn deliver(
     world: &World,
     machine: &Machine,
@@ -153,7 +153,7 @@ fn deliver(
     tape: &mut Tape,
 ) -> Option<http::Response<Body>> {
     let is_read = ["Identity", "Membership"].map(|call| request.uri().path().ends_with(call));
-    // Most calls only read, and a pass that cannot read does nothing.
+    // Reads fail less often, because most calls are reads and a pass that cannot read does nothing.
     let rate = world.options.operator_faults / if is_read.contains(&true) { 20 } else { 2 };
     let mut travel = || {
         sleep_ms(tape.between(0, world.options.latency_us / 1000));
@@ -170,7 +170,7 @@ fn deliver(
             .insert(service.client(Caller::UNKNOWN));
         admin_server(service, name, Default::default()).oneshot(request)
     })?;
-    // The checks must know every membership that the operator hears of.
+    // The checkers must see every membership that is reported to the operator.
     world.members();
     travel()?;
     Some(answer)

@@ -57,7 +57,7 @@ impl Kubernetes {
         }
     }
 
-    /// Has a member replaced: by asking for it, or by deleting its claim.
+    /// Requests the replacement of a member, with an annotation or by deleting its PVC.
     fn replace(&self, member: u64, slot: u64, by_claim: bool) {
         self.world.expendable.lock().insert(member);
         if by_claim {
@@ -74,7 +74,7 @@ impl Kubernetes {
 
 fn change_spec(kubernetes: &Kubernetes, tape: &mut Tape) {
     let (world, options) = (&kubernetes.world, &kubernetes.world.options);
-    // A member that may lose its data needs two others beside it.
+    // A member that may lose its data needs two other members.
     let may_shrink = options.damage == 0 && options.data_loss == 0 || options.voters < 3;
     let edit = |spec| kubernetes.edit("kvclusters", CLUSTER, &json!({"spec": spec}));
     while world.pause(tape, 10_000 + 5 * options.changes_ms) {
@@ -123,8 +123,8 @@ fn replace_refused(kubernetes: &Kubernetes, tape: &mut Tape) {
     }
 }
 
-/// Destroys all members but one, at a moment when that one has synced all that any of them has. So
-/// the recovery must lose nothing.
+/// Destroys all members but one, at a moment when the survivor has synced every entry that any of
+/// them has. Quorum recovery must therefore lose nothing.
 fn disaster(kubernetes: &Kubernetes, tape: &mut Tape) {
     let world = &kubernetes.world;
     let survivor = world.any_machine(tape);

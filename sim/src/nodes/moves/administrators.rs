@@ -1,7 +1,7 @@
 //! Creates the keyspaces, and moves and reroutes them with the production code.
 //!
-//! Two administrators work on each keyspace with opposite wishes. Their calls can be lost or arrive
-//! late, and they can stop at any step.
+//! Two administrators work on each keyspace with conflicting goals. Their calls can be lost or
+//! arrive late, and they can stop at any step.
 
 use super::writers::WRITERS;
 use super::{MOVED, Pair, ROUTED};
@@ -169,8 +169,8 @@ pub fn start(worlds: &Pair) {
     }
 }
 
-/// Continues the move of a keyspace for a number of steps. Without a wish, it only ends
-/// a move that has started. Returns whether the keyspace was at rest.
+/// Advances the move of a keyspace by up to `steps`. If `is_wanted` is `None`, it only finishes or
+/// cancels a move that has started. Returns whether no move was in progress.
 fn relocate(
     links: &mut [Link; 2],
     name: &str,
@@ -238,7 +238,7 @@ pub fn settle(worlds: &Pair, name: &str) -> Result<(), Violation> {
     })
 }
 
-/// Each bit of `seed` gives one of the writers' keys to the second partition.
+/// Builds a routing table. Each set bit of `seed` assigns one writer's key to the second partition.
 fn table(seed: u64) -> Vec<pb::Partition> {
     let moved = (0..WRITERS).filter(|key| (seed >> key) & 1 == 1);
     let prefixes = moved.map(|key| format!("k{key}")).chain(["z".to_owned()]);

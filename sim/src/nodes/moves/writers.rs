@@ -37,7 +37,7 @@ pub struct Writer {
     last_read: Option<KeyValue>,
     /// The cluster of the last successful request, and the highest revision seen there.
     home: Option<(usize, i64)>,
-    /// The highest revision that was seen in the previous home.
+    /// The highest revision that was seen in the cluster that previously held the key.
     floor: i64,
     /// A lease, and the time until which it was promised.
     lease: Option<(LeaseId, u64)>,
