@@ -378,7 +378,7 @@ impl Machine {
         self.note("is suspended");
         self.threads.stop(process);
         pause();
-        // A machine whose disk has stopped it stays stopped until it loses power.
+        // A machine that stopped during a disk operation stays stopped until it loses power.
         if !self.disk.has_failed() {
             self.note("resumes");
             self.threads.resume(process);
