@@ -18,9 +18,9 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Concurrent streams of one HTTP/2 connection, however much more the configuration allows.
+/// The maximum number of concurrent streams per HTTP/2 connection. It caps the configured limit.
 pub const CONCURRENT_STREAMS_MAX: u32 = 8192;
-/// How often the server checks whether the member wants its clients sent away.
+/// How often the server checks whether the member is shedding its clients.
 const SHEDDING_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub struct Config {
     pub listen_metrics: Vec<SocketAddr>,
     pub listen_metrics_tls: Vec<SocketAddr>,
     pub reuses_ports: bool,
-    /// How often a client is pinged, and how long it may take to answer.
+    /// The interval and the timeout of keepalive pings, or `None` if they are disabled.
     pub pings: Option<(Duration, Duration)>,
     pub tracing: Option<Tracing>,
     pub name: String,
@@ -47,8 +47,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// The server's part of a node's configuration, with a thread for every core, in a process that
-    /// may open so many descriptors.
+    /// Extracts the server's settings from a node's configuration. `descriptors` is the process's
+    /// file descriptor limit, and the number of threads follows from the number of cores.
     pub fn of(node: &NodeConfig, descriptors: u64) -> Self {
         Self {
             listen_client: node.listen_client.clone(),
@@ -67,7 +67,7 @@ impl Config {
             name: node.name.clone(),
             max_request_bytes: node.max_request_bytes,
             max_concurrent_streams: node.max_concurrent_streams,
-            // A core is left for the log, the peers and applying.
+            // One core is reserved for the WAL, peer traffic and applying entries.
             threads: std::thread::available_parallelism().map_or(1, |it| (it.get() - 1).max(1)),
             connections_max: connections_max(descriptors),
             gateway: node.gateway,
@@ -85,7 +85,7 @@ pub struct Context {
     pub methods: Methods,
     pub tls: tls::Ports,
     pub settings: Arc<Settings>,
-    /// TLS handshakes that may begin.
+    /// The permits that limit concurrent TLS handshakes.
     pub handshakes: Arc<Semaphore>,
     pub spans: Option<Spans>,
     pub shutdown: CancellationToken,

@@ -56,7 +56,7 @@ impl<C: Deref<Target = MethodMetrics>> Drop for Counted<C> {
 }
 
 impl Counted<Arc<MethodMetrics>> {
-    /// Ends the call with the first error of the stream, or with its end.
+    /// Records the call's result when the stream ends or yields its first error.
     pub fn follow<T: Send + 'static>(
         self,
         items: BoxStream<'static, Result<T, Status>>,

@@ -56,26 +56,26 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Accepted connections that wait for their thread.
+/// The capacity of each thread's queue of accepted connections.
 const HANDOVER_MAX: usize = 256;
 
-/// How long answers may take after the server, or a connection, was told to stop.
+/// How long requests in progress get to finish when the server or a connection is stopping.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How long to wait when the process has no file descriptor left for a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// After this much silence the kernel asks a client whether it is still there.
+/// The idle time after which the kernel sends TCP keepalive probes.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
-/// A client that takes nothing of what was sent to it for so long is as good as gone.
+/// The TCP user timeout. A client that accepts no data for this long is disconnected.
 const TAKES_NOTHING_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How often the log says that connections are refused.
+/// The minimum time between two warnings about rejected connections.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
 
 pub struct Running {
-    /// Where clients are served; a port 0 has become the real one.
+    /// The bound client addresses, with port 0 replaced by the assigned port.
     pub client_addrs: Vec<SocketAddr>,
     pub admin_addr: Option<SocketAddr>,
     pub metrics_addrs: Vec<SocketAddr>,
@@ -83,8 +83,8 @@ pub struct Running {
 }
 
 impl Running {
-    /// Waits until every thread has stopped, which begins when the token given to [`serve`] is
-    /// cancelled: no new connection, answers under way are finished, at most for some seconds.
+    /// Waits until every thread has stopped. Canceling the token given to [`serve`] starts the
+    /// shutdown: no more connections are accepted, and pending responses get a few seconds.
     pub async fn stopped(&mut self) {
         for stopped in &mut self.stopped {
             // The sender is dropped when its thread ends; nothing is ever sent.
@@ -93,8 +93,8 @@ impl Running {
     }
 }
 
-/// Listens and serves until `shutdown` is cancelled. A port that `tls` has settings for is never
-/// served without.
+/// Starts the threads that serve until `shutdown` is canceled. A port that has settings in `tls`
+/// requires TLS, unless plaintext is explicitly allowed.
 pub fn serve(
     config: Config,
     service: Arc<Service>,
@@ -113,7 +113,7 @@ pub fn serve(
     let context = Arc::new(Context::new(config, service, tls, shutdown.clone()));
     let mut workers = Vec::with_capacity(threads);
     let mut first = Some(listeners);
-    // The first thread is made last, because it hands connections to all.
+    // Thread 0 is spawned last, because it accepts connections and needs the queues of all threads.
     for number in (0..threads).rev() {
         let runtime = runtime().map_err(ServeError::Thread)?;
         let (hand_over, connections) = mpsc::channel(HANDOVER_MAX);
@@ -137,7 +137,8 @@ pub fn serve(
             .spawn(move || {
                 let _ended: oneshot::Sender<()> = ended;
                 runtime.block_on(worker.run());
-                // Long answers still being made are for nobody any more.
+                // Do not wait for large responses that are still being built. Their clients are
+                // gone.
                 runtime.shutdown_background();
             })
             .map_err(ServeError::Thread)?;
@@ -158,11 +159,11 @@ struct Acceptor {
     permits: Arc<ConnectionLimit>,
 }
 
-/// Of no runtime yet, so that any thread can take it.
+/// A socket that is not registered with a runtime yet, so that it can move to any thread.
 type Unregistered = Either<std::net::TcpStream, unix::UnixStream>;
 type Arrival = (Unregistered, Guest);
 
-/// A connection's place among the others, and what its port serves.
+/// A connection's permit, and the settings of the port that accepted it.
 struct Guest {
     permit: Permit,
     surface: Surface,
@@ -225,7 +226,7 @@ impl Worker {
                 arrival = self.connections.recv() => arrival,
                 () = self.shutdown.cancelled() => None,
             };
-            // Nobody: told to stop, or the acceptors have ended.
+            // `None` means that the server is stopping, or that all acceptors have exited.
             let Some((stream, guest)) = arrival else {
                 break;
             };
@@ -233,7 +234,7 @@ impl Worker {
                 Either::Left(tcp) => TcpStream::from_std(tcp).map(Either::Left),
                 Either::Right(unix) => UnixStream::from_std(unix).map(Either::Right),
             };
-            // A connection that cannot be set up is as good as one that was cut.
+            // A connection that cannot be registered with the runtime is dropped.
             if let Ok(stream) = stream {
                 let context = Arc::clone(&self.context);
                 match self.context.tls.client.clone() {
@@ -244,7 +245,7 @@ impl Worker {
         }
         self.shutdown.cancelled().await;
         tasks.close();
-        // What is left after that is cut off with the runtime.
+        // Tasks that are still running after the timeout are dropped with the runtime.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, tasks.wait()).await;
     }
 }
@@ -303,7 +304,7 @@ async fn accept(
             continue;
         };
         let Some(worker) = turns.next() else { return };
-        // Waiting here leaves further connections with the kernel.
+        // While this waits, further connections stay in the kernel's listen backlog.
         if worker
             .send((
                 stream,
@@ -328,7 +329,7 @@ async fn accept_one(listener: &Either<TcpListener, UnixListener>) -> io::Result<
     })
 }
 
-/// A connection that is not held for ever by a client that has vanished or takes nothing.
+/// Sets the socket options, so that a client that vanishes or stops reading is disconnected.
 fn prepared(stream: TcpStream) -> io::Result<std::net::TcpStream> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(&stream);
@@ -359,8 +360,8 @@ async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSock
     }
 }
 
-/// A client without TLS on a port that has it: served as on a port without, for as long as that is
-/// allowed. Then it has some seconds to finish what it has begun.
+/// Serves a plaintext client on a TLS port for as long as `client-plaintext` is on. When it is
+/// turned off, requests in progress get a few seconds to finish.
 async fn serve_plaintext(
     context: Arc<Context>,
     stream: Accepted<ClientSocket>,
@@ -370,7 +371,7 @@ async fn serve_plaintext(
     let _open = Open::new(context.metrics.server.plaintext_connections.clone());
     let closing = guest.permit.closing().clone();
     let forbidden = async {
-        // An error: the settings are gone, and the server with them.
+        // An error means that the settings were dropped, so the server is stopping anyway.
         let _ = allowed.wait_for(|allowed| !allowed).await;
         closing.cancel();
         tokio::time::sleep(DRAIN_TIMEOUT).await;

@@ -2,13 +2,13 @@
 //!
 //! Must not know: what the parts mean. Keys are arbitrary bytes, so decoding gives bytes.
 
-/// A percent sign that two hexadecimal digits do not follow.
+/// The error for a percent sign that is not followed by two hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed {
     pub position: usize,
 }
 
-/// Decodes a path, in which `+` is itself.
+/// Decodes a path, in which `+` is a literal plus sign.
 pub fn decode(text: &str) -> Result<Vec<u8>, Malformed> {
     decode_with(text, false)
 }

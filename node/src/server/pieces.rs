@@ -73,8 +73,8 @@ impl Shape {
     }
 }
 
-/// Returns the pieces of a gRPC frame. Its length comes first, so each list is read twice. Damage
-/// is therefore found before the first byte is sent.
+/// Returns the pieces of a gRPC frame. The frame starts with its length, so each list is read
+/// twice. Corruption is therefore detected before the first byte is sent.
 pub async fn protobuf(client: &Client, shape: Shape, answer: Answer) -> Result<Pieces, Status> {
     let Answer {
         frames,

@@ -24,7 +24,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
-/// Connections open at once, those in their handshake included.
+/// The maximum number of open connections, including those in the TLS handshake.
 const CONNECTIONS_MAX: usize = 64;
 
 pub async fn serve(
@@ -48,7 +48,7 @@ pub async fn serve(
     }
 }
 
-/// Hands on who has a permit and, where there is TLS, a handshake that succeeded.
+/// Accepts connections, and sends those that get a permit and pass any TLS handshake to `ready`.
 async fn accept(
     context: &Context,
     listener: TcpListener,
@@ -96,7 +96,7 @@ async fn greet(context: &Context, stream: TcpStream, permit: Permit) -> Option<A
     })
 }
 
-/// A connection that ends when it is to give way.
+/// An admin connection, which reads as closed once it is evicted.
 struct AdminStream {
     client: Client,
     io: Accepted,

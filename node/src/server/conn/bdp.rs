@@ -14,18 +14,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The frame that answers that ping, which always carries these eight bytes.
+/// The acknowledgment of the BDP ping, whose eight payload bytes are always the same.
 const PONG: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0, 2, 4, 16, 16, 9, 14, 7, 7];
-/// Sent between two such answers. A quarter of the client's first window, so that none grows by it.
+/// The minimum bytes sent between two pongs. It is a quarter of the client's initial window, so
+/// that a delayed pong does not make the window grow.
 const BETWEEN_BYTES: usize = 16 << 10;
 const HEAD_BYTES: usize = 9;
 
-/// Where in a stream of frames we are.
+/// The position in a stream of HTTP/2 frames.
 #[derive(Default)]
 struct Position {
-    /// Bytes of the frame's head that have passed.
+    /// The number of bytes of the current frame's header that have been seen.
     head: usize,
-    /// What is missing of its payload, as far as the head has told.
+    /// The remaining payload bytes. It is incomplete until the length field has been seen.
     rest: usize,
 }
 
@@ -57,7 +58,7 @@ impl Position {
 pub struct LazyPongs<S> {
     inner: S,
     position: Position,
-    /// Since the last pong.
+    /// The bytes sent since the last pong.
     sent_bytes: usize,
     holds_one: bool,
     /// What is left of a pong that is being written.

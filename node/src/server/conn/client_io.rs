@@ -20,10 +20,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const GATHER_BYTES_MAX: usize = 65 << 10;
 /// The HTTP/2 driver flushes after each payload of at least this size.
 const PAYLOAD_BYTES_MIN: usize = 1024;
-/// Memory that a silent connection keeps for this.
+/// The capacity of the write buffer that an idle connection keeps.
 const KEPT_BYTES_MAX: usize = 4 << 10;
-/// The bytes that are read before the calls of the connection get a turn. It keeps a burst of small
-/// frames below the limits at which h2 assumes a flood.
+/// The maximum bytes that are read before yielding to the connection's calls. It keeps a burst of
+/// small frames below the limits at which h2 assumes a flood.
 const READ_BYTES_MAX: usize = 48 << 10;
 
 pub struct ClientIo<S> {

@@ -51,16 +51,16 @@ use tokio::task::unconstrained;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// What an HTTP/2 connection begins with.
+/// The client preface, with which every HTTP/2 connection starts.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A client that has not said what it speaks, or not finished its head, after this long is let go.
+/// The time within which a client must send its first bytes or complete its request headers.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a connection that gives way may take to say so.
+/// The time that an evicted connection gets to send its GOAWAY frame.
 const FAREWELL_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Bytes in flight towards us, of one stream and of one connection. What is beyond waits at the
+/// The HTTP/2 receive windows of one stream and of one connection. Further data waits at the
 /// client.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
@@ -69,8 +69,8 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 
 const TOKEN: HeaderName = HeaderName::from_static("token");
 
-/// Metadata of a call that may change nothing. It is added here; a client that sends it binds only
-/// itself.
+/// The metadata key that marks a call as read-only. The server adds it. A client that sends it only
+/// restricts itself.
 pub const READ_ONLY: &str = "quorate-read-only";
 const READ_ONLY_NAME: HeaderName = HeaderName::from_static(READ_ONLY);
 
@@ -85,10 +85,10 @@ pub enum Surface {
 pub struct Connection {
     pub context: Arc<Context>,
     pub client: Client,
-    /// Whether nobody in between can read or change what is said.
+    /// Whether the transport protects the traffic from eavesdropping and tampering.
     pub is_secure: bool,
     pub surface: Surface,
-    /// The request with which it has become a WebSocket.
+    /// The request that upgraded this connection to a WebSocket.
     pub upgrade: OnceLock<request::Parts>,
     unfinished: AtomicUsize,
 }
@@ -105,7 +105,7 @@ impl Connection {
         }
     }
 
-    /// Counts an answer until the client has taken it, unless it is small.
+    /// Counts a response against the memory budget until it is sent, unless it is small.
     pub fn count(&self, answer: Bytes) -> Bytes {
         if answer.len() > SMALL_BYTES {
             self.client.unsent.count(answer)
@@ -114,7 +114,7 @@ impl Connection {
         }
     }
 
-    /// Who makes a call: the bearer of its token, or else whoever has connected.
+    /// Returns the client for a call: the user of its token, or else the connection's identity.
     pub async fn client_of(&self, metadata: &HeaderMap) -> Cow<'_, Client> {
         let token = metadata
             .get(TOKEN)
@@ -132,7 +132,8 @@ impl Connection {
         client
     }
 
-    /// Every request passes here first, whatever it speaks: a page can send gRPC too.
+    /// Marks a request of the read-only console. Every request passes through here, because a web
+    /// page can also send gRPC.
     fn restricted(&self, mut head: request::Parts) -> request::Parts {
         if console::is_read_only(self, &head) {
             head.headers
@@ -141,7 +142,7 @@ impl Connection {
         head
     }
 
-    /// Begins a call that is a stream.
+    /// Starts a streaming call.
     pub async fn open(
         &self,
         rpc: Rpc,
@@ -171,14 +172,14 @@ impl Drop for Unfinished<'_> {
     }
 }
 
-/// Serves one connection until it ends. When its permit is closing, what has begun is finished.
+/// Serves a connection until it closes. If its permit is closing, started requests are finished.
 pub async fn serve<S>(connection: Connection, io: S, permit: Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let _open = Open::new(connection.context.metrics.server.connections.clone());
     let mut io = io;
-    // Whoever is gone or silent is let go: there is nobody to tell.
+    // A client that disconnects or stays silent is dropped without a response.
     let found = tokio::select! {
         found = timeout(HEAD_TIMEOUT, sniff(&mut io)) => found,
         () = permit.closing().cancelled() => return,
@@ -223,7 +224,7 @@ enum Protocol {
     Http2,
 }
 
-/// Reads until the bytes are the preface of HTTP/2 or cannot become it.
+/// Detects the protocol by reading until the bytes match the HTTP/2 preface or differ from it.
 async fn sniff(io: &mut (impl AsyncRead + Unpin)) -> io::Result<(Protocol, Bytes)> {
     let mut read = BytesMut::with_capacity(PREFACE.len());
     loop {
@@ -288,7 +289,8 @@ where
                 match http.poll_accept(task) {
                     Poll::Ready(Some(Ok((request, respond)))) => {
                         permit.asked();
-                        // Exchanges take turns by themselves; tokio's budget is for the socket.
+                        // Exchanges take turns without tokio's coop budget, which is for the
+                        // socket.
                         exchanges.push(unconstrained(exchange(connection, request, respond)));
                         moved = true;
                     }
@@ -303,7 +305,7 @@ where
             while let Poll::Ready(Some(())) = exchanges.poll_next_unpin(task) {
                 moved = true;
             }
-            // What the exchanges wrote leaves with the next turn of the connection.
+            // Poll the connection again, so that it sends the exchanges' output.
             if moved {
                 continue;
             }
@@ -321,7 +323,8 @@ where
     })
     .await;
     if gives_way {
-        // A client that takes this as it is meant repeats elsewhere what it had begun to ask.
+        // A conforming client responds to this GOAWAY by retrying its incomplete requests
+        // elsewhere.
         http.abrupt_shutdown(Reason::NO_ERROR);
         let _ = timeout(FAREWELL_TIMEOUT, poll_fn(|task| http.poll_closed(task))).await;
     }
@@ -331,7 +334,7 @@ fn is_flood(error: &h2::Error) -> bool {
     error.is_library() && error.reason() == Some(Reason::ENHANCE_YOUR_CALM)
 }
 
-/// Ends when the client has not answered a ping in time.
+/// Sends keepalive pings, and returns when the client fails to acknowledge one in time.
 async fn falls_silent(pings: Option<PingPong>, times: Option<(Duration, Duration)>) {
     let Some((mut pings, (interval, patience))) = pings.zip(times) else {
         return std::future::pending().await;
@@ -428,7 +431,7 @@ async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> 
     })
 }
 
-/// Does work during which the client keeps its permit, once it has finished asking.
+/// Runs `work`, and protects the connection from eviction once its request is fully received.
 async fn seated<F: Future + Unpin>(
     connection: &Connection,
     permit: &Permit,
@@ -451,7 +454,7 @@ where
         let head = connection.restricted(head);
         let answer = pin!(plain(connection, &head, Either::Left(body)));
         let answer = seated(connection, permit, answer).await;
-        // A large one has yet to be sent.
+        // A streamed or large response has yet to be sent, so the client is still waiting.
         let is_endless = matches!(answer.body(), Payload::Endless(_));
         permit.set_waiting(is_endless || connection.client.unsent.is_held());
         answer
@@ -459,7 +462,7 @@ where
     let gives_way = async {
         permit.closing().cancelled().await;
         if !permit.gives_way() || permit.is_waiting() {
-            // It ends by itself, when the answer is sent.
+            // The connection closes gracefully after the response is sent.
             std::future::pending::<()>().await;
         }
     };
@@ -469,8 +472,8 @@ where
     }
 }
 
-/// Drives a connection of HTTP/1 with these answers until it ends. When `stop` is cancelled, what
-/// has begun is finished.
+/// Drives an HTTP/1 connection with the handler `answer` until it closes. When `stop` is canceled,
+/// the request in progress is finished.
 pub async fn http1_with<S, F>(
     io: S,
     stop: CancellationToken,
@@ -502,7 +505,7 @@ pub async fn http1_with<S, F>(
             .with_upgrades()
     );
     tokio::select! {
-        // An error means that the client has gone or spoke nonsense, and hyper has answered.
+        // After an error, the client has disconnected, or hyper has rejected its malformed request.
         _ = connection.as_mut() => return,
         () = stop.cancelled() => connection.as_mut().graceful_shutdown(),
     }

@@ -16,23 +16,23 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Client connections served at once, however many descriptors there are: an idle one takes some
-/// 20 kB.
+/// The maximum number of client connections, whatever the file descriptor limit is. An idle
+/// connection uses about 20 kB.
 pub const CONNECTIONS_MAX: usize = 20_000;
 
-/// Descriptors kept for the files of the log and the history, for members, for the admin and the
-/// monitor port, and for the threads' own.
+/// The file descriptors reserved for the WAL, the revision log, peer connections, the admin and
+/// monitor ports, and the threads.
 const DESCRIPTORS_RESERVED: u64 = 1024;
 
-/// One in so many connections is closed at a time, so that a crowd at the door does not cost a
-/// search for each of its members.
+/// One in this many connections is evicted at a time, so that a burst of new connections does not
+/// cost one search each.
 const GIVING_WAY: usize = 32;
 
-/// How long a newcomer waits for somebody to leave.
+/// How long a new connection waits for an evicted one to close.
 const LEAVING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How many client connections a process may have that can open so many descriptors. Where there
-/// are few, clients get half.
+/// Returns the client connection limit for a given file descriptor limit. If descriptors are
+/// scarce, clients get half of them.
 pub fn connections_max(descriptors: u64) -> usize {
     let left = descriptors - DESCRIPTORS_RESERVED.min(descriptors / 2);
     usize::try_from(left).map_or(CONNECTIONS_MAX, |left| left.min(CONNECTIONS_MAX))
@@ -41,18 +41,18 @@ pub fn connections_max(descriptors: u64) -> usize {
 pub struct ConnectionLimit {
     seats_max: usize,
     free: Arc<Semaphore>,
-    /// Connections that have come so far. Idleness is measured by this and not by a clock, because
-    /// it matters only as others come.
+    /// The number of connections admitted so far. It serves as the clock for idleness, which
+    /// matters only when new connections arrive.
     come: AtomicU64,
     taken: Mutex<BTreeMap<u64, Arc<Occupant>>>,
     shutdown: CancellationToken,
 }
 
 struct Occupant {
-    /// How many had come when it last asked something; 0 if it never did.
+    /// The value of `ConnectionLimit::come` at the last request, or 0 if there was no request.
     asked: AtomicU64,
     is_waiting: AtomicBool,
-    /// It is to leave although the server goes on.
+    /// Whether the connection is being evicted, as opposed to closed by a server shutdown.
     gives_way: AtomicBool,
     closing: CancellationToken,
 }
@@ -68,8 +68,8 @@ impl ConnectionLimit {
         })
     }
 
-    /// A permit for a connection that has come; `None` when all are taken by clients that wait for
-    /// an answer.
+    /// Returns a permit for a new connection, evicting idle ones if necessary. Returns `None` if
+    /// all connections are waiting for a response, or if none closes in time.
     pub async fn take(self: &Arc<Self>) -> Option<Permit> {
         let free = Arc::clone(&self.free);
         let permit = match free.clone().try_acquire_owned() {
@@ -96,7 +96,7 @@ impl ConnectionLimit {
         })
     }
 
-    /// Tells some connections to leave; whether any is leaving.
+    /// Evicts a batch of idle connections, and returns whether there was any.
     fn make_room(&self) -> bool {
         let now = self.come.load(Ordering::Relaxed);
         let taken = self.taken.lock();
@@ -117,7 +117,7 @@ impl ConnectionLimit {
         true
     }
 
-    /// Whoever has the least gives way first.
+    /// Returns a connection's eviction rank. The lowest rank is evicted first.
     fn patience(&self, now: u64, number: u64, occupant: &Occupant) -> (bool, u64, u64) {
         let asked = occupant.asked.load(Ordering::Relaxed);
         let had_time = now - number > self.seats_max as u64 / 4;
@@ -125,7 +125,7 @@ impl ConnectionLimit {
     }
 }
 
-/// The place of one connection; free again when dropped.
+/// One connection's share of the limit, which is released on drop.
 pub struct Permit {
     permits: Arc<ConnectionLimit>,
     number: u64,
@@ -134,12 +134,12 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// Cancelled when the connection is to end: with the server, or to give way.
+    /// Returns the token that is canceled when the connection is evicted or the server shuts down.
     pub fn closing(&self) -> &CancellationToken {
         &self.occupant.closing
     }
 
-    /// Whether it is to end at once if nobody waits for an answer on it.
+    /// Returns whether the connection is evicted, and must close as soon as no response is pending.
     pub fn gives_way(&self) -> bool {
         self.occupant.gives_way.load(Ordering::Relaxed)
     }
@@ -186,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Who is told to leave when somebody comes.
+    /// Runs an eviction, and returns the indexes of the evicted connections.
     fn leaving(permits: &Arc<ConnectionLimit>, open: &[Permit]) -> Vec<usize> {
         permits.make_room();
         let gives_way = |(at, permit): (usize, &Permit)| permit.gives_way().then_some(at);
@@ -200,7 +200,7 @@ mod tests {
         for _ in 0..8 {
             open.push(permits.take().await.unwrap());
         }
-        // The fourth has not asked, nor has the last, which has only just come.
+        // The fourth connection has sent no request. Neither has the last, which has just arrived.
         for at in [0, 1, 2, 4, 5, 6] {
             open[at].asked();
         }

@@ -24,23 +24,23 @@ pub enum ServeError {
     Thread(io::Error),
 }
 
-/// With the address that it has got.
+/// A listener and the address that it is bound to.
 type Bound = (TcpListener, SocketAddr);
 
 pub struct ClientPort {
     pub listener: Either<TcpListener, (UnixListener, SocketFile)>,
     pub surface: Surface,
-    /// If the node has a certificate.
+    /// Whether this port requires TLS. It applies only if the node has a certificate.
     pub needs_tls: bool,
 }
 
 #[derive(Default)]
 pub struct Listeners {
     pub clients: Vec<ClientPort>,
-    /// Of the ports that serve gRPC over TCP.
+    /// The addresses of the ports that serve gRPC over TCP.
     pub client_addrs: Vec<SocketAddr>,
     pub admin: Option<Bound>,
-    /// With whether they have TLS.
+    /// The monitor ports, each with whether it uses TLS.
     pub monitors: Vec<(Bound, bool)>,
 }
 
@@ -108,9 +108,9 @@ impl Listeners {
     }
 }
 
-/// One listener per address and not one per thread: with a port shared by several listeners the
-/// kernel spreads connections by hash, which leaves threads idle when there are few, and a second
-/// process on the port would go unnoticed.
+/// Binds one listener for all threads. With a listener per thread, the kernel would spread
+/// connections by hash, which leaves threads idle when there are few connections. A second process
+/// on the port would also go unnoticed.
 fn listen(address: SocketAddr, all: &[SocketAddr], is_shared: bool) -> io::Result<Bound> {
     let listener = RealNetwork::bind(address, all, is_shared)?;
     listener.set_nonblocking(true)?;

@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
-/// Connections served at once. Who comes later waits with the kernel.
+/// The maximum number of concurrent connections. Further ones wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 64;
 
 pub async fn serve(

@@ -22,15 +22,15 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// What a request takes before any of its body is here, and with each header.
+/// The memory charged for a request before its body arrives, and for each of its headers.
 const OPEN_REQUEST_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 128;
 
-/// How long a client may be as slow as it likes. From then on it must have kept a pace of
-/// [`PACE_BYTES_PER_S`] on average, in either direction.
+/// The grace period of a transfer in either direction. After it, the client must have averaged at
+/// least [`PACE_BYTES_PER_S`].
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// When a client that began then must have moved more than so many bytes.
+/// Returns the deadline for more progress in a transfer that has moved `moved` bytes since `began`.
 pub fn due(began: Instant, moved: usize) -> Instant {
     let allowed = Duration::from_secs((moved / PACE_BYTES_PER_S) as u64);
     began + PATIENCE + allowed
@@ -46,7 +46,7 @@ pub enum Unreceived {
     NoRoom,
 }
 
-/// Collects a body, in one piece and counted for as long as the second value lives.
+/// Collects a body into one buffer. Its memory is accounted for until the `Held` is dropped.
 ///
 /// `bytes_max` gets the start of the body and its length so far. It returns how long the body may
 /// become, or rejects it.
@@ -79,7 +79,7 @@ where
             Ok(Some(None)) => return Ok((whole.join(), held)),
             Ok(None) | Err(_) => return Err(Unreceived::TooSlow.into()),
         };
-        // Trailers of a request mean nothing to us.
+        // Request trailers are ignored.
         let Ok(piece) = frame.into_data() else {
             continue;
         };
@@ -97,8 +97,8 @@ where
     }
 }
 
-/// Cuts a body into messages as it arrives. `first_len` says how long the first one is, once all of
-/// it is there. What is left at the end is handed out as it is.
+/// Splits a body into messages as it arrives. `first_len` returns the length of the first message
+/// once it is complete. Bytes left at the end of the body are yielded as a last message.
 pub fn split<P, E, F>(
     pieces: P,
     share: &Arc<Share>,
@@ -123,7 +123,7 @@ where
                 if let Some(len) = first_len(&buffer)? {
                     break len;
                 }
-                // Between two messages, a stream may be silent for as long as it likes.
+                // Between two messages, a stream may be idle indefinitely and is not evicted.
                 let next = match buffer.is_empty() {
                     true => pieces.next().await,
                     false => transfer
@@ -147,7 +147,7 @@ where
             held.shrink(len);
             let message = buffer.split_to(len).freeze();
             if len > buffer.len() {
-                // A small rest, which is all that is counted, would keep the whole allocation.
+                // Copy a small remainder. It would otherwise keep the uncounted allocation alive.
                 buffer = BytesMut::from(&buffer[..]);
             }
             Ok(Some((message, (pieces, buffer, held, transfer, first_len))))
@@ -157,7 +157,7 @@ where
 
 pub struct RequestBody {
     stream: RecvStream,
-    /// Taken from the stream and not handed out yet.
+    /// The first piece, if `at_once` has read it from the stream but not returned it.
     first: Option<Result<Bytes, h2::Error>>,
 }
 
@@ -169,8 +169,8 @@ impl RequestBody {
         }
     }
 
-    /// The whole body, if it is here in one piece: most requests come like this, and nothing is
-    /// copied, counted or timed for them.
+    /// Returns the body if it has already arrived in one piece. This is the fast path for most
+    /// requests, which avoids copying, memory accounting and timers.
     pub async fn at_once(&mut self) -> Option<Bytes> {
         let next = poll_fn(|task| Poll::Ready(self.poll_data(task))).await;
         match next {
@@ -186,7 +186,7 @@ impl RequestBody {
     fn poll_data(&mut self, task: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         let piece = ready!(self.stream.poll_data(task));
         if let Some(Ok(piece)) = &piece {
-            // The window must be given back or the client stalls; it fails only on a dead stream.
+            // The client stalls unless the window is released. This fails only on a closed stream.
             let _ = self.stream.flow_control().release_capacity(piece.len());
         }
         Poll::Ready(piece)

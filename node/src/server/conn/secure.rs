@@ -21,23 +21,23 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-/// Longest time from the first byte a caller may send to the end of the handshake.
+/// The timeout of a handshake, including the wait for the client's first byte.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Handshakes under way at once, all ports together. Each holds some tens of kilobytes.
+/// The maximum number of concurrent handshakes on all ports. Each uses some tens of kilobytes.
 pub const HANDSHAKES_MAX: usize = 1024;
 
-/// How long a refused caller may take to hear why.
+/// How long a rejected connection stays open, so that the client can read the reason.
 const FAREWELL_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// What a browser or `curl` is told that speaks plain HTTP.
+/// The response to a client that sends plain HTTP to a TLS port.
 const PLAIN_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\
     Connection: close\r\nContent-Length: 58\r\n\r\n\
     This port speaks TLS only. Use https:// instead of http://";
 
 pub type Accepted<S = TcpStream> = Either<S, TlsStream<S>>;
 
-/// Who has connected: the bearer of the certificate that was shown, if any.
+/// Returns the caller's address, and its identity from the client certificate, if there is one.
 pub fn caller(stream: &Accepted<impl Socket>) -> Caller {
     let (socket, shown) = match stream {
         Either::Left(socket) => (socket, None),
@@ -55,9 +55,8 @@ pub fn caller(stream: &Accepted<impl Socket>) -> Caller {
     }
 }
 
-/// Shakes hands with whoever has connected; `None` when that came to nothing, which has been
-/// counted and logged then. `plaintext` is asked when the caller begins without TLS: whether it may
-/// go on like that.
+/// Performs the TLS handshake. Returns `None` if it fails, after counting and logging the failure.
+/// If the client starts without TLS, `plaintext` decides whether it may continue.
 pub async fn handshake<S: Socket>(
     port: &Port,
     permits: &Semaphore,
@@ -89,7 +88,7 @@ pub async fn handshake<S: Socket>(
     }
 }
 
-/// `Err(None)`: the caller left without a word, as probes of a port do.
+/// Runs the handshake. Returns `Err(None)` if the client closes without sending, like a port probe.
 async fn shake<S: Socket>(
     port: &Port,
     permits: &Semaphore,
@@ -97,7 +96,7 @@ async fn shake<S: Socket>(
     plaintext: impl Fn() -> bool,
 ) -> Result<Accepted<S>, Option<HandshakeFailure>> {
     let first = stream.first_byte().await.ok_or(None)?;
-    // No record of TLS begins like the method of a request.
+    // An HTTP method starts with an uppercase letter, and a TLS record never does.
     let is_plain = first.is_ascii_uppercase();
     if is_plain && plaintext() {
         return Ok(Either::Left(stream));
@@ -121,12 +120,13 @@ async fn shake<S: Socket>(
     }
 }
 
-/// Closing with bytes unread would reset the connection, and the caller might lose the alert.
+/// Drains and closes a socket. Closing with unread bytes would reset the connection, and the client
+/// might lose the alert.
 async fn close_gracefully(mut stream: impl Socket) {
     let _ = stream.shutdown().await;
     let mut rest = [0; 4096];
     let drained = async { while matches!(stream.read(&mut rest).await, Ok(1..)) {} };
-    // Whoever goes on talking is cut off.
+    // A client that keeps sending is disconnected after the timeout.
     let _ = timeout(FAREWELL_TIMEOUT, drained).await;
 }
 

@@ -13,7 +13,7 @@ use tokio_util::either::Either;
 pub type ClientSocket = Either<TcpStream, UnixStream>;
 
 pub trait Socket: AsyncRead + AsyncWrite + Unpin {
-    /// `None` for a unix socket, and when the caller has left again.
+    /// Returns the client's address, or `None` for a Unix socket or a client that has disconnected.
     fn address(&self) -> Option<SocketAddr>;
 
     /// Waits for the first byte, and leaves it to be read.
@@ -52,11 +52,11 @@ impl Socket for ClientSocket {
     }
 }
 
-/// Removed when it is dropped.
+/// The file of a Unix socket, which is removed on drop.
 pub struct SocketFile(PathBuf);
 
 impl SocketFile {
-    /// Takes the place of a socket that a dead process has left, and of nothing else.
+    /// Listens at `path`. It replaces a stale socket of a dead process, but no other file.
     pub fn listen(path: &Path) -> io::Result<(net::UnixListener, Self)> {
         let is_socket = path
             .symlink_metadata()
@@ -73,7 +73,7 @@ impl SocketFile {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // What stays is removed by the next start.
+        // If this fails, the next start removes the file.
         let _ = std::fs::remove_file(&self.0);
     }
 }

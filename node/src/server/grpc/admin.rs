@@ -316,7 +316,7 @@ fn wire(status: Status) -> tonic::Status {
     tonic::Status::new(Code::from(status.code as i32), status.message)
 }
 
-/// What a caller must expect is part of the answer; the rest is an error of the call.
+/// Converts an expected rejection to a field of the response. Any other error fails the call.
 fn refused(error: AdminError) -> Result<pb::Refused, tonic::Status> {
     let (reason, remedy) = match &error {
         AdminError::MemberNotFound => (pb::Refusal::NotFound, "read the membership again"),
@@ -377,7 +377,7 @@ fn identity(admin: &AdminService) -> pb::IdentityResponse {
         Phase::Stale => pb::State::Refusing,
         Phase::Fenced => pb::State::Fenced,
     };
-    // What is asked for may have changed a moment ago.
+    // Reload the settings file, because it may have just changed.
     service.settings().refresh();
     let settings = service.settings().in_force();
     pb::IdentityResponse {

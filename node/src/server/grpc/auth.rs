@@ -60,7 +60,7 @@ pub async fn answer(
         }
         _ => {
             let header = header(call.change_auth(change(call, rpc, message).await?).await?);
-            // The answer to every change is a header and nothing else.
+            // The responses to all auth changes contain only a header, so one type serves for all.
             encode(&pb::AuthEnableResponse { header })
         }
     }
@@ -84,7 +84,7 @@ async fn change(call: Call<'_>, rpc: AuthRpc, message: Bytes) -> Result<AuthOp, 
         AuthRpc::UserChangePassword => {
             let request: pb::AuthUserChangePasswordRequest = decode(message)?;
             let password = match password(request.password, &request.hashed_password)? {
-                // As in etcd this locks the user out, instead of letting everybody in.
+                // As in etcd, an empty password locks the user out. It does not allow any login.
                 Password::Plain(plain) if plain.is_empty() => Password::Hashed(plain),
                 password => password,
             };

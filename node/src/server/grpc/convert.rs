@@ -65,7 +65,7 @@ pub fn delete_range(request: pb::DeleteRangeRequest) -> DeleteRange {
     }
 }
 
-/// A transaction. Its depth is bounded by the decoder, which refuses to recurse further.
+/// Converts the request of `Txn`. The decoder has already bounded its nesting depth.
 pub fn txn(request: pb::TxnRequest) -> Txn {
     Txn {
         compare: request.compare.into_iter().map(compare).collect(),
@@ -86,7 +86,7 @@ fn txn_op(op: pb::RequestOp) -> TxnOp {
     }
 }
 
-/// An operand of another kind than the target reads as 0 or empty, as etcd reads it.
+/// Converts a comparison. As in etcd, an operand that does not match the target is 0 or empty.
 fn compare(compare: pb::Compare) -> Compare {
     let operand = compare.target_union;
     let target = match (compare.target, operand) {
@@ -157,8 +157,8 @@ pub fn delete_range_result(
     }
 }
 
-/// The answer to a transaction. Headers within carry only a revision; that of a transaction
-/// within carries 0.
+/// Converts the result of `Txn`. Inner headers contain only a revision, which is 0 for a nested
+/// transaction.
 pub fn txn_result(result: TxnResult, header: Option<pb::ResponseHeader>) -> pb::TxnResponse {
     pb::TxnResponse {
         header,
@@ -201,7 +201,7 @@ pub fn member(member: &Member) -> pb::Member {
         name: member.name.clone(),
         peer_urls: member.peer_urls.clone(),
         client_urls: member.client_urls.clone(),
-        // It was added as a voter, and its promotion is our business.
+        // A member that was added as a voter is promoted automatically, so it is shown as a voter.
         is_learner: member.learner && !member.becomes_voter,
     }
 }
@@ -216,7 +216,7 @@ pub fn change(change: &KeyChange) -> history::Change {
     }
 }
 
-/// A limit where 0 means none.
+/// Converts a request's limit, in which 0 means unlimited.
 pub fn limit(wire: u64) -> usize {
     match wire {
         0 => usize::MAX,

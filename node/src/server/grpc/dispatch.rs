@@ -113,7 +113,7 @@ fn not_unary() -> Result<Bytes, Status> {
     ))
 }
 
-/// etcd's Cluster service. Every header carries revision 0, as etcd's does.
+/// Serves etcd's Cluster service. As in etcd, every response header has revision 0.
 async fn cluster(
     service: &Service,
     call: Call<'_>,
@@ -346,7 +346,7 @@ async fn lease(
     }
 }
 
-/// etcd's Lock and Election services, whose errors all have the code `Unknown`.
+/// Serves etcd's Lock and Election services, whose errors all have the code `Unknown`.
 async fn election(
     service: &Service,
     call: Call<'_>,

@@ -28,10 +28,10 @@ const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
-/// A compressed message is unfolded by so much at a time.
+/// The number of bytes that one decompression step produces.
 const INFLATE_BYTES: usize = 64 << 10;
 
-/// The messages in frames that we have made.
+/// Iterates over the messages in gRPC frames that this server has encoded.
 pub fn messages(mut frames: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let frame = frames.split_off(..announced(frames, usize::MAX).ok()??)?;
@@ -39,7 +39,7 @@ pub fn messages(mut frames: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The messages of a call in which the client may send many, each whenever it likes.
+/// Returns the request messages of a streaming call. The client may send them at any time.
 pub fn read_messages(
     connection: &Connection,
     headers: &HeaderMap,
@@ -67,15 +67,14 @@ pub fn read_messages(
     })
 }
 
-/// A message as it came, and what it holds of its connection's share.
+/// A received request message, with its reservation in the connection's memory budget.
 pub struct Message {
     pub bytes: Bytes,
-    /// `None` for one that came at once: those are small.
+    /// `None` if the message arrived in one piece. Such messages are small.
     pub held: Option<Held>,
 }
 
-/// Reads the one message of a unary call. Shares the bytes it arrived in when they are in one
-/// piece.
+/// Reads the single message of a unary call. It is not copied if it arrived in one piece.
 pub async fn read_message(
     connection: &Connection,
     headers: &HeaderMap,
@@ -121,7 +120,7 @@ impl From<Unreceived> for Status {
     }
 }
 
-/// How long the first frame is, once its header is here. Refuses a message by that length.
+/// Returns the first frame's length once its header has arrived. Rejects an oversized message.
 fn announced(so_far: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
     let Some(header) = so_far.first_chunk::<FRAME_HEADER_BYTES>() else {
         return Ok(None);
@@ -134,7 +133,7 @@ fn announced(so_far: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
     Ok(Some(FRAME_HEADER_BYTES + len))
 }
 
-/// How long the one frame of a unary call will be, at most.
+/// Returns an upper bound for the length of a unary call's frame, and rejects extra bytes.
 fn check_length(start: &[u8], so_far: usize, bytes_max: usize) -> Result<usize, Status> {
     let len = announced(start, bytes_max)?.unwrap_or(FRAME_HEADER_BYTES + bytes_max);
     if so_far > len {
@@ -167,7 +166,7 @@ fn strip_frame(mut frame: Bytes, bytes_max: usize) -> Result<(bool, Bytes), Stat
     Ok((flag == 1, frame.split_off(FRAME_HEADER_BYTES)))
 }
 
-/// Whether a compressed message is compressed in the one way that we read, etcd's.
+/// Checks that a compressed message uses gzip, the only supported encoding, as in etcd.
 fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
     match headers.get(GRPC_ENCODING).map(HeaderValue::as_bytes) {
         Some(b"gzip") => Ok(()),
@@ -185,8 +184,8 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// Decompresses a message step by step: each is counted before it is made, and others get a turn
-/// between them, so that a small message that unfolds into a large one costs them nothing.
+/// Decompresses a message in steps. Each step reserves its memory first and yields afterward, so
+/// that a decompression bomb does not delay other requests.
 async fn inflate(packed: &[u8], bytes_max: usize, held: &mut Held) -> Result<Bytes, Status> {
     let mut from = MultiGzDecoder::new(packed);
     let mut message = Vec::new();
@@ -226,7 +225,7 @@ pub fn trailers(status: &Status) -> HeaderMap {
     trailers
 }
 
-/// gRPC's percent-encoding: everything but printable ASCII, and the percent sign itself.
+/// Applies gRPC's percent-encoding to the percent sign and to all bytes but printable ASCII.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for &byte in text.as_bytes() {
@@ -297,7 +296,7 @@ fn reset(stream: &mut SendStream<Bytes>, reason: Reason) -> Result<(), h2::Error
     Err(reason.into())
 }
 
-/// `None` when the client leaves first.
+/// Awaits `work`. Returns `None` if the client resets the stream first.
 pub async fn while_open<T>(
     stream: &mut SendStream<Bytes>,
     work: impl Future<Output = T>,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-/// Services that may be asked about; the empty name is the whole node.
+/// The services whose health can be checked. The empty name means the whole node.
 const SERVICES: [&str; 4] = [
     "",
     "etcdserverpb.KV",
@@ -37,7 +37,7 @@ pub fn list(service: &Service) -> HealthListResponse {
     }
 }
 
-/// What a watcher is told; an unknown service is part of the answer there.
+/// Returns the response for `Watch`, in which an unknown service is a status and not an error.
 pub fn watched(service: &Service, name: &str) -> HealthCheckResponse {
     let status = if !SERVICES.contains(&name) {
         ServingStatus::ServiceUnknown

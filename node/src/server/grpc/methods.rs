@@ -105,7 +105,7 @@ pub enum InspectRpc {
     SlowRequests,
 }
 
-/// How often each side speaks, as the label `grpc_type` has it.
+/// The streaming type of a method, as reported in the `grpc_type` label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Unary,
@@ -126,7 +126,7 @@ macro_rules! rows {
     };
 }
 
-/// Every method with its path in the JSON gateway, the busiest first: the search goes from the top.
+/// All methods, each with its path in the JSON gateway. Lookup is linear, so the busiest are first.
 const METHODS: &[Row] = rows! {
     "etcdserverpb.KV" {
         Range: Unary Range "/kv/range";
@@ -282,7 +282,7 @@ impl Methods {
             .filter(|method| !method.gateway.is_empty())
     }
 
-    /// By what follows `/v3` in the gateway.
+    /// Finds a method by the part of its gateway path after `/v3`.
     pub fn find_json(&self, path: &str) -> Option<&Method> {
         let path = match path {
             "/kv/lease/revoke" | "/kv/lease/timetolive" | "/kv/lease/leases" => {
@@ -302,13 +302,13 @@ impl Method {
         service.methods().find(|method| method.name() == name)
     }
 
-    /// Of its service, and its own.
+    /// Returns the service name and the method name.
     fn names(&self) -> (&'static str, &'static str) {
         split(self.path).expect("the table holds whole paths")
     }
 }
 
-/// `/package.Service/Method` in its two parts.
+/// Splits `/package.Service/Method` into the service and the method.
 fn split(path: &str) -> Option<(&str, &str)> {
     path.strip_prefix('/')?.split_once('/')
 }

@@ -55,7 +55,8 @@ const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 const CONTENT_TYPE_GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// Only one in so many short messages of a stream asks whether the client has room: that wakes it.
+/// Only one in this many short messages of a stream waits for flow-control capacity, because that
+/// costs a wake-up.
 const UNASKED_SENDS_MAX: usize = 8;
 
 pub fn is_grpc(headers: &HeaderMap) -> bool {
@@ -118,7 +119,7 @@ pub async fn serve(
     }
 }
 
-/// What the metadata of a call say.
+/// Reads the options of a call from its metadata.
 pub fn terms(headers: &HeaderMap, bytes: usize) -> Terms {
     let version = headers.get(CLIENT_API_VERSION);
     Terms {
@@ -128,7 +129,7 @@ pub fn terms(headers: &HeaderMap, bytes: usize) -> Terms {
     }
 }
 
-/// Makes a unary call within its deadline, and returns the framed answer.
+/// Runs a unary call within its deadline, and returns the framed response.
 pub async fn call(
     connection: &Connection,
     rpc: Rpc,
@@ -146,7 +147,8 @@ pub async fn call(
         call = call.in_pieces(&lists);
     }
     let timeout = headers.get(GRPC_TIMEOUT).and_then(parse_timeout);
-    // They may be many times larger than they were on the wire, and the answer may take long.
+    // Free the headers early. Decoded, they can be many times their wire size, and calls can be
+    // slow.
     drop(headers);
     let service = &connection.context.service;
     let frames = {
@@ -193,7 +195,7 @@ async fn unary(
         .client_received_bytes
         .inc_by(message.bytes.len() as u64);
     method.counters.received.inc();
-    // Only these wait without a limit, and must leave their queue with the client.
+    // Only these calls wait indefinitely. They must leave their queue when the client cancels.
     let queues = matches!(method.rpc, Rpc::Lock | Rpc::Campaign);
     let made = tokio::select! {
         biased;
@@ -235,7 +237,7 @@ async fn send_revision(
     send_pieces(connection, stream, pieces, Some(transfer)).await
 }
 
-/// Sends the pieces of one frame. A watch brings its `transfer`, and has no minimum rate.
+/// Sends the pieces of one frame. A watch passes its `transfer`, and has no minimum rate.
 async fn send_pieces(
     connection: &Connection,
     stream: &mut SendStream<Bytes>,
@@ -258,7 +260,7 @@ async fn send_pieces(
     Ok(())
 }
 
-/// An error is one that the client has yet to be told.
+/// Serves a streaming call. `Ok` is its final status, and `Err` one that has yet to be sent.
 async fn streamed(
     connection: &Connection,
     method: &Method,
@@ -306,7 +308,7 @@ async fn respond_to(
     };
     let unreceived = failures("receive");
     let requests = requests.inspect_err(move |status| {
-        // A client that leaves has not failed.
+        // A cancellation by the client does not count as a failure.
         if let Some(unreceived) = unreceived
             .as_ref()
             .filter(|_| status.code != Code::Cancelled)
@@ -381,7 +383,8 @@ fn parse_timeout(value: &HeaderValue) -> Option<Duration> {
     }
 }
 
-/// Head, message and trailers. Errors mean that the client has gone, which ends the call anyway.
+/// Sends the headers, message and trailers of a response. Errors are ignored, because they mean
+/// that the client has disconnected.
 async fn answer(connection: &Connection, respond: &mut SendResponse<Bytes>, frame: Bytes) {
     let Ok(mut stream) = respond.send_response(head(), false) else {
         return;
@@ -401,7 +404,7 @@ async fn answer(connection: &Connection, respond: &mut SendResponse<Bytes>, fram
     }
 }
 
-/// A refusal is only a head.
+/// Rejects a call with a trailers-only response.
 pub fn refuse(respond: &mut SendResponse<Bytes>, status: &Status) {
     let mut head = head();
     head.headers_mut().extend(trailers(status));

@@ -24,7 +24,7 @@ pub fn encode<M: prost::Message>(message: &M) -> Result<Bytes, Status> {
     Ok(frame.into())
 }
 
-/// Begins a frame, and makes room for its message.
+/// Writes a frame header, and reserves capacity for a message of `len` bytes.
 pub fn put_header(frame: &mut Vec<u8>, len: usize) -> Result<(), Status> {
     let header = header(len)?;
     frame.reserve(FRAME_HEADER_BYTES + len);

@@ -16,14 +16,14 @@ use std::sync::LazyLock;
 use tonic::service::Routes;
 use tower::ServiceExt;
 
-/// A question about services has at most so many bytes: it is a name.
+/// The maximum size of a reflection request, in bytes. It only contains a name.
 const REFLECTION_BYTES_MAX: usize = 16 << 10;
 
-/// What a call that asks for descriptors may hold of its connection's share.
+/// The bytes that a reflection call reserves in its connection's memory budget.
 const DESCRIPTORS_BYTES: usize = 128 << 10;
 
-/// tonic's reflection service, made once: reading all descriptors takes a millisecond of a thread
-/// that serves.
+/// tonic's reflection service. It is built once, because decoding the descriptors blocks a server
+/// thread for a millisecond.
 static ROUTES: LazyLock<Result<Routes, Status>> = LazyLock::new(|| {
     reflection_routes().map_err(|error| {
         let text = format!("quorate: cannot decode the protobuf descriptors: {error}");
@@ -88,7 +88,7 @@ pub async fn serve(
                     let _ = stream.send_trailers(trailers);
                     return code.unwrap_or(Code::Unknown);
                 }
-                // Neither data nor trailers: nothing that HTTP/2 could carry.
+                // The frame is neither data nor trailers, so HTTP/2 cannot carry it.
                 Err(_) => Ok(()),
             },
             Err(status) => {

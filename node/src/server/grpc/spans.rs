@@ -43,7 +43,8 @@ impl Spans {
         Self { settings, waiting }
     }
 
-    /// `None` for a call that is not sampled: its client decides, or else chance.
+    /// Starts a span, or returns `None` if the call is not sampled. The client's `traceparent`
+    /// decides. Without one, calls are sampled randomly.
     pub fn begin(&self, path: &str, headers: &HeaderMap, unix_ms: u64) -> Option<Open> {
         let random = || Uuid::new_v4().as_u128();
         let (trace, parent) = match parent(headers) {
@@ -115,7 +116,7 @@ impl Spans {
 }
 
 impl Open {
-    /// Adds what was asked, by etcd's names.
+    /// Adds the request's fields as span attributes, under the same names as in etcd.
     pub fn describe(&mut self, rpc: Rpc, message: &Bytes) {
         let said = &mut self.0.attributes;
         match rpc {
@@ -150,7 +151,7 @@ impl Open {
     }
 }
 
-/// Sends what waits, again and again. Ends at once where nothing is traced.
+/// Exports the queued spans periodically. Returns immediately if tracing is disabled.
 pub async fn export(spans: Option<&Spans>) {
     let Some(spans) = spans else { return };
     let address = &spans.settings.address;
@@ -185,7 +186,7 @@ pub async fn export(spans: Option<&Spans>) {
     }
 }
 
-/// Trace, span and whether they are sampled, from W3C's `traceparent`.
+/// Parses the trace ID, the span ID and the sampled flag from the W3C `traceparent` header.
 fn parent(headers: &HeaderMap) -> Option<(u128, u64, bool)> {
     let mut fields = headers
         .get("traceparent")?

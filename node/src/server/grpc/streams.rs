@@ -26,22 +26,22 @@ use quorate_kv::{LeaseId, Revision};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a health watcher's answer is looked at again.
+/// How often a health watch polls the serving status.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
-/// Keep-alives of one stream that are under way at once. Their answers keep their order.
+/// The maximum number of concurrent keep-alives per stream. Responses stay in request order.
 const KEEP_ALIVES_MAX: usize = 256;
 
-/// Of a snapshot in one message, as in etcd.
+/// The snapshot bytes per response message, as in etcd.
 const BLOB_BYTES: usize = 32 << 10;
 
-/// One message each.
+/// A stream of requests, with one message per item.
 pub type Requests = BoxStream<'static, Result<Bytes, Status>>;
-/// The first error ends the call.
+/// A stream of responses. The first error ends the call.
 pub type Answers = BoxStream<'static, Result<Answer, Status>>;
-/// One frame or several each.
+/// A stream of encoded responses, with one or more gRPC frames per item.
 type Frames = BoxStream<'static, Result<Bytes, Status>>;
 
-/// A call that outlives the request with which it began.
+/// The state of a streaming call, which outlives the request that opened it.
 pub struct Streamed {
     pub context: Arc<Context>,
     pub client: Client,
@@ -55,7 +55,8 @@ impl Streamed {
         mut requests: Requests,
     ) -> Result<Answers, Status> {
         let (this, terms) = (Arc::new(self), super::terms(metadata, 0));
-        // Most streams would never end, and keep the node from stopping.
+        // End streams on shutdown or shedding. Most never end otherwise, and would block the
+        // shutdown.
         let stopped = this.context.dismissal();
         let whole = |frames: Frames| frames.map_ok(Answer::from).boxed();
         if rpc == Rpc::HealthWatch {
@@ -66,7 +67,8 @@ impl Streamed {
         }
         this.client.call(terms).await_start().await?;
         if rpc == Rpc::Snapshot {
-            // A learner serves it, and it is needed most when there is no leader.
+            // Skip the stream checks: learners serve snapshots, and they matter most without a
+            // leader.
             let _: pb::SnapshotRequest = only(&mut requests).await?;
             let named = metadata
                 .get(FORMAT_METADATA)
@@ -95,7 +97,8 @@ impl Streamed {
         Ok(unless(answers, ended.map(|it| it.factor_first().0)))
     }
 
-    /// The terms were checked when the stream began: an election does not end it.
+    /// Returns a call with default options. The client's were checked when the stream opened, so an
+    /// election does not fail it.
     fn call(&self) -> Call<'_> {
         self.client.call(Terms::default())
     }
@@ -104,7 +107,7 @@ impl Streamed {
         Some(convert::header(&self.context.service.member(), revision))
     }
 
-    /// Goes on when the client has finished asking.
+    /// Serves a watch stream, which continues after the client has closed its sending side.
     fn watch(self: Arc<Self>, requests: Requests) -> Result<Answers, Status> {
         let watches = Arc::new(self.call().watch()?);
         let answers = stream::try_unfold((self, Arc::clone(&watches)), |(this, watches)| async {
@@ -124,7 +127,7 @@ impl Streamed {
         Ok(stream::select(when_woken(failures.boxed()), answers).boxed())
     }
 
-    /// Those that have come together are renewed together.
+    /// Serves a keep-alive stream. Requests that arrive together are processed as one batch.
     fn keep_alive(self: Arc<Self>, requests: Requests) -> Frames {
         let batches = stream::unfold((self, requests.fuse()), |(this, mut requests)| async {
             let mut messages = vec![requests.next().await?];
@@ -213,7 +216,7 @@ impl Streamed {
         answers.boxed()
     }
 
-    /// The health once, and then whenever it changes.
+    /// Streams the current health status, and then each change.
     fn health(self: Arc<Self>, request: tonic_health::pb::HealthCheckRequest) -> Frames {
         let answers = stream::unfold(
             (self, request.service, None),

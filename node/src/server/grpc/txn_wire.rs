@@ -16,13 +16,13 @@ use quorate_api::etcdserverpb::request_op::Request;
 use quorate_api::etcdserverpb::{RequestOp, TxnRequest};
 use quorate_kv::command::TXN_DEPTH_MAX;
 
-/// Numbers of the fields that lead from a transaction to those within it.
+/// The protobuf field numbers on the path from a transaction to its nested transactions.
 const SUCCESS: u32 = 2;
 const FAILURE: u32 = 3;
 const NESTED: u32 = 4;
 
-/// Reads a transaction. One that lies deeper than [`TXN_DEPTH_MAX`] comes out empty: validation
-/// refuses it for its depth.
+/// Decodes a transaction. One that is nested deeper than [`TXN_DEPTH_MAX`] is decoded as empty, and
+/// validation then rejects the request for its depth.
 pub fn decode(mut message: Bytes) -> Result<TxnRequest, Status> {
     let mut txn = TxnRequest::default();
     while message.has_remaining() {
@@ -125,7 +125,7 @@ mod tests {
         };
         let mut bytes = txn.encode_to_vec();
         assert!(decoded(&txn) == txn);
-        // Every prefix, and every changed byte, is read or refused as the library does it.
+        // Every truncation and every changed byte must give the same result as with the library.
         for at in 0..bytes.len() {
             let both = |bytes: &[u8]| {
                 let ours = decode(Bytes::copy_from_slice(bytes)).ok();

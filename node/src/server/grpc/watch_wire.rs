@@ -45,7 +45,7 @@ pub async fn carry_out(request: pb::WatchRequest, stream: &WatchStream) -> Resul
     Ok(())
 }
 
-/// Frames the responses; those that may be fragmented in messages of less than `fragment_bytes`.
+/// Frames the responses. Those that allow fragments are split to stay below `fragment_bytes`.
 fn encode(
     responses: &[WatchResponse],
     member: &MemberStatus,
@@ -180,7 +180,8 @@ fn head(response: &WatchResponse, member: &MemberStatus) -> pb::WatchResponse {
     head
 }
 
-/// As a response that has nothing but this event: protobuf merges what is written in a row.
+/// Returns the event's cached encoding, as a response that contains only this event. Protobuf
+/// merges concatenated messages, so it can be appended to any response.
 fn encoded(shared: &SharedEvent) -> &Bytes {
     shared.encoded.get_or_init(|| {
         let events = vec![convert::event(shared.event.clone())];

@@ -20,7 +20,8 @@ use http::{HeaderValue, Method, Response, StatusCode, header, request};
 use std::io::Read;
 use std::sync::OnceLock;
 
-/// Whatever a key or a value holds, it cannot become markup or code, nor be sent elsewhere.
+/// The Content Security Policy. It keeps keys and values from being treated as markup or code, and
+/// from being sent to another origin.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
@@ -54,13 +55,14 @@ pub fn owns(path: &str) -> bool {
     path == "/console" || path.starts_with("/console/")
 }
 
-/// A link to the console may stand on any page: following it fetches a file that holds no data.
+/// Returns whether the request follows a link to the console. Any origin may link to it, because
+/// the page itself contains no data.
 pub fn is_link(head: &request::Parts) -> bool {
     head.method == Method::GET && matches!(head.uri.path(), "/console" | "/console/")
 }
 
-/// Whether a request may change nothing: it comes through the door of a console that is read-only,
-/// or from its page through any other.
+/// Returns whether a request is restricted to reads. That is the case if the console is read-only,
+/// and the request has a console path or comes from the console's page.
 pub fn is_read_only(connection: &Connection, head: &request::Parts) -> bool {
     connection.context.settings.console() == Console::ReadOnly
         && (owns(head.uri.path()) || origin::is_from_own_page(head))

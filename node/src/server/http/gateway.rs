@@ -26,7 +26,7 @@ use std::fmt::Display;
 use std::future::ready;
 use std::sync::Arc;
 
-/// What follows the gateway's own part of a path.
+/// Returns the part of `path` after `/v3` or `/v3beta`, or `None` if it is not a gateway path.
 pub fn route(path: &str) -> Option<&str> {
     let rest = path
         .strip_prefix("/v3beta")
@@ -65,7 +65,7 @@ pub async fn answer(
         Ok(payload) => reply::typed(StatusCode::OK, "application/json", "").map(|_| payload),
         Err(status) => {
             let mut body = error(&status);
-            // Where etcd has had it up to 3.5.
+            // etcd up to 3.5 returns the message in the `error` field.
             body["error"] = body["message"].clone();
             reply::json(http_status(status.code), &body).map(Payload::Whole)
         }
@@ -132,7 +132,8 @@ fn in_pieces(
     )
 }
 
-/// Requests are JSON objects in a row; each answer is a line, and a chunk, of its own.
+/// Serves a streaming call. Requests are concatenated JSON objects. Each response is one line, sent
+/// as a separate chunk.
 async fn streamed(
     connection: &Connection,
     method: &Method,
@@ -145,13 +146,13 @@ async fn streamed(
         metadata(&head.headers),
         body.into_data_stream(),
     );
-    // The status waits for the first answer, as etcd's does.
+    // As in etcd, the HTTP status is not sent until the first response is ready.
     let mut answers = answers.await?.fuse();
     let answers = stream::iter(answers.try_next().await?.map(Ok)).chain(answers);
     Ok(Payload::until_error(answers, error_line))
 }
 
-/// Makes the call for which a connection has become a WebSocket.
+/// Runs the streaming call for which the connection was upgraded to a WebSocket.
 pub async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<()> {
     let path = head.uri.path();
     let route = route(path.strip_prefix("/console").unwrap_or(path))?;
@@ -166,7 +167,7 @@ pub async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<
     websocket::serve(head, call).await
 }
 
-/// Makes and counts a call that is a stream, of JSON that comes in any pieces.
+/// Runs a streaming call and counts it in the metrics. Its JSON requests may be split anywhere.
 async fn lines<E: Display + Send + 'static>(
     connection: &Connection,
     method: &Method,
@@ -197,7 +198,7 @@ async fn open<E: Display + Send + 'static>(
         .map(move |json| from_json(input.clone(), &json?))
         .boxed()
         .fuse();
-    // Until then its permit may go to another client.
+    // The connection can be evicted until the first request has arrived.
     let first = {
         let _unfinished = connection.unfinished();
         requests.try_next().await?
@@ -232,7 +233,7 @@ fn describe(method: &Method) -> Result<MethodDescriptor, Status> {
     Ok(found.expect("methods with a path in the gateway have descriptors"))
 }
 
-/// Room for the largest request in base64.
+/// Returns the limit for a JSON request, which fits the largest request in base64.
 fn json_bytes_max(connection: &Connection) -> usize {
     connection.context.receive_bytes_max() / 3 * 4
 }
@@ -245,7 +246,7 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Status> {
     Err(Status::new(Code::ResourceExhausted, text))
 }
 
-/// The headers as gRPC would have them.
+/// Converts HTTP headers to gRPC metadata.
 fn metadata(headers: &HeaderMap) -> HeaderMap {
     let renamed = headers.iter().filter_map(|(name, value)| {
         let name = match name.as_str() {
@@ -280,7 +281,7 @@ fn http_status(code: Code) -> StatusCode {
     }
 }
 
-/// Finds where a JSON object ends. Looks at each byte once, however slowly they come.
+/// Finds the end of a JSON object incrementally, scanning each byte only once.
 #[derive(Default)]
 struct ObjectScan {
     seen: usize,

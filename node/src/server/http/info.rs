@@ -36,7 +36,7 @@ pub fn version(context: &Context) -> Response<Bytes> {
     reply::json(StatusCode::OK, &body)
 }
 
-/// IDs are hexadecimal text, because numbers of JSON cannot hold 64 bits.
+/// The body of `/status`. IDs are hexadecimal strings, because JSON numbers cannot hold 64 bits.
 #[derive(Serialize)]
 struct StatusJson<'a> {
     name: &'a str,
@@ -68,7 +68,7 @@ struct StatusJson<'a> {
     quota_bytes: Option<u64>,
     disk_bytes: u64,
     disk_free_bytes: u64,
-    /// Why it does not serve as it should, with alarms.
+    /// The problems that impair this member, including alarms.
     errors: Vec<String>,
     /// How far the machine's clock is ahead of the time that the member uses.
     clock_skew_ms: i64,
@@ -87,10 +87,10 @@ struct MemberJson<'a> {
     leader: bool,
     peer_urls: &'a [String],
     client_urls: &'a [String],
-    /// Absent until this member has connected to the other one, as is the next.
+    /// This field and the next are absent until this member has connected to the other one.
     version: Option<&'a str>,
     max_feature_level: Option<u32>,
-    /// Known on the leader only, as are the next two.
+    /// This field and the next two are known only on the leader.
     matched_index: Option<u64>,
     last_contact_ms: Option<u128>,
     connected: Option<bool>,

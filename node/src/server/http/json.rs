@@ -12,7 +12,8 @@ use serde_json::Value;
 
 /// The factor by which base64 and field names enlarge a response of large values.
 pub const GROWTH: usize = 2;
-/// A value of three bytes takes hundreds while it is converted.
+/// The maximum number of JSON values per request. A three-byte value needs hundreds of bytes during
+/// conversion.
 const VALUES_MAX: usize = 1 << 15;
 
 pub fn from_json(descriptor: MessageDescriptor, json: &[u8]) -> Result<Bytes, Status> {
@@ -20,7 +21,7 @@ pub fn from_json(descriptor: MessageDescriptor, json: &[u8]) -> Result<Bytes, St
     if json.trim_ascii().is_empty() {
         return Ok(Bytes::new());
     }
-    // Keys and values are in base64, which has neither sign.
+    // This estimates the number of values. Keys and values are base64, which has no `,` or `{`.
     if json.iter().filter(|byte| b",{".contains(byte)).count() > VALUES_MAX {
         let text = format!("quorate: the request has more than {VALUES_MAX} JSON values; use gRPC");
         return Err(Status::new(Code::ResourceExhausted, text));
@@ -63,7 +64,7 @@ fn join_base64_lines(descriptor: &MessageDescriptor, message: &mut Value) {
     }
 }
 
-/// Each message of `frames` between two texts.
+/// Converts each message in `frames` to JSON, and wraps it in `before` and `after`.
 pub fn to_json(
     descriptor: &MessageDescriptor,
     frames: &[u8],

@@ -7,7 +7,7 @@ use crate::server::grpc::methods::Methods;
 use prost_reflect::{Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-/// Path, method, parameters, answer (a schema's name, or a media type), and what it does.
+/// The plain routes: path, method, parameters, response (a schema name or a media type), summary.
 #[rustfmt::skip]
 const ROUTES: &[[&str; 5]] = &[
     ["/key/{key}", "get", "key serializable revision at", "KeyValue", "Read a key"],
@@ -46,7 +46,7 @@ const OBJECTS: &[[&str; 2]] = &[
     ["Problem", "code message remedy"],
 ];
 
-/// A name has the same type wherever it stands.
+/// Returns the schema of a field or parameter. A name has the same type in all routes.
 fn type_of(name: &str) -> Value {
     match name {
         "serializable" | "keys_only" | "prev_kv" | "verbose" | "more" | "is_folder"
@@ -116,7 +116,7 @@ pub fn document(methods: &Methods, has_gateway: bool) -> Value {
     })
 }
 
-/// A `!` behind the name says that it is required.
+/// Returns the description of a parameter. A trailing `!` marks it as required.
 fn parameter(word: &str) -> Value {
     let name = word.trim_end_matches('!');
     let place = match name {
@@ -128,11 +128,11 @@ fn parameter(word: &str) -> Value {
     json!({"name": name, "in": place, "required": required, "schema": type_of(name)})
 }
 
-/// Adds the schema of a message and of all that it contains, and refers to it.
+/// Adds the schemas of a message and of the messages in it, and returns a reference to it.
 fn message(described: &MessageDescriptor, schemas: &mut Map<String, Value>) -> Value {
     let name = described.full_name();
     if !schemas.contains_key(name) {
-        // A transaction contains itself.
+        // The placeholder ends the recursion, because a transaction can contain transactions.
         schemas.insert(name.to_owned(), Value::Null);
         let schema = object(described.fields().map(|field| {
             let one = match field.kind() {

@@ -22,20 +22,20 @@ use http::{HeaderMap, HeaderValue, StatusCode, header, request};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// By which names a member may be asked over plain HTTP.
+/// The host names that are accepted over plain HTTP, and the origins that are allowed by CORS.
 #[derive(Clone, Debug, Default)]
 pub struct Hosts {
     known: BTreeSet<String>,
-    /// Somebody has listed the names: programs are held to them as well.
+    /// Whether `--host-whitelist` is set. All clients are then restricted, not only browsers.
     is_listed: bool,
     any: bool,
-    /// Whose pages may ask; `*` stands for all.
+    /// The origins in `--cors`. `*` allows all.
     origins: Vec<String>,
 }
 
 impl Hosts {
-    /// The names in the client URLs that others are told, and those of `--host-whitelist`, in which
-    /// `*` stands for all.
+    /// Accepts the hosts of the advertised client URLs and of `--host-whitelist`, in which `*`
+    /// accepts all.
     pub fn new(client_urls: &[String], whitelist: &[String]) -> Self {
         let advertised = client_urls.iter().filter_map(|url| {
             let (_, authority) = url.split_once("://")?;
@@ -50,20 +50,20 @@ impl Hosts {
         }
     }
 
-    /// The same, open to pages of these origins.
+    /// Allows cross-origin requests from these origins.
     pub fn open_to(self, origins: &[String]) -> Self {
         let origins = origins.to_vec();
         Self { origins, ..self }
     }
 
-    /// The origin of the page that asks, if it is one that may.
+    /// Returns the request's `Origin` if `--cors` allows it.
     pub fn listed_origin<'h>(&self, head: &'h request::Parts) -> Option<&'h HeaderValue> {
         let origin = head.headers.get(header::ORIGIN)?;
         let is_listed = self.origins.iter().any(|it| it == "*" || origin == it);
         is_listed.then_some(origin)
     }
 
-    /// Tells the browser that the page may read the answer, and what else it may send.
+    /// Adds the CORS headers to a response, if the request's origin is allowed.
     pub fn share(&self, head: &request::Parts, answer: &mut HeaderMap) {
         if !self.origins.is_empty() {
             answer.append(header::VARY, HeaderValue::from_static("origin"));
@@ -85,7 +85,7 @@ impl Hosts {
         }
     }
 
-    /// Refuses what a page of another origin asks.
+    /// Rejects a cross-origin request, unless `--cors` allows its origin.
     pub fn admit_origin(&self, head: &request::Parts) -> Result<(), Problem> {
         if is_across_origins(head) && self.listed_origin(head).is_none() {
             return Err(Problem::forbidden(
@@ -98,7 +98,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// On a connection without TLS, refuses what is asked by a name that is not ours.
+    /// Rejects a request for an unknown host name on a connection without TLS.
     pub fn admit_name(&self, head: &request::Parts, is_secure: bool) -> Result<(), Problem> {
         let is_held_to_names = self.is_listed || is_browser(&head.headers);
         if is_secure || self.any || !is_held_to_names {
@@ -116,7 +116,8 @@ impl Hosts {
         ))
     }
 
-    /// An address cannot be made to mean another one, and `localhost` is never looked up.
+    /// Returns whether `name` is accepted. IP addresses and `localhost` always are, because they
+    /// involve no DNS lookup and cannot be rebound.
     fn is_ours(&self, name: &str) -> bool {
         name == "localhost" || name.parse::<IpAddr>().is_ok() || self.known.contains(name)
     }
@@ -136,8 +137,8 @@ fn asked(head: &request::Parts) -> Option<Authority> {
     })
 }
 
-/// Whether a page of this member has made the request. Browsers name the origin of all but a plain
-/// `GET`.
+/// Returns whether the request comes from a page that this member served. Browsers send `Origin`
+/// with every request except a plain `GET`.
 pub fn is_from_own_page(head: &request::Parts) -> bool {
     head.headers.contains_key(header::ORIGIN) && !is_across_origins(head)
 }
@@ -150,7 +151,7 @@ fn is_across_origins(head: &request::Parts) -> bool {
     }
     headers.get(header::ORIGIN).is_some_and(|origin| {
         let origin = std::str::from_utf8(origin.as_bytes()).ok();
-        // "null", of a page without an origin, is another one too.
+        // `null`, which a page without an origin sends, also counts as cross-origin.
         let origin = origin.and_then(|origin| origin.split_once("://"));
         !origin.is_some_and(|(_, from)| asked(head).is_some_and(|asked| asked == from))
     })
@@ -170,7 +171,7 @@ mod tests {
     use super::*;
 
     const FIREFOX: &[(&str, &str)] = &[("user-agent", "Mozilla/5.0"), ("accept-language", "en")];
-    /// What a page can do about it: another agent, and an empty language.
+    /// The best disguise that a page can use: another user agent, and an empty language.
     const DISGUISED: &[(&str, &str)] = &[("user-agent", "curl/8"), ("accept-language", "")];
     const CURL: &[(&str, &str)] = &[("user-agent", "curl/8"), ("accept", "*/*")];
 
@@ -265,7 +266,7 @@ mod tests {
                 }
             }
         }
-        // Rebound: one origin for the browser, and not our name.
+        // DNS rebinding: the browser sees a single origin, but the host name is not ours.
         let rebound = &[("origin", "http://evil.example:2379")];
         assert_eq!(
             status(&hosts(&[]), "evil.example:2379", rebound, false),

@@ -41,7 +41,8 @@ pub async fn probe(
     let (mut lines, mut failed) = (String::new(), false);
     for check in chosen {
         let outcome = context.service.check(probe, check).await;
-        // Nobody could serve in the place of the only voter what it still can: it stays in service.
+        // A corrupt sole voter stays in service, because no other member can take over its
+        // requests.
         let counts =
             check != Check::DataCorruption || !rest.is_empty() || !context.service.is_only_voter();
         // Writing to a string cannot fail.
@@ -72,7 +73,7 @@ struct Options {
 }
 
 impl Options {
-    /// Unknown parameters and unknown names to exclude mean nothing, as in etcd.
+    /// Parses the query. As in etcd, unknown parameters and unknown excluded checks are ignored.
     fn parse(head: &request::Parts) -> Result<Self, Problem> {
         let pairs = percent::query(head.uri.query().unwrap_or("")).map_err(|bad| {
             Problem::bad(

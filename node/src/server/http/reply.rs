@@ -16,15 +16,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Poll, Wake, Waker};
 
-/// The body of an answer.
+/// The body of a response.
 pub enum Payload {
     Whole(Bytes),
-    /// Each piece is sent as soon as it is there. An error aborts the response.
+    /// A streamed body. Each piece is sent as soon as it is ready. An error aborts the response.
     Endless(BoxStream<'static, Result<Bytes, Status>>),
 }
 
 impl Payload {
-    /// Ends with the first error, in the words of `shown`.
+    /// Returns a streamed body that ends with the first error, formatted by `shown`.
     pub fn until_error(
         pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
         shown: fn(&Status) -> String,
@@ -33,8 +33,9 @@ impl Payload {
     }
 }
 
-/// An error in the middle of a line is returned instead, because its text would complete that line.
-/// An `EventSource` would then resume after a revision that it has only partly received.
+/// Ends the stream with its first error, formatted by `shown`. An error in the middle of a line is
+/// returned as `Err` instead, because its text would complete that line. An `EventSource` would
+/// then resume after a revision that it has only partly received.
 pub fn until_error(
     pieces: BoxStream<'_, Result<Bytes, Status>>,
     shown: fn(&Status) -> String,
@@ -54,14 +55,14 @@ pub fn until_error(
     )
 }
 
-/// Something went wrong; the three texts are what the client gets.
+/// An HTTP error response. The client receives `code`, `message` and `remedy` as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub status: StatusCode,
     pub code: Code,
     pub message: String,
     pub remedy: String,
-    /// The methods that would be allowed, for a wrong one.
+    /// The value of the `Allow` header, if the request used a wrong method.
     pub allow: Option<&'static str>,
     /// The error of the call, unless the HTTP layer itself has found the problem.
     pub cause: Option<Status>,
@@ -215,7 +216,7 @@ impl From<Status> for Problem {
     }
 }
 
-/// A JSON answer, with a newline at its end for people at a terminal.
+/// Builds a JSON response. It ends with a newline for use in a terminal.
 pub fn json(status: StatusCode, body: &impl Serialize) -> Response<Bytes> {
     let mut text = serde_json::to_vec(body).expect("plain structs of texts and numbers serialise");
     text.push(b'\n');
@@ -240,7 +241,7 @@ pub fn typed(
     response
 }
 
-/// One pair as JSON. A key or value that is not UTF-8 travels as base64 under another name.
+/// A key-value pair as JSON. A key or value that is not UTF-8 goes into its `_base64` field.
 #[derive(Serialize)]
 pub struct KeyValueJson {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -254,12 +255,12 @@ pub struct KeyValueJson {
     version: i64,
     create_revision: i64,
     mod_revision: i64,
-    /// Digits in a text: JavaScript would round the number.
+    /// The lease ID as a decimal string, because JavaScript would round the number.
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<String>,
 }
 
-/// The answers up to their end, or up to a failure from outside.
+/// Yields `answers` until they end. If `failure` resolves first, it ends the stream as an error.
 pub fn unless<T: Send + 'static>(
     mut answers: BoxStream<'static, Result<T, Status>>,
     failure: impl Future<Output = Status> + Send + 'static,
@@ -272,8 +273,8 @@ pub fn unless<T: Send + 'static>(
     both.boxed()
 }
 
-/// A stream that is polled only when it has asked for it, and not whenever its task is woken. For
-/// those that seldom have anything, and share a task with one that often has.
+/// Wraps a stream so that it is polled only after its own waker fires, not whenever its task wakes.
+/// Use it for a mostly idle stream that shares a task with a busy one.
 pub fn when_woken<S: Stream + Unpin>(mut inner: S) -> impl Stream<Item = S::Item> + Unpin {
     let bell = Arc::new(Bell::default());
     let waker = Waker::from(Arc::clone(&bell));
@@ -303,7 +304,7 @@ impl Wake for Bell {
     }
 }
 
-/// As text if it is, else as base64.
+/// Returns `(Some(text), None)` if the bytes are UTF-8, and `(None, Some(base64))` otherwise.
 pub fn textual(bytes: &[u8]) -> (Option<String>, Option<String>) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (Some(text.to_owned()), None),

@@ -30,10 +30,10 @@ use quorate_member::metrics::MethodMetrics;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 
-/// Keys in one list, unless `limit` asks for fewer or more.
+/// The default number of keys in a list response.
 const LIST_DEFAULT: i64 = 1_000;
 
-/// The most that `limit` may ask for; `after` gets the rest.
+/// The maximum value of `limit`. Clients page through further keys with `after`.
 const LIST_MAX: i64 = 10_000;
 
 const KEY_REMEDY: &str = "Send GET, PUT or DELETE to /key/NAME, and percent-encode bytes that are \
@@ -125,7 +125,7 @@ fn count(
     };
     match (&problem.cause, problem.status) {
         (Some(status), _) => counted.fail(status),
-        // In gRPC, a missing key and a failed comparison are results.
+        // In gRPC, a missing key and a failed comparison are not errors, so they count as OK.
         (None, StatusCode::NOT_FOUND | StatusCode::PRECONDITION_FAILED) => counted.end(Code::Ok),
         (None, _) => counted.end(problem.code),
     }
@@ -140,7 +140,7 @@ fn admit(connection: &Connection, head: &request::Parts) -> Result<(), Problem> 
     hosts.admit_name(head, connection.is_secure)
 }
 
-/// The answer, and the label of the route that gave it.
+/// Routes a request. Returns the route's metrics label and the response.
 async fn routed(
     connection: &Connection,
     head: &request::Parts,
@@ -358,13 +358,13 @@ async fn put_key(
             .as_ref()
             .is_err_and(|it| it.status.is_client_error())
     {
-        // Should this fail, it expires.
+        // If the revocation fails, the lease expires.
         let _ = call.revoke(lease).await;
     }
     written
 }
 
-/// What `If-Match` or `If-None-Match` demand. The ETag of a key is its `mod_revision`.
+/// Converts `If-Match` or `If-None-Match` to a comparison. The ETag of a key is its `mod_revision`.
 fn condition(head: &request::Parts, key: &Bytes) -> Result<Option<Compare>, Problem> {
     let given = |name| head.headers.get(name).map(HeaderValue::as_bytes);
     let (result, revision) = match (given(header::IF_MATCH), given(header::IF_NONE_MATCH)) {
@@ -581,7 +581,7 @@ fn page(prefix: Bytes, after: Option<Vec<u8>>) -> Result<Interval, Problem> {
             "Pass the last key of the previous list as after, with the same prefix.",
         ));
     }
-    // The smallest key behind it.
+    // Appending a zero byte gives the smallest key after it.
     start.push(0);
     let start = Bytes::from(start);
     Ok(match Interval::prefix(prefix) {

@@ -28,7 +28,7 @@ pub async fn watch(
 ) -> Result<Response<Payload>, Problem> {
     let watch = get(head, || read(head))?;
     let start = watch.start;
-    // A member that is cut off says so, and its client can go to another.
+    // Require a leader, so that a partitioned member fails the watch and its client can switch.
     let call = client.call(Terms {
         needs_leader: true,
         ..Terms::default()
@@ -40,7 +40,7 @@ pub async fn watch(
         .compact_revision()
         .filter(|first| start.0 > 0 && start < *first)
     {
-        // After a 200 that ends, a browser would reconnect forever.
+        // Fail with 410, because a browser would reconnect forever after a 200 whose stream ends.
         return Err(Problem {
             status: StatusCode::GONE,
             message: compacted(first),

@@ -38,7 +38,7 @@ pub fn is_asked_for(head: &request::Parts) -> bool {
         && head.extensions.get::<OnUpgrade>().is_some()
 }
 
-/// The connection goes on in [`serve`] when this answer has left.
+/// Returns the 101 response. After it is sent, the connection continues in [`serve`].
 pub fn accept(head: &request::Parts) -> Response<Payload> {
     let key = Sha1::new().chain_update(&head.headers[header::SEC_WEBSOCKET_KEY]);
     let mut answer = Response::builder()
@@ -56,13 +56,14 @@ pub fn accept(head: &request::Parts) -> Response<Payload> {
     answer.expect("literals and base64 are good headers")
 }
 
-/// A browser can set no other header.
+/// Returns the bearer token from `Sec-WebSocket-Protocol`, the only header that a browser can set.
 pub fn token(head: &request::Parts) -> Option<HeaderValue> {
     let protocols = head.headers.get(header::SEC_WEBSOCKET_PROTOCOL)?.as_bytes();
     HeaderValue::from_bytes(protocols.strip_prefix(b"Bearer,")?.trim_ascii()).ok()
 }
 
-/// Hands the client's messages to `call`, and sends each line that it answers. Ends with either.
+/// Passes the client's messages to `call`, and sends each line of its output as one message.
+/// Returns when either side ends.
 pub async fn serve<L>(head: &request::Parts, call: impl FnOnce(Messages) -> L) -> Option<()>
 where
     L: Stream<Item = Bytes>,
@@ -74,7 +75,7 @@ where
         .max_frame_size(Some(FRAME_BYTES_MAX));
     let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(limits)).await;
     let ((mut sink, frames), left) = (socket.split(), CancellationToken::new());
-    // Unlike a request body, a WebSocket does not end by halves.
+    // A WebSocket cannot be half-closed, so the end of the requests also ends the responses.
     let ending = stream::iter([left.clone()]).filter_map(|left| {
         left.cancel();
         ready(None)

@@ -7,7 +7,7 @@ use quorate_api::etcdserverpb as pb;
 use std::time::Duration;
 use tonic::Code;
 
-/// How long anything may take.
+/// The timeout for each step of a test.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[tokio::test]
@@ -20,7 +20,7 @@ async fn a_physical_compaction_does_not_wait_for_a_state_that_is_gone() {
         ..Default::default()
     };
     kv.put(put).await.unwrap();
-    // Nobody compacts in the background here, so that the call waits.
+    // This setup has no background compaction, so the call keeps waiting.
     let mut waiting = kv.clone();
     let compact = pb::CompactionRequest {
         revision: 2,

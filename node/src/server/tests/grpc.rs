@@ -111,7 +111,7 @@ async fn f12_a_disk_that_is_nearly_full_takes_no_data_and_everything_else() {
     kv.put(put(b"a", "0")).await.unwrap();
     for is_full in [true, false] {
         served.solo.volume.set_full(is_full);
-        // The disk is looked at now and then.
+        // Free disk space is only checked periodically, so poll until the change takes effect.
         let refused = loop {
             let refused = kv.put(put(b"a", "1")).await.err();
             if refused.is_some() == is_full {
@@ -241,7 +241,7 @@ async fn refusals_have_etcds_code_and_text() {
     }
 }
 
-/// 20 kB that would keep every other write waiting for a minute, with enough keys.
+/// With enough keys, such a 20 kB transaction would block every other write for a minute.
 #[tokio::test]
 async fn a_small_txn_that_looks_at_all_keys_over_and_over_is_refused() {
     let served = Served::joined();
@@ -516,7 +516,7 @@ pub(super) async fn frames(
         .unwrap();
     for (number, piece) in pieces.iter().enumerate() {
         let last = number + 1 == pieces.len();
-        // The server may have refused already and closed the stream.
+        // The server may have rejected the call already and closed the stream.
         let _ = send.send_data(Bytes::copy_from_slice(piece), last);
     }
     let (head, mut body) = response.await.unwrap().into_parts();
@@ -694,7 +694,7 @@ async fn many_calls_on_one_connection_are_all_answered() {
         range_end: Bytes::from_static(b"\0"),
         ..range(b"\0")
     };
-    // Long enough to be made away from the serving threads once there are more than 512.
+    // A response with more than 512 keys is built on a blocking thread.
     for number in 500..600_u32 {
         let key = Bytes::from(format!("key-{number:04}"));
         kv.put(pb::PutRequest {

@@ -81,7 +81,7 @@ async fn the_history_of_a_key_tells_who_changed_it_and_a_read_may_name_a_moment(
     send(&served, "PUT", "/key/a", r#"{"value":"12345"}"#).await;
     send(&served, "PUT", "/key/b", r#"{"value":"6"}"#).await;
     send(&served, "DELETE", "/key/a", "").await;
-    // Nobody leads here, so nothing has filled in the time.
+    // This setup has no real leader to set timestamps, so they are all 0.
     let change = |revision: i64, change: &str, version: i64, bytes: u64| {
         json!({"revision": revision, "time": "1970-01-01T00:00:00.000Z", "author": "127.0.0.1",
             "change": change, "version": version, "value_bytes": bytes})
@@ -642,7 +642,7 @@ async fn f10_a_member_that_has_found_damage_is_not_ready_and_says_where() {
     .await;
     assert_eq!(get(&served, "/readyz/data_corruption").await.status, 200);
     served.solo.damage(value.as_bytes());
-    // It is served from memory as long as it is there, and never wrongly.
+    // The value is served from the cache until it is evicted. A corrupt value is never returned.
     let mut reply = get(&served, "/key/a").await;
     for _ in 0..1000 {
         if reply.status != 200 {
@@ -659,7 +659,7 @@ async fn f10_a_member_that_has_found_damage_is_not_ready_and_says_where() {
     assert!(ready.body.contains("restore a backup"), "{}", ready.body);
     let alive = get(&served, "/livez").await;
     assert_eq!(alive.status, 200, "a restart would not help");
-    // Nobody could serve in the place of the only voter, so it stays in service; others do not.
+    // A corrupt sole voter stays ready, because no member can replace it. One of three does not.
     for (voters, expected) in [(1, 200), (3, 503)] {
         served.solo.change(|status| {
             status.members = (1..=voters).map(voter).collect();

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tonic::Code;
 
-/// The budgets of these tests.
+/// The size of the request budget and of the response budget in these tests.
 const BYTES_MAX: usize = 8 << 20;
 
 fn small() -> Served {
@@ -29,7 +29,7 @@ fn small() -> Served {
     Served::with_service(solo, service, |_| {})
 }
 
-/// An HTTP/2 connection whose client takes so many bytes of each answer.
+/// Opens an HTTP/2 connection with a receive window of `window` bytes per stream.
 pub(super) async fn connect(served: &Served, window: u32) -> SendRequest<Bytes> {
     let stream = TcpStream::connect(served.address()).await.unwrap();
     let (client, connection) = h2::client::Builder::new()
@@ -55,7 +55,7 @@ pub(super) async fn metric(served: &Served, name: &str) -> usize {
     value.trim().parse().unwrap()
 }
 
-/// Looks at a metric until it is as it should be.
+/// Polls a metric until `is_right` accepts its value, and returns that value.
 async fn wait_for(served: &Served, name: &str, is_right: impl Fn(usize) -> bool) -> usize {
     let mut value = 0;
     wait::until_async(name, Duration::from_secs(60), async || {
@@ -74,7 +74,7 @@ const UNSENT: &str = "quorate_server_unsent_bytes";
 async fn half_sent_requests_are_counted_as_they_arrive_and_cost_others_nothing() {
     let served = small();
     let mut hoarder = connect(&served, 65_535).await;
-    // Each announces 500 kB and stops after 250.
+    // Each request announces 500 kB and stalls after 250 kB.
     let mut half = vec![0, 0, 7, 0xa1, 0x20];
     half.resize(250_000, 0);
     let half = Bytes::from(half);
@@ -93,7 +93,7 @@ async fn half_sent_requests_are_counted_as_they_arrive_and_cost_others_nothing()
     ended.await.unwrap();
     let held = metric(&served, INFLIGHT).await;
     assert!((250_000..=BYTES_MAX / 2).contains(&held), "{held}");
-    // Others are served, also with what does not come in one piece.
+    // Other clients are still served, even if their request arrives in several pieces.
     let mut kv = client::kv(channel(served.address()).await);
     kv.put(put(b"k", vec![b'x'; 60_000])).await.unwrap();
     drop((hoarder, open));
@@ -124,7 +124,7 @@ async fn answers_that_nobody_takes_are_bounded_before_they_are_made() {
     }
     let made = wait_for(&served, UNSENT, |held| held >= BYTES_MAX / 4).await;
     assert!(made <= BYTES_MAX, "{made}");
-    // Another client gets keys and lists meanwhile.
+    // In the meantime, another client can still list and write keys.
     let all = pb::RangeRequest {
         key: "a".into(),
         range_end: "b".into(),
@@ -159,7 +159,7 @@ async fn idle_connections_give_way_and_those_that_wait_for_an_answer_stay() {
     for _ in 0..50 {
         idle.push(connect(&served, 65_535).await);
     }
-    // All permits are taken, and whoever comes is served all the same.
+    // The connection limit is reached, but a new client is still served.
     assert_eq!(http::get(&served, "/version").await.status, 200);
     hold.store(false, std::sync::atomic::Ordering::Relaxed);
     waits.await.unwrap().unwrap();
@@ -178,7 +178,7 @@ fn slow_answers_of_one_connection_leave_threads_to_others() {
         let slow = (0..100).map(|_| {
             let released = Arc::clone(&released);
             busy.offload(move || {
-                // Until the sender is gone.
+                // This blocks until the sender is dropped.
                 let _ = released.lock().recv();
                 Ok(())
             })

@@ -23,10 +23,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// What the process of a test is taken to be able to open.
+/// The file descriptor limit that the tests assume.
 const DESCRIPTORS: u64 = 1024;
 
-/// The service of a member, with its settings in a file.
+/// Creates the service of a member, with an optional settings file.
 fn service(
     solo: &Solo,
     file: Option<PathBuf>,
@@ -50,7 +50,7 @@ fn service(
     )
 }
 
-/// A server and what stands behind it; stops when dropped.
+/// A running server and its one-member cluster. It stops on drop.
 struct Served {
     solo: Solo,
     running: Running,
@@ -121,7 +121,7 @@ fn a_port_in_use_is_refused_with_its_address() {
 #[tokio::test]
 async fn a_stopped_server_ends_all_its_threads() {
     let mut served = Served::joined();
-    // A connection that is open and idle does not hold the server up.
+    // An open, idle connection does not delay the shutdown.
     let _idle = tokio::net::TcpStream::connect(served.address())
         .await
         .unwrap();

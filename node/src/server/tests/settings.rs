@@ -11,7 +11,7 @@ use quorate_support::wait;
 use std::path::Path;
 use tonic::Code;
 
-/// As a mounted ConfigMap changes: another file takes the name.
+/// Replaces the file by a rename, like an update of a mounted ConfigMap.
 fn write(path: &Path, text: &str) {
     let new = path.with_extension("new");
     std::fs::write(&new, text).unwrap();
@@ -67,7 +67,7 @@ async fn a_quota_that_changes_is_in_force_when_its_digest_is_reported() {
     assert_eq!(standing(&served).await.errors, Vec::<String>::new());
 }
 
-/// A write is refused that is larger than what is left, and smaller ones are not.
+/// A write that exceeds the remaining quota is rejected, while smaller writes succeed.
 #[tokio::test]
 async fn a_quota_is_used_up_for_whoever_was_refused_until_as_much_fits() {
     let dir = tempfile::tempdir().unwrap();

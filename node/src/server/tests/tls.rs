@@ -28,10 +28,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Longer than anything here takes.
+/// A timeout that no step of these tests should reach.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A server with TLS on both ports, certificates of one authority, mutual on both.
+/// A server with mutual TLS on the client and admin ports. One CA issues all certificates.
 struct Secure {
     ca: TestCa,
     dir: TempDir,
@@ -59,7 +59,7 @@ impl Secure {
         let settings = Settings {
             client: port("client"),
             peer: None,
-            // One authority signs for all: a name tells who is an administrator.
+            // One CA signs all certificates, so the common name identifies administrators.
             admin: port("admin").map(|port| PortTls {
                 allowed: Allowed::CommonName("root".to_owned()),
                 ..port
@@ -102,10 +102,10 @@ impl Secure {
         }
     }
 
-    /// Changes the settings that are taken without a restart.
+    /// Writes the settings file, and waits until it is in effect.
     fn set(&self, text: &str) {
         put(self.dir.path(), "settings", text);
-        // The server looks at the file as well, and only one of two looks at a time.
+        // The server polls the file too, and only one refresh runs at a time, so retry.
         while self.values.in_force().digest != digest(text.as_bytes()) {
             self.values.refresh();
         }
@@ -119,7 +119,7 @@ impl Secure {
         self.running.admin_addr.unwrap()
     }
 
-    /// A caller that trusts this server and shows a leaf, or none.
+    /// Returns TLS settings that trust this server and present `leaf`, if it is given.
     fn caller(&self, leaf: Option<&TestLeaf>) -> ClientTls {
         let pem = |name: &str, text: &str| Pem {
             name: name.to_owned(),
@@ -147,7 +147,8 @@ impl Secure {
             .map_err(|status| format!("{status:?}"))
     }
 
-    /// Waits until the port has refused somebody for this reason: the caller is told first.
+    /// Waits until the port counts a handshake failure with this reason. The client sees it
+    /// earlier.
     async fn await_failure(&self, port: &str, reason: &str) {
         let line = format!(
             "quorate_tls_handshake_failures_total{{port=\"{port}\",reason=\"{reason}\",side=\"accept\"}}"
@@ -158,7 +159,7 @@ impl Secure {
     }
 }
 
-/// One request in HTTP/1 on a connection of its own; the status line.
+/// Sends one HTTP/1 request on a new connection, and returns the status line.
 async fn get(tls: ClientTls, address: SocketAddr, path: &str) -> Result<String, String> {
     let exchange = async {
         let mut stream = tls.dial("localhost".to_owned(), address.port()).await?;
@@ -177,7 +178,7 @@ async fn get(tls: ClientTls, address: SocketAddr, path: &str) -> Result<String, 
         .map_err(|error| error.to_string())
 }
 
-/// What is answered to these bytes without TLS, until the connection ends.
+/// Sends `request` without TLS, and returns all that is received until the connection closes.
 async fn plainly(address: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -277,11 +278,11 @@ async fn clients_without_tls_are_served_beside_those_with_it_where_that_is_allow
         let written = client.write(async |channel| api::kv(channel).put(put).await);
         timeout(PATIENCE, written).await.unwrap().unwrap();
     }
-    // Whoever uses TLS is asked for a certificate as before, and administrators have no choice.
+    // TLS clients still need a certificate, and the admin port still requires TLS.
     let refused = get(secure.caller(None), secure.address(), "/version").await;
     assert!(refused.is_err(), "{refused:?}");
     assert!(plainly(secure.admin(), GET).await.contains("https://"));
-    // A page that has made its own name mean our address is known by that name, as without TLS.
+    // DNS rebinding is detected by the `Host` header, as on a port without TLS.
     let page = GET.replace("localhost", "evil.example\r\nUser-Agent: Mozilla/5.0");
     let answer = plainly(secure.address(), &page).await;
     assert!(answer.starts_with("HTTP/1.1 421 "), "{answer}");
@@ -333,7 +334,7 @@ async fn callers_without_a_good_certificate_are_refused_on_both_ports() {
         assert!(refused.unwrap().is_err(), "{reason}");
         secure.await_failure("admin", reason).await;
     }
-    // A write that was refused in the handshake has certainly not happened.
+    // A write whose handshake was rejected has certainly not been applied.
     let options = Options {
         endpoints: vec![secure.address().to_string()],
         tls: Some(secure.caller(Some(&expired))),
@@ -398,7 +399,7 @@ async fn garbage_and_silence_at_the_handshake_harm_nobody_else() {
     let mut silent = Vec::new();
     for _ in 0..300 {
         let mut stream = TcpStream::connect(secure.address()).await.unwrap();
-        // The beginning of a record, and nothing more.
+        // Send only the start of a TLS record.
         stream.write_all(&[0x16, 3]).await.unwrap();
         silent.push(stream);
     }
@@ -421,7 +422,7 @@ async fn garbage_and_silence_at_the_handshake_harm_nobody_else() {
                 .expect("closed in time")
                 .is_ok()
             {
-                // An alert at most.
+                // The server sends at most a TLS alert.
                 assert!(answer.len() < 64, "{} bytes", answer.len());
             }
         }
@@ -432,7 +433,7 @@ async fn garbage_and_silence_at_the_handshake_harm_nobody_else() {
     drop(silent);
 }
 
-/// What the monitor port answers to one request, with its status line.
+/// Sends one request to the monitor port, and returns the response with its status line.
 async fn monitor(secure: &Secure, request: &str) -> String {
     plainly(secure.running.metrics_addrs[0], request).await
 }
@@ -465,7 +466,7 @@ async fn the_monitor_port_tells_health_and_metrics_without_a_certificate_and_no_
         assert!(answer.starts_with("HTTP/1.1 404"), "{request}: {answer}");
         assert!(answer.contains("client port"), "{request}: {answer}");
     }
-    // HTTP/2, and with it gRPC, is not spoken.
+    // The monitor port does not serve HTTP/2, and therefore no gRPC.
     let answer = monitor(&secure, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
     assert!(!answer.contains("200"), "{answer}");
 }
