@@ -11,23 +11,24 @@ use quorate_member::{AdminError, Bootstrap, Join, MembershipView, Phase, Recover
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// Index of the entry that brought the membership; what the next change expects.
+    /// The log index of the entry that set this membership. The next change passes it as
+    /// `expected`.
     pub config_index: u64,
-    /// An earlier call had done it.
+    /// Whether an earlier call had already made this change.
     pub already: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberHealth {
-    /// It is in contact and whole.
+    /// Whether the member is in contact, and is neither repairing nor receiving a snapshot.
     pub healthy: bool,
-    /// Known durable up to here; 0 where that is not known.
+    /// The last log index that is known to be durable on the member, or 0 if unknown.
     pub matched: u64,
-    /// Since it was last heard of, ms; `None` where that is not known.
+    /// The time since the last message from the member, in ms, or `None` if unknown.
     pub last_contact_ms: Option<u64>,
-    /// Executed by its state machine, and the size of its history; known of this node only.
+    /// The last index that the member has applied. It is known only for this node.
     pub applied: u64,
-    /// See `applied`.
+    /// The size of the member's revision log, in bytes. It is known only for this node.
     pub db_size_bytes: u64,
 }
 
@@ -42,7 +43,8 @@ pub struct StopVerdict {
 }
 
 impl Call<'_> {
-    /// Makes this node the only member of a new cluster. Whether it was that already.
+    /// Bootstraps a new cluster with this node as its only member. Returns `true` if that was done
+    /// before.
     pub async fn bootstrap(self, bootstrap: Bootstrap) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(bootstrap.cluster_uuid, bootstrap.member_id);
@@ -51,7 +53,8 @@ impl Call<'_> {
         Ok(already)
     }
 
-    /// Makes this node a member that has been added to a cluster. Whether it was that already.
+    /// Joins a cluster as a member that has been added to it. Returns `true` if that was done
+    /// before.
     pub async fn join(self, join: Join) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(join.cluster_uuid, join.member_id);
@@ -60,8 +63,8 @@ impl Call<'_> {
         Ok(already)
     }
 
-    /// Begins a later epoch of the cluster with this node as the only member. Whether it had begun
-    /// already.
+    /// Starts a later epoch of the cluster with this node as its only member. Returns `true` if
+    /// that epoch had already started.
     pub async fn recover(self, recover: Recover) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.member().epoch == recover.epoch;
@@ -69,7 +72,8 @@ impl Call<'_> {
         Ok(already)
     }
 
-    /// The membership; a linearizable one includes every change that was answered before the call.
+    /// Returns the membership. If `linearizable`, it includes every change that was acknowledged
+    /// before the call.
     pub async fn membership(self, linearizable: bool) -> Result<MembershipView, AdminError> {
         self.client.service.handle.membership(linearizable).await
     }
@@ -102,19 +106,19 @@ impl Call<'_> {
         self.changed(promote, done).await
     }
 
-    /// Removes a member for good if the membership is still the `expected` one.
+    /// Removes a member permanently if the membership is still the `expected` one.
     pub async fn remove_member(self, id: u64, expected: u64) -> Result<Changed, AdminError> {
         let expected = Some(expected);
         let remove = MemberChange::Remove { id, expected };
         self.changed(remove, |view| view.member(id).is_none()).await
     }
 
-    /// Hands leadership to `to`, or to the best voter; returns who leads then.
+    /// Transfers leadership to `to`, or to the best voter. Returns the new leader's ID.
     pub async fn transfer_leader(self, to: Option<u64>) -> Result<u64, AdminError> {
         self.client.service.handle.transfer_leader(to).await
     }
 
-    /// Whether a member may stop without costing the quorum.
+    /// Checks whether a member can stop without a loss of quorum.
     pub async fn can_stop(self, id: u64) -> Result<StopVerdict, AdminError> {
         let service = &self.client.service;
         let verdict = service.handle.can_stop(id).await?;
@@ -131,8 +135,8 @@ impl Call<'_> {
         })
     }
 
-    /// Makes a change. A refusal of what is `done` already is success: the caller repeats a
-    /// call whose answer it lost, with the index from before it.
+    /// Makes a membership change. A rejection counts as success if `done` shows that the change is
+    /// in effect, because a caller that lost the response retries with the old index.
     async fn changed(
         self,
         change: MemberChange,
@@ -174,8 +178,8 @@ impl Service {
         member.cluster_uuid == Some(cluster_uuid) && member.member_id == member_id
     }
 
-    /// Why this node does not serve as a member should, for people; empty when it does, or when it
-    /// is none.
+    /// Returns a readable reason why this member is not serving normally. It is empty if the member
+    /// is healthy, or if the node is not a member.
     pub fn trouble(&self) -> String {
         let member = self.member();
         match member.phase {
@@ -186,8 +190,8 @@ impl Service {
         }
     }
 
-    /// What this node knows about a member: of itself everything, of others that they are
-    /// connected, and as the leader more.
+    /// Returns a member's health as far as this node knows it. A follower only knows whether its
+    /// peers are connected. The leader also knows their progress.
     pub fn health_of(&self, view: &MembershipView, id: u64) -> MemberHealth {
         let own = self.member();
         if id == own.member_id {

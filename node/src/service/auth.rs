@@ -15,16 +15,16 @@ use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Some 150 bits.
+/// The length of a simple token's secret. 32 lowercase letters have about 150 bits of entropy.
 const TOKEN_LETTERS: usize = 32;
-/// bcrypt would ignore the rest.
+/// The maximum password length. bcrypt would ignore further bytes.
 const PASSWORD_BYTES_MAX: usize = 72;
 
 /// A new password.
 pub enum Password {
-    /// As the user will type it.
+    /// The password in plaintext.
     Plain(String),
-    /// By bcrypt.
+    /// A bcrypt hash of the password.
     Hashed(String),
 }
 
@@ -34,7 +34,8 @@ impl Service {
         std::array::from_fn(|_| byte(rng.next_u64()))
     }
 
-    /// The work of hashing a password.
+    /// Returns a closure that hashes `plain` with a fresh salt. Rejects a password that is too
+    /// long.
     pub(super) fn hasher(
         &self,
         plain: String,
@@ -52,8 +53,8 @@ impl Service {
 }
 
 impl Client {
-    /// The same connection, speaking for whoever has got this token. While auth is off, any will
-    /// do.
+    /// Returns a client on the same connection that acts as the user of `token`. While auth is
+    /// disabled, any token is accepted.
     pub async fn with_token(&self, token: &[u8]) -> Self {
         let credentials = self.resolve(token).await;
         let mut client = self.clone();
@@ -83,7 +84,8 @@ impl Client {
         }
     }
 
-    /// A simple token is a secret, a dot, and the index of the entry that has made it known.
+    /// Returns the credentials of a valid token. A simple token consists of a secret, a dot, and
+    /// the log index of its login.
     async fn resolve(&self, token: &[u8]) -> Option<Credentials> {
         let (service, token) = (&self.service, std::str::from_utf8(token).ok()?);
         if let Some(jwt) = &service.config.jwt {
@@ -104,7 +106,7 @@ impl Client {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        // The connection's turn first, so that one client cannot fill the queue of all.
+        // Acquire the connection's permit first, so that one client cannot fill the shared queue.
         let own = Arc::clone(&self.long_answers).acquire_owned().await;
         let shared = Arc::clone(&self.service.hashing).acquire_owned().await;
         let done = offload(move || (work(), own, shared).0);
@@ -146,7 +148,7 @@ impl Call<'_> {
             return Err(errors::AUTHENTICATION_FAILED);
         }
         let service = &self.client.service;
-        // If the password has been changed meanwhile, the token is void from the start.
+        // If the password has changed since it was read, this revision makes the token invalid.
         let credentials = Credentials {
             user: user.into(),
             revision: Some(auth.status.revision),
@@ -175,7 +177,7 @@ impl Call<'_> {
         }
     }
 
-    /// What is stored of a password.
+    /// Returns the hash to store for a password.
     pub async fn hash_password(self, password: Password) -> Result<String, Status> {
         let _room = self.enter(Request::AuthManagement).await?;
         match password {

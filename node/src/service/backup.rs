@@ -14,11 +14,11 @@ use std::time::Duration;
 
 /// How often a waiting call checks the archive's end.
 const WAIT_POLL: Duration = Duration::from_millis(50);
-/// After how many of those checks it makes the member upload again.
+/// The number of checks after which the call triggers another upload.
 const POLLS_PER_HURRY: u32 = 20;
-/// How many of them a status call waits for the leader's check of the archive.
+/// The number of checks for which a status call waits until the leader has checked the archive.
 const STATUS_POLLS: u32 = 40;
-/// If that takes longer, a check of this age counts too.
+/// If the leader takes longer, an earlier check up to this age is accepted, in ms.
 const CHECK_AGE_MS_MAX: u64 = 6_000;
 
 impl Call<'_> {

@@ -30,14 +30,15 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// Threads for answers that are long to make (large lists, hashes), per serving thread.
+/// The blocking threads per server thread for expensive responses, such as large lists and hashes.
 pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
 
-/// Long answers of one client that are made at once. Half of the threads for them, so that no
-/// client has them all and each that waits has its turn soon.
+/// The maximum number of expensive responses that are built concurrently for one client. It is half
+/// of the threads, so that one client cannot starve the others.
 pub(super) const LONG_ANSWERS_MAX: usize = LONG_ANSWER_THREADS_MAX / 2;
 
-/// Snapshots that clients fetch at once: each keeps compaction from freeing its segments.
+/// The maximum number of concurrent snapshot downloads. Each keeps compaction from freeing its
+/// segments.
 const SNAPSHOTS_MAX: usize = 4;
 
 const WATCH_CROWD: usize = 256;
@@ -45,7 +46,7 @@ const WATCH_CROWD: usize = 256;
 /// The service settings that stay fixed while the node runs.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Which life of the cluster this node is told to take part in; 0: that of its directory.
+    /// The cluster epoch that this node is configured for. 0 means the epoch of its data directory.
     pub epoch: u64,
     /// Maximum number of operations in one branch of a transaction (`--max-txn-ops`).
     pub max_txn_ops: usize,
@@ -53,13 +54,13 @@ pub struct Config {
     pub request_bytes_max: usize,
     /// Whether the revision log records which caller made each change.
     pub history_authors: bool,
-    /// A peer that was silent for longer counts as unhealthy, ms.
+    /// A peer that has been silent for longer than this counts as unhealthy, in milliseconds.
     pub contact_ms_max: u64,
     /// The memory budgets.
     pub limits: Limits,
     /// A larger response is sent in pieces, if its caller accepts them.
     pub whole_bytes_max: usize,
-    /// So many watchers of one key are a crowd; few in tests.
+    /// The size from which a group of watchers gets its events in delayed batches. Tests lower it.
     pub watch_crowd: usize,
     /// The Raft election timeout, in milliseconds.
     pub election_ms: u64,
@@ -75,7 +76,7 @@ pub struct Config {
     pub slow_request_ms: u64,
     /// When this member compares its state with its peers to detect corruption.
     pub comparison: Comparing,
-    /// With these keys, tokens are signed instead of being remembered.
+    /// The JWT keys. If they are set, tokens are signed instead of stored.
     pub jwt: Option<Arc<Jwt>>,
     /// Whether users can log in with a password. False if auth tokens are turned off.
     pub takes_passwords: bool,
@@ -92,7 +93,8 @@ pub struct Config {
 impl Config {
     /// Derives the service settings from `node`. The caller sets `jwt` and `backups`.
     pub fn of(node: &NodeConfig, mut limits: Limits) -> Self {
-        // One connection may hold half, and the largest request is larger in JSON.
+        // One connection may hold half of this budget, and the largest request grows when it is
+        // JSON.
         limits.received_bytes = limits
             .received_bytes
             .max(4 * node.max_request_bytes.min(REQUEST_BYTES_MAX));
@@ -122,7 +124,7 @@ impl Config {
     }
 }
 
-/// What an operator has last said about the cluster. To a member it is text.
+/// The cluster status that the operator last reported. The member treats it as opaque text.
 #[derive(Clone)]
 pub(super) struct Briefing {
     pub status: Arc<str>,
@@ -137,12 +139,12 @@ pub struct Service {
     pub(super) metrics: Arc<Metrics>,
     pub(super) settings: Arc<Settings>,
     pub(super) admission: Admission,
-    /// For tokens and salts.
+    /// The random source for tokens and salts.
     pub(super) rng: Mutex<Box<dyn Rng>>,
-    /// Passwords that are hashed at once: anybody may ask for that.
+    /// Limits concurrent password hashing, which unauthenticated clients can trigger.
     pub(super) hashing: Arc<Semaphore>,
-    /// By user: the digest of a declared password with the hash that was stored then, and the hash
-    /// that the user is to have. An operator asks again and again, and bcrypt is slow on purpose.
+    /// A cache by user: a digest of the declared password and the stored hash, and the hash that
+    /// the user should have. The operator repeats its declaration often, and bcrypt is slow.
     pub(super) compared: Mutex<BTreeMap<String, ([u8; 32], String)>>,
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
@@ -154,18 +156,18 @@ pub struct Service {
     /// Held while the gauges are set and rendered.
     pub(super) rendering: Mutex<()>,
     pub(super) briefing: Mutex<Option<Briefing>>,
-    /// It has caught up since its start, or has waited long enough for that.
+    /// Whether the member has caught up since its start, or has stopped waiting for that.
     pub(super) is_awake: AtomicBool,
-    /// It has applied everything that was committed before its start.
+    /// Whether the member has applied everything that was committed before its start.
     pub(super) has_caught_up: AtomicBool,
-    /// What the smallest write would have added that was refused for want of room, and would be
-    /// again; `u64::MAX` for none.
+    /// The cost of the smallest write that was rejected for lack of space and would still be
+    /// rejected, or `u64::MAX` if there is none.
     pub(super) refused_bytes: AtomicU64,
     /// The bytes by which further writes in flight may grow the state.
     pub(super) growing: Semaphore,
     /// Whether the last write found the memory full. Only a change is logged.
     pub(super) was_memory_full: AtomicBool,
-    /// Calls by the API that their clients were made for, in the order of [`ApiVersion::LABELS`].
+    /// The request counters by client API version, in the order of [`ApiVersion::LABELS`].
     pub(super) api_versions: [IntCounter; ApiVersion::LABELS.len()],
 }
 
@@ -241,7 +243,7 @@ impl Service {
         self.handle.status()
     }
 
-    /// Sees to the requests of this thread between its tasks; see [`Handle::run_turns`].
+    /// Processes this thread's pending requests between its tasks. See [`Handle::run_turns`].
     pub(crate) async fn run_turns(&self) {
         self.handle.run_turns().await;
     }
@@ -255,7 +257,7 @@ impl Service {
         self.clock.monotonic_ns() / 1_000_000
     }
 
-    /// Whether streams go on: a member that stops sends their clients elsewhere.
+    /// Fails unless the member is joined. The error ends streams, so that their clients reconnect.
     pub(super) fn check_joined(&self, member: &MemberStatus) -> Result<(), Status> {
         match member.phase {
             Phase::Joined => Ok(()),
@@ -271,7 +273,7 @@ impl Service {
         &self.settings
     }
 
-    /// Gives a call so much time. What was proposed may happen all the same.
+    /// Runs `call` with a timeout. A write that was already proposed may still be applied.
     pub async fn within<T>(
         &self,
         time: Duration,
@@ -286,7 +288,7 @@ impl Service {
         reader.ok_or_else(|| self.phase_error(&self.handle.status()))
     }
 
-    /// Why a member that stands so serves nothing.
+    /// Returns the error for requests that the member cannot serve in its current phase.
     pub(super) fn phase_error(&self, member: &MemberStatus) -> Status {
         match member.phase {
             Phase::Unjoined if self.config.starts_from_flags => errors::STILL_JOINING,
@@ -305,14 +307,14 @@ impl Service {
                 told: self.config.epoch,
             },
             Phase::Removed => RequestError::Removed,
-            // A member without a state to read yet: it is still being restored.
+            // The member has no readable state yet, because it is still being restored.
             Phase::Joined => RequestError::NoLeader,
             Phase::Stopping => RequestError::Stopped,
         }
     }
 }
 
-/// A caller, with its share of what this member can hold for all. There is one per connection.
+/// A caller and its share of the member's memory budgets. There is one per connection.
 #[derive(Clone)]
 pub struct Client {
     pub(super) service: Arc<Service>,
@@ -320,15 +322,15 @@ pub struct Client {
     pub(super) credentials: Option<Credentials>,
     pub(super) has_bad_token: bool,
     pub(super) is_read_only: bool,
-    /// What is here of its requests.
+    /// Its share of the budget for request bodies.
     pub(crate) received: Arc<Share>,
-    /// Answers that it has not taken.
+    /// Its share of the budget for unsent responses.
     pub(crate) unsent: Arc<Share>,
-    /// Its watchers.
+    /// Its share of the budget for watchers.
     pub(super) watching: Arc<Share>,
-    /// The events that wait for its watchers.
+    /// Its share of the budget for queued watch events.
     pub(super) events: Arc<Share>,
-    /// Its requests in flight.
+    /// The number of its requests in flight.
     pub(super) requests: Arc<AtomicUsize>,
     /// The token that `credentials` come from. It can expire while a stream is open.
     pub(super) token: Option<Arc<[u8]>>,
@@ -342,12 +344,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// Who makes the calls.
+    /// Returns the identity and address of the caller.
     pub fn caller(&self) -> &Caller {
         &self.caller
     }
 
-    /// The same client, which may change nothing, whoever it is.
+    /// Returns the same client restricted to reads, regardless of its permissions.
     #[must_use]
     pub fn read_only(self) -> Self {
         Self {
@@ -368,7 +370,7 @@ impl Client {
         }
     }
 
-    /// Who is remembered as the one who changed something.
+    /// Returns the caller to record as the author of a change.
     pub(super) fn author(&self) -> &Caller {
         if self.service.config.history_authors || self.caller.identity == Identity::Node {
             &self.caller
@@ -386,7 +388,7 @@ impl Client {
         }
     }
 
-    /// Does long work away from the threads that serve, in turn with other clients.
+    /// Runs slow work on a blocking thread. A limit per client or keyspace keeps this fair.
     pub(crate) async fn offload<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -397,30 +399,30 @@ impl Client {
             .map_or(&self.long_answers, |it| &it.long_answers);
         let turn = Arc::clone(turns).acquire_owned().await;
         let done = offload(move || {
-            // Kept to the end of the work, even if the client no longer waits for it.
+            // Hold the permit until the work ends, even if the client has stopped waiting.
             let _turn = turn;
             work()
         });
-        // The runtime is shutting down; a panic stops the process.
+        // `None` means that the runtime is shutting down, because a panic stops the process.
         done.await.unwrap_or(Err(errors::STOPPED))
     }
 }
 
-/// What a call says about itself, beside what it asks.
+/// The options of a call, which accompany its request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Terms {
-    /// The API that the client was made for.
+    /// The etcd API version that the client reports.
     pub api_version: ApiVersion,
-    /// Refuse it while nobody is known to lead, even if this member could answer alone (etcd's
-    /// `hasleader`).
+    /// Whether to reject the call while no leader is known, even if this member could serve it
+    /// alone (etcd's `hasleader`).
     pub needs_leader: bool,
-    /// Bytes it came in, unless they have been counted.
+    /// The size of the request in bytes, or 0 if its memory is already accounted for.
     pub bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ApiVersion {
-    /// There is nothing to say it with; not counted.
+    /// The protocol cannot carry a version. The call is not counted.
     #[default]
     Absent,
     Labelled(usize),
@@ -428,7 +430,7 @@ pub enum ApiVersion {
 }
 
 impl ApiVersion {
-    /// Every text that is not known is one label, so that clients cannot make up new series.
+    /// The metric labels. All unknown versions share one, so that clients cannot create new series.
     const LABELS: [&str; 6] = ["3.7", "3.6", "3.5", "3.4", "other", "unknown"];
     const OTHER: usize = 4;
     const UNNAMED: usize = 5;
@@ -446,7 +448,7 @@ impl ApiVersion {
     }
 }
 
-/// One call; its methods are what can be asked, in the file of each service.
+/// One request of a client. Its methods are the API calls, defined in each service's module.
 #[derive(Clone, Copy)]
 pub struct Call<'a> {
     pub(super) client: &'a Client,

@@ -57,8 +57,8 @@ impl Call<'_> {
         Ok(self.change(MemberChange::Promote { id, expected }).await?)
     }
 
-    /// The members by ID: as a quorum has them, or as this member has them. A tenant is shown the
-    /// endpoints of its partition as their URLs, because those stay valid after a move.
+    /// Returns the members, ordered by ID, from a linearizable or a local read. A tenant is shown
+    /// the endpoints of its partition as their URLs, because those stay valid after a move.
     pub async fn member_list(self, linearizable: bool) -> Result<Arc<MemberStatus>, Status> {
         let entered = self.enter(Request::MemberList).await?;
         let handle = &self.client.service.handle;

@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Call<'_> {
-    /// Makes users and roles what is declared, or with `dry_run` only compares. Returns the changes
-    /// in words.
+    /// Changes users and roles to match `declared`, and returns a description of each change. With
+    /// `dry_run`, it changes nothing.
     pub async fn declare_auth(
         self,
         mut declared: Declared,
@@ -45,7 +45,7 @@ impl Call<'_> {
         Ok(changes.iter().map(ToString::to_string).collect())
     }
 
-    /// The stored hash if it is of this password, or else a new one.
+    /// Returns the stored hash if it matches `password`, or else a new hash.
     async fn hash_for(
         self,
         user: &str,
@@ -62,7 +62,7 @@ impl Call<'_> {
             return Ok(hash.clone());
         }
         let fresh = service.hasher(password.clone())?;
-        // Remembered also when the caller has given up: its next call gets further.
+        // The result is cached even if the caller times out, so that its retry makes progress.
         let compare = move || {
             let same = stored.filter(|hash| bcrypt::verify(password, hash).unwrap_or(false));
             let hash = same.map_or_else(fresh, Ok)?;

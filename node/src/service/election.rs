@@ -15,27 +15,28 @@ use quorate_kv::{
     RangeRequest, Revision, SortOrder, SortTarget, Txn, TxnOp, TxnOpResult,
 };
 
-/// Of the lease of somebody who brings none. Nobody keeps it alive.
+/// The TTL in seconds of the lease that is granted to a caller without one. It is not renewed.
 const DEFAULT_TTL: i64 = 60;
 
 /// A place in the queue of a lock or an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Deleting it gives the place up.
+    /// The key that holds the place. Deleting it leaves the queue.
     pub key: Bytes,
-    /// When the key was created. Each holder has a higher one than the last: the fencing token.
+    /// The key's create revision. It is higher for each new holder, so it is a fencing token.
     pub revision: Revision,
-    /// The place is lost with it.
+    /// The lease that the key is attached to. The place is lost when it expires.
     pub lease: LeaseId,
 }
 
-/// Leaves the queue when the caller stops waiting.
+/// A guard that leaves the queue if the caller stops waiting.
 struct Waiting<'a>(Option<(Call<'a>, Txn)>);
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         if let Some((call, withdrawal)) = self.0.take() {
-            // Proposed at once, and not awaited. Should it fail, the lease ends the claim.
+            // One poll proposes it, and the result is not awaited. If it fails, the claim ends with
+            // its lease.
             call.txn(withdrawal).now_or_never();
         }
     }
@@ -96,7 +97,7 @@ impl Call<'_> {
             if found.kvs.len() == 1 {
                 return Ok(found.revision);
             }
-            // Only the one before us, so that a release wakes one waiter; and our own end.
+            // Watch only our own key and its predecessor, so that a release wakes a single waiter.
             let stream = self.watch()?;
             for kv in found.kvs {
                 let start = Revision(found.revision.0 + 1);
@@ -144,27 +145,27 @@ impl Call<'_> {
         Ok(self.delete_range(delete(key)).await?.0)
     }
 
-    /// Changes the value of a claim that still stands.
+    /// Changes the value of a claim. Fails if the claim is no longer valid.
     pub async fn proclaim(self, claim: &Claim, value: Bytes) -> Result<Revision, Status> {
         let not_leader = || Status::new(Code::Unknown, "election: not leader");
         let (revision, result) = self.txn(claim.if_current(claim.put(value))).await?;
         result.succeeded.then_some(revision).ok_or_else(not_leader)
     }
 
-    /// Gives a claim up, if it still stands.
+    /// Deletes a claim, if it is still valid.
     pub async fn resign(self, claim: &Claim) -> Result<Revision, Status> {
         let delete = TxnOp::DeleteRange(delete(claim.key.clone()));
         Ok(self.txn(claim.if_current(delete)).await?.0)
     }
 
-    /// The key of whoever leads.
+    /// Returns the store revision and the key of the election's leader, if there is one.
     pub async fn leader(self, name: &[u8]) -> Result<(Revision, Option<KeyValue>), Status> {
         let oldest = by_creation(name, SortOrder::Ascend);
         self.range(oldest, |mut found, _| (found.revision, found.kvs.pop()))
             .await
     }
 
-    /// Waits for what follows `last`: the next value of that leader, or the next leader.
+    /// Waits for the next change after `last`: a new value of that leader, or a new leader.
     pub async fn observe(
         self,
         name: &[u8],
@@ -186,7 +187,8 @@ impl Call<'_> {
                 }
             }
             watched = match self.leader(name).await? {
-                // Its last change is compacted.
+                // The leader is unchanged, but its last change is compacted. Watch from the current
+                // revision.
                 (revision, Some(kv)) if Some(&kv) == last => {
                     Some((Interval::Key(kv.key), revision))
                 }
@@ -207,8 +209,8 @@ impl Claim {
         })
     }
 
-    /// Gives the place up, unless it is the first: the caller may have gone to another member, and
-    /// have heard there that it holds.
+    /// Returns a transaction that leaves the queue, unless this claim is first in it. The caller
+    /// may have retried on another member, and been granted the lock there.
     fn withdrawal(&self, name: &[u8]) -> Txn {
         let leave = self.if_current(TxnOp::DeleteRange(delete(self.key.clone())));
         Txn {
@@ -222,7 +224,7 @@ impl Claim {
         }
     }
 
-    /// Runs `op` if the key was created at our revision, and else reads it.
+    /// Returns a transaction that runs `op` if the key has our create revision, or else reads it.
     fn if_current(&self, op: TxnOp) -> Txn {
         let interval = Interval::Key(self.key.clone());
         Txn {
@@ -237,7 +239,7 @@ impl Claim {
     }
 }
 
-/// Waits for the first event: what was put, or `None` for a deletion and for a compaction.
+/// Waits for the first event. Returns the pair of a put, or `None` for a deletion or a compaction.
 async fn next_change(stream: &WatchStream) -> Result<Option<KeyValue>, Status> {
     loop {
         for response in stream.next().await? {

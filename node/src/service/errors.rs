@@ -13,7 +13,7 @@ use quorate_member::{AdminError, RequestError};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-/// The kind of a refusal, numbered as in gRPC and in etcd's JSON.
+/// A status code, with the same numbers as in gRPC and in etcd's JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "gRPC defines them")]
 pub enum Code {
@@ -57,18 +57,18 @@ impl Code {
         Self::Unauthenticated,
     ];
 
-    /// The kind with this number; one that does not exist is `Unknown`.
+    /// Returns the code with this number, or `Unknown` if there is none.
     pub(crate) fn from_number(number: usize) -> Self {
         Self::ALL.get(number).copied().unwrap_or(Self::Unknown)
     }
 }
 
-/// Why a call has failed. A write that ends with [`Code::Unavailable`] may have happened.
+/// The error of a failed call. A write that fails with [`Code::Unavailable`] may have been applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The kind of failure.
     pub code: Code,
-    /// What clients compare.
+    /// The error text. Clients match on it, so it is part of the API.
     pub message: Cow<'static, str>,
 }
 
@@ -80,7 +80,7 @@ impl Status {
         }
     }
 
-    /// A failure with a text of its own.
+    /// Creates a status with the given code and message.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
@@ -89,7 +89,8 @@ impl Status {
     }
 }
 
-/// As gRPC's Go library prints it, which is what etcd puts into the reason of a rejected watch.
+/// Formats the status like gRPC's Go library. etcd uses this text as the reason of a rejected
+/// watch.
 impl std::fmt::Display for Status {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
@@ -177,7 +178,7 @@ pub const AWAITS_AUTH: Status = Status::fixed(
     "quorate: this cluster is new and rejects requests until its users are set up",
 );
 
-/// A write has come through a console that is read-only.
+/// The error for a write through a read-only console.
 pub const READ_ONLY: Status = Status::fixed(
     Code::PermissionDenied,
     "quorate: the console of this member is read-only (--console=read-only)",
@@ -189,7 +190,7 @@ pub const STATE_NOT_OPEN: Status = Status::fixed(
     "quorate: this member is still loading its data; try again, or use another endpoint",
 );
 
-/// The member has not created or joined its cluster yet, and will do so by its flags.
+/// The member is still bootstrapping or joining the cluster that its flags describe.
 pub const STILL_JOINING: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this member is still joining its cluster; see its log for details",
@@ -201,7 +202,7 @@ pub const NOT_CAUGHT_UP: Status = Status::fixed(
     "quorate: this member has not reached a quorum since it started; try again, or use another endpoint",
 );
 
-/// A keyspace's limits must give etcd's errors, and [`Status`] has no room for their cause. They
+/// A keyspace's limits must give etcd's errors, and [`Status`] has no field for their cause. They
 /// therefore use these copies of the texts, and [`is_keyspace_rejection`] compares the addresses.
 static KEYSPACE_LIMITS: LazyLock<[String; 2]> =
     LazyLock::new(|| [NO_SPACE, TOO_MANY_REQUESTS].map(|it| it.message.into_owned()));
@@ -239,7 +240,7 @@ pub const KEYSPACE_SUSPENDED: Status = Status::fixed(
     "quorate: this keyspace is suspended; ask the cluster's administrator to resume it",
 );
 
-/// The pause of a move. The request had no effect.
+/// The keyspace is paused for a move to another cluster. The request had no effect.
 pub const KEYSPACE_MOVING: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this keyspace is moving to another cluster; try again",
@@ -289,7 +290,7 @@ impl From<kv::Error> for Status {
             kv::Error::Corrupt => CORRUPT,
             kv::Error::MemberIdExists => MEMBER_EXISTS,
             kv::Error::PeerUrlExists => PEER_URL_EXISTS,
-            // etcd has one answer to both.
+            // etcd returns the same error for both.
             kv::Error::MemberNotFound | kv::Error::MemberIdRemoved => MEMBER_NOT_FOUND,
             kv::Error::NotLearner => NOT_LEARNER,
             kv::Error::AlreadyBootstrapped => Self::fixed(
@@ -301,7 +302,7 @@ impl From<kv::Error> for Status {
             | kv::Error::AnswerTooLarge { .. } => {
                 Self::new(Code::InvalidArgument, format!("quorate: {error}"))
             }
-            // Another member may well be able to.
+            // These are local to this member, so another one may be able to serve the request.
             kv::Error::Unreadable(_) | kv::Error::Expired => {
                 Self::new(Code::Unavailable, format!("quorate: {error}"))
             }
@@ -409,7 +410,7 @@ impl From<AdminError> for Status {
             AdminError::NotLeader => NOT_LEADER,
             AdminError::BadTransferee => BAD_LEADER_TRANSFEREE,
             AdminError::TransferTimeout => TIMEOUT_TRANSFER,
-            // etcd has no such refusals; the client may try again as with any unavailability.
+            // etcd has no such error. `Unavailable` lets the client retry.
             AdminError::ChangePending => {
                 Self::new(Code::Unavailable, format!("quorate: {error}; try again"))
             }
@@ -429,7 +430,7 @@ impl From<AdminError> for Status {
 mod tests {
     use super::*;
 
-    /// Written down a second time on purpose: a changed text breaks clients.
+    /// A deliberate second copy of the table, because a changed text breaks clients.
     const GOLDEN: &str = "\
 InvalidArgument etcdserver: key is not provided
 InvalidArgument etcdserver: key not found
@@ -509,9 +510,8 @@ Unauthenticated etcdserver: invalid auth token
         assert_eq!(table, GOLDEN);
     }
 
-    /// What etcd's Cluster service says to each refusal of a change (its
-    /// `ValidateConfigurationChange`
-    /// and what comes before it).
+    /// The expected errors are those of etcd's Cluster service: its `ValidateConfigurationChange`
+    /// and the checks before it.
     #[test]
     fn refusals_of_the_cluster_service_are_etcds() {
         let rows = [

@@ -23,7 +23,7 @@ pub enum Probe {
 }
 
 impl Probe {
-    /// etcd's name, which is also its path.
+    /// Returns etcd's name for this probe, which is also its URL path.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Live => "livez",
@@ -48,13 +48,13 @@ impl Probe {
 /// One of the individual health checks that make up a [`Probe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// There is a state to read.
+    /// The member has a state that can be read.
     SerializableRead,
-    /// What is stored is whole, as far as is known.
+    /// No corruption of the stored data is known.
     DataCorruption,
-    /// A quorum answers.
+    /// A quorum confirms a linearizable read.
     LinearizableRead,
-    /// This member votes.
+    /// This member is a voter.
     NonLearner,
 }
 
@@ -71,7 +71,7 @@ impl Check {
 }
 
 impl Service {
-    /// Whether clients are served: from the moment there is a state to read until the node drains.
+    /// Returns whether clients are served, which is from when the state is open until shutdown.
     pub fn is_serving(&self) -> bool {
         self.handle.status().phase == Phase::Joined && self.handle.reader().is_some()
     }
@@ -91,17 +91,18 @@ impl Service {
         }
     }
 
-    /// Waits until this member has been removed, and has let go of its state.
+    /// Waits until this member has been removed, and has closed its state.
     pub async fn removed(&self) {
         while self.member().phase != Phase::Removed || self.handle.reader().is_some() {
             self.clock.timer(REMOVED_INTERVAL).await;
         }
     }
 
-    /// Does one check of a probe, and counts it.
+    /// Runs one check of a probe, and records the result in the metrics.
     pub async fn check(&self, probe: Probe, check: Check) -> Result<(), String> {
         let outcome = match check {
-            // Killing a node that waits to be told its cluster would help nobody.
+            // Liveness always passes, because restarting a node that waits to be joined would not
+            // help.
             Check::SerializableRead if probe == Probe::Live => Ok(()),
             Check::SerializableRead => self.has_state(),
             Check::DataCorruption => self.is_intact(),
@@ -124,21 +125,21 @@ impl Service {
         outcome
     }
 
-    /// Whether nobody could serve in the place of this member.
+    /// Returns whether the cluster has only one voter, which no other member can stand in for.
     pub fn is_only_voter(&self) -> bool {
         let status = self.handle.status();
         let voters = status.members.iter().filter(|member| !member.learner);
         voters.count() == 1
     }
 
-    /// etcd's older answer to the same question; a `serializable` one does without a quorum.
+    /// Runs etcd's older `/health` check. With `serializable`, it does not need a quorum.
     pub async fn health(
         &self,
         serializable: bool,
         excluded_alarms: &[String],
     ) -> Result<(), String> {
         let member = self.handle.status();
-        // A full volume rejects writes as that alarm does.
+        // A full volume rejects writes like the `NOSPACE` alarm, so it is reported as that alarm.
         let full = self
             .handle
             .volume()
@@ -171,9 +172,8 @@ impl Service {
             .map_err(|status| status.message.into_owned())
     }
 
-    /// Whether this member knows of no damage to what it stores: to its log, found when it was
-    /// opened, or to its history, found by whatever has read it since. Unlike in etcd, nobody has
-    /// to raise the alarm `CORRUPT` for that.
+    /// Fails if this member knows of corruption in its WAL, found at startup, or in its revision
+    /// log, found by any read since. Unlike in etcd, that does not depend on the `CORRUPT` alarm.
     fn is_intact(&self) -> Result<(), String> {
         if self.handle.status().phase == Phase::Repairing {
             return Err(RequestError::Repairing.to_string());

@@ -9,7 +9,7 @@ use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::{Interval, KeyChange, Op, REVISION_MAX, Revision, Uncertain};
 
 impl Call<'_> {
-    /// What this member takes for the time, ms since 1970.
+    /// Returns the time that this member trusts, in milliseconds since the Unix epoch.
     pub fn unix_ms(self) -> u64 {
         self.client.service.unix_ms()
     }
@@ -56,8 +56,8 @@ impl Call<'_> {
         Ok(propose(self.client, Op::RaiseRevision(above)).await?.0)
     }
 
-    /// The last changes of a key, the newest first; at most `limit`. With them the point of
-    /// compaction, before which nothing can be read; 0 if there never was one.
+    /// Returns up to `limit` of a key's latest changes, newest first. Also returns the compact
+    /// revision, before which nothing can be read, or 0 if there was no compaction.
     pub async fn changes(
         self,
         key: Bytes,

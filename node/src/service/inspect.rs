@@ -18,11 +18,12 @@ use std::sync::Arc;
 const LEASES_MAX: usize = 100;
 const LEASE_KEYS_COUNTED: usize = 10_000;
 const LEASE_KEYS_SHOWN: usize = 5;
-/// Keys with a lease that are looked at for one page of claims.
+/// The maximum number of leased keys that are scanned for one page of claims.
 const LEASED_KEYS_MAX: usize = 2_000;
-/// Of a key of a lease no more is shown, and a longer one is no claim.
+/// Longer keys are truncated in the list of leases, and are never listed as claims.
 const KEY_BYTES_MAX: usize = 1024;
-/// The usual limit of a value as JSON and as YAML, with the most indentation that is allowed.
+/// The memory reserved for rendering: a value of the default maximum size as both JSON and YAML,
+/// with the deepest indentation that is allowed.
 const RENDERED_BYTES: u64 = 12 << 20;
 const BRIEFING_BYTES_MAX: usize = 256 << 10;
 
@@ -51,7 +52,7 @@ pub struct Rights {
 }
 
 impl Call<'_> {
-    /// One level of the keys, taken as a tree. An empty delimiter means `/`.
+    /// Lists one level of the key tree. An empty delimiter means `/`.
     pub async fn children(self, mut browse: Browse, delimiter: Bytes) -> Result<Page, Status> {
         let delimiter = Some(delimiter).filter(|it| !it.is_empty());
         let delimiter = delimiter.unwrap_or(Bytes::from_static(b"/"));
@@ -76,7 +77,8 @@ impl Call<'_> {
         .await
     }
 
-    /// Keys of the form that locks and elections use, and where the next page begins.
+    /// Returns one page of the keys that look like lock or election keys, and the next page's
+    /// start.
     pub async fn claims(self, from: Bytes) -> Result<(Vec<ListedClaim>, Option<Bytes>), Status> {
         self.browse(move |reader, visible| {
             let (mut claims, mut next) = (Vec::new(), None);
@@ -107,8 +109,8 @@ impl Call<'_> {
         self.offload(move || look(&reader, &granted.reads)).await
     }
 
-    /// Leases from an ID on, and where the next page begins. Root is shown all, another user those
-    /// that have keys, all of which it may read.
+    /// Returns one page of leases starting at `from`, and the next page's start. Root sees all
+    /// leases. Another user sees a lease only if it has keys, and the user may read all of them.
     pub async fn listed_leases(
         self,
         from: LeaseId,
@@ -119,7 +121,8 @@ impl Call<'_> {
         let (caller, state) = (client.clone(), Arc::clone(&reader));
         let list = move || visible_leases(&caller, &state, from);
         let mut leases = self.offload(list).await?;
-        // It is visible too, because any user who knows the ID of an empty lease can revoke it.
+        // The next ID must be a visible lease too, because any user who knows the ID of an empty
+        // lease can revoke it.
         let next = leases.drain(leases.len().min(LEASES_MAX)..).next();
         let handle = &client.service.handle;
         let timed = leases.into_iter().map(async |lease| ListedLease {
@@ -129,7 +132,7 @@ impl Call<'_> {
         Ok((join_all(timed).await, next.map(|it| it.id)))
     }
 
-    /// Reads one key and lays it out for people. The memory is reserved before the key is read.
+    /// Reads one key and formats it for display. The memory is reserved before the key is read.
     pub(crate) async fn render<T: Send + 'static>(
         self,
         request: RangeRequest,
@@ -162,7 +165,7 @@ impl Call<'_> {
         })
     }
 
-    /// Where this member stands, and what its operator said how many ms ago.
+    /// Returns this member's status, and the operator's last report with its age in ms.
     pub async fn overview(self) -> Result<(Standing, Option<(Arc<str>, u64)>), Status> {
         let service = &self.client.service;
         let _room = self.enter(Request::Overview).await?;
@@ -172,14 +175,14 @@ impl Call<'_> {
         Ok((standing, briefing.map(aged)))
     }
 
-    /// From how many ms on a request is slow, and the last such ones, the newest first.
+    /// Returns the slow-request threshold in ms, and the latest slow requests, newest first.
     pub async fn slow_requests(self) -> Result<(u64, Vec<SlowRequest>), Status> {
         let _room = self.enter(Request::SlowRequests).await?;
         let service = &self.client.service;
         Ok((service.config.slow_request_ms, service.timers.slow()))
     }
 
-    /// Does long work for this call away from the threads that serve.
+    /// Runs slow work for this call on a blocking thread.
     async fn offload<T: Send + 'static>(
         self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -189,7 +192,7 @@ impl Call<'_> {
 }
 
 impl Service {
-    /// Keeps what an operator says, for people to read.
+    /// Stores the operator's status report for display.
     pub fn brief(&self, status: &str) -> Result<(), Status> {
         if status.len() > BRIEFING_BYTES_MAX {
             let text =
@@ -244,7 +247,8 @@ fn visible_leases(
         .collect())
 }
 
-/// `None` for a key of another form, and for one that has gone meanwhile.
+/// Returns the claim for a leased key, or `None` if it is not a lock or election key or was
+/// deleted.
 fn claim(reader: &Reader, key: Bytes, lease: LeaseId) -> Result<Option<ListedClaim>, Status> {
     if key.len() > KEY_BYTES_MAX || !key.ends_with(format!("/{:x}", lease.0).as_bytes()) {
         return Ok(None);

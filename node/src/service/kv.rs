@@ -20,7 +20,7 @@ use quorate_member::MemberStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a physical compaction is looked at until it is done.
+/// How often a physical compaction is polled until it is done.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// `etcdctl endpoint health` reads this key, and accepts no error but a denial. A partition that
@@ -28,8 +28,8 @@ const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
 const HEALTH_KEY: &str = "health";
 
 impl Call<'_> {
-    /// Reads an interval and makes something of it, where that delays nobody: a long answer is
-    /// encoded away from the threads that serve.
+    /// Reads a key range, and converts the result with `make`. For a large result, `make` runs on a
+    /// blocking thread, so that it does not delay other requests.
     pub async fn range<T: Send + 'static>(
         self,
         request: RangeRequest,
@@ -65,7 +65,7 @@ impl Call<'_> {
         answer
     }
 
-    /// Runs a transaction: without the log when it only reads.
+    /// Runs a transaction. A read-only transaction does not go through the Raft log.
     pub async fn txn(self, txn: Txn) -> Result<(Revision, TxnResult), Status> {
         let entered = self.enter(Request::Txn(&txn)).await?;
         let service = &self.client.service;
@@ -86,8 +86,8 @@ impl Call<'_> {
         answer
     }
 
-    /// Forgets old revisions; with `physical` it also waits until this member has done it. Returns
-    /// the store's revision. For the client of a keyspace, it only hides them from that keyspace.
+    /// Compacts old revisions, and returns the store revision. With `physical`, it waits until this
+    /// member has removed them. For a keyspace's client, it only hides them from that keyspace.
     pub async fn compact(self, compact: Compact) -> Result<Revision, Status> {
         let entered = self.enter(Request::Compact).await?;
         let service = &self.client.service;
@@ -106,8 +106,8 @@ impl Call<'_> {
         let mut reader = service.reader()?;
         while physical && !reader.is_compacted_physically(revision) {
             service.clock.timer(COMPACTION_INTERVAL).await;
-            // Another one after a snapshot was installed, and none any more when the member has
-            // ended: nobody works on the state behind the old one.
+            // Get the reader again. A snapshot may have replaced the state, or the member may have
+            // stopped. In both cases the old state would never be compacted.
             reader = service.reader()?;
         }
         Ok(reader.revision())
@@ -358,8 +358,8 @@ fn count_ops(service: &Service, txn: &Txn) {
     }
 }
 
-/// The state machine answers each kind of command with its own kind of response; anything else is
-/// a defect, and the client learns that something happened.
+/// Returns the internal error for a state machine response that does not match its command, which
+/// is a bug.
 pub(super) fn mismatch(got: &impl std::fmt::Debug) -> Status {
     Status::new(
         Code::Internal,

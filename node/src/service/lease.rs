@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
 use std::sync::Arc;
 
-/// In seconds, as in etcd.
+/// The maximum TTL in seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;
 
 /// The memory that a key takes in a response, besides its own bytes.
@@ -19,20 +19,20 @@ const KEY_BYTES: u64 = 32;
 /// The memory that an ID takes in a list of leases, including its encoding.
 const ID_BYTES: usize = 32;
 
-/// How a lease stands.
+/// The current state of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeToLive {
     /// Whole seconds that remain.
     pub remaining: u64,
-    /// Seconds that each keep-alive gives it.
+    /// The TTL in seconds, to which each keep-alive resets the lease.
     pub granted: u64,
-    /// The keys that end with it, if asked for.
+    /// The attached keys, if they were requested.
     pub keys: Vec<Bytes>,
 }
 
 impl Call<'_> {
-    /// Grants a lease of `ttl` seconds, but long enough to outlast an election. With ID 0 one is
-    /// chosen. Returns ID and TTL.
+    /// Grants a lease of `ttl` seconds, raised if necessary to outlast an election. An ID of 0 is
+    /// replaced by a generated one. Returns the store revision, the ID and the granted TTL.
     pub async fn grant(self, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, u64), Status> {
         let entered = self.enter(Request::Grant).await?;
         let service = &self.client.service;
@@ -59,7 +59,7 @@ impl Call<'_> {
         }
     }
 
-    /// Ends a lease, and deletes its keys in one revision.
+    /// Revokes a lease, and deletes its keys in one revision.
     pub async fn revoke(self, id: LeaseId) -> Result<Revision, Status> {
         let _room = self.enter(Request::Revoke(id)).await?;
         let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
@@ -68,8 +68,8 @@ impl Call<'_> {
         Ok(answer?.0)
     }
 
-    /// Returns for how many seconds the lease lasts at least, counted from before this call;
-    /// `None` when it has ended.
+    /// Renews a lease. Returns its minimum remaining TTL in seconds, counted from before this call,
+    /// or `None` if it has expired or was revoked.
     pub async fn keep_alive(self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
         let entered = self.enter(Request::KeepAlive(id)).await?;
         let service = &self.client.service;
@@ -83,7 +83,8 @@ impl Call<'_> {
             service.handle.read_barrier().await?;
         }
         let reader = self.client.reader(Request::KeepAlive(id))?;
-        // In this order: a success never names a revision at which the lease had ended.
+        // Read the revision first, so that a success never reports a revision after the lease
+        // ended.
         let (revision, lease) = (reader.revision(), reader.lease(id));
         if lease.is_none() {
             return Ok((revision, None));
@@ -92,7 +93,7 @@ impl Call<'_> {
         if let Some(ttl_ms) = renewed {
             return Ok((revision, Some(ttl_ms / 1000)));
         }
-        // Boxed: it is rare, and every keep-alive would carry room for it.
+        // This rare path is boxed, because it would enlarge the future of every keep-alive.
         match Box::pin(propose(self.client, Op::Lease(LeaseOp::Renew(id)))).await {
             Ok((_, Response::Lease { ttl, .. })) => Ok((revision, Some(ttl))),
             Ok((_, other)) => Err(mismatch(&other)),
@@ -101,7 +102,7 @@ impl Call<'_> {
         }
     }
 
-    /// How a lease stands; `None` when there is none.
+    /// Returns the state of a lease, or `None` if it does not exist.
     pub async fn time_to_live(
         self,
         id: LeaseId,
@@ -110,7 +111,7 @@ impl Call<'_> {
         let asked = Request::TimeToLive { id, with_keys };
         let entered = self.enter(asked).await?;
         let service = &self.client.service;
-        // The leader may have seen it end a moment before us, or have just taken over.
+        // Retry, because the leader may see the lease expire before we do, or may be newly elected.
         for _ in 0..3 {
             let reader = self.client.fresh_reader(asked).await?;
             let (revision, lease) = (reader.revision(), reader.lease(id));
@@ -132,7 +133,7 @@ impl Call<'_> {
                 Vec::new()
             };
             for key in &keys {
-                // It may have been attached since the check.
+                // The key may have been attached after the permission check.
                 self.client
                     .authorize(&reader, Request::Changes(&Interval::Key(key.clone())))?;
             }
@@ -152,7 +153,7 @@ impl Call<'_> {
         Err(errors::LEADER_CHANGED)
     }
 
-    /// The leases that this member knows.
+    /// Returns the store revision and the IDs of the leases in this member's local state.
     pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
         let entered = self.enter(Request::Leases).await?;
         let reader = entered.scope.confine(self.client.service.reader()?);

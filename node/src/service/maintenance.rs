@@ -98,14 +98,14 @@ impl Standing {
         errors
     }
 
-    /// The quota as etcd reports it: its own default for no limit.
+    /// Returns the quota as etcd reports it, which is the default quota if there is no limit.
     pub fn quota_shown_bytes(&self) -> u64 {
         self.quota_bytes.unwrap_or(QUOTA_BYTES_DEFAULT)
     }
 }
 
 impl Service {
-    /// As far as this member knows.
+    /// Returns the active alarms in this member's local state.
     pub(super) fn alarms(&self) -> Vec<Alarm> {
         self.handle
             .reader()
@@ -113,7 +113,7 @@ impl Service {
             .unwrap_or_default()
     }
 
-    /// Where this member stands. Asks nobody else.
+    /// Returns this member's local status, without contacting its peers.
     pub fn standing(&self) -> Standing {
         let (reader, time) = (self.handle.reader(), self.handle.time());
         let last_ms = reader.as_ref().map_or(0, |it| it.last_change_ms());
@@ -144,8 +144,8 @@ impl Service {
 }
 
 impl Call<'_> {
-    /// Where this member stands; answered in every phase. The client of a keyspace gets the size
-    /// and the quota of that keyspace.
+    /// Returns this member's status, in any phase. The client of a keyspace gets the size and the
+    /// quota of that keyspace.
     pub async fn status(self) -> Result<Standing, Status> {
         let entered = self.enter(Request::Status).await?;
         let mut standing = self.client.service.standing();
@@ -164,7 +164,7 @@ impl Call<'_> {
     /// the member has a state that includes every acknowledged write, or has found no quorum.
     pub(crate) async fn settled_status(self) -> Result<Standing, Status> {
         let service = &self.client.service;
-        // People ask for the status of a member that cannot join, so they get the reason soon.
+        // Use a short timeout. Administrators query a member that cannot join to learn the reason.
         service.state_opened(service.peer_timeout()).await?;
         service.reader()?;
         service.awake().await;
@@ -173,7 +173,7 @@ impl Call<'_> {
         Ok(standing)
     }
 
-    /// Every alarm that was raised before this call.
+    /// Returns the active alarms, including every one that was raised before this call.
     pub async fn alarms(self) -> Result<(Revision, Vec<Alarm>), Status> {
         let _room = self.enter(Request::Alarms).await?;
         let reader = self.client.fresh_reader(Request::Alarms).await?;
@@ -193,8 +193,8 @@ impl Call<'_> {
         Ok((revision, Vec::from_iter(alarm.filter(|_| is_affected))))
     }
 
-    /// Refuses every `target`: no release of etcd reads our files. `None` cancels, which always
-    /// succeeds.
+    /// Rejects every downgrade `target`, because no etcd release can read our files. `None` cancels
+    /// a downgrade, which always succeeds.
     pub async fn downgrade(self, target: Option<&str>) -> Result<Revision, Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let reader = self.client.fresh_reader(Request::Maintenance).await?;
@@ -221,13 +221,13 @@ impl Call<'_> {
         Ok((previous, service.reader()?.members().feature_level))
     }
 
-    /// Hashes the stored versions (up to a revision), for members to be compared. Returns the
-    /// store's revision with it.
+    /// Hashes the stored key versions up to `revision`, so that members can be compared. Returns
+    /// the store revision with the hash.
     pub async fn hash_kv(self, revision: Option<Revision>) -> Result<(Revision, HashKv), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let service = Arc::clone(&self.client.service);
         let reader = service.reader()?;
-        // It visits every key.
+        // Hashing visits every key, so it runs on a blocking thread.
         let hash = move || {
             let started_ns = service.clock.monotonic_ns();
             let (hashed, of) = (

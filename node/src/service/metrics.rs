@@ -174,7 +174,7 @@ fn picture(service: &Service, standing: &Standing) {
 }
 
 fn membership(metrics: &ServerMetrics, member: &MemberStatus) {
-    // Series of members that are gone must end.
+    // Reset the gauge, so that the series of removed members disappear.
     metrics.raft_peer_matched.reset();
     for peer in &member.peers {
         if let Some(matched) = peer.matched {

@@ -20,18 +20,18 @@ pub(super) struct Admission {
     requests: AtomicUsize,
     /// The bytes of the requests that came in one piece.
     bytes: AtomicUsize,
-    /// Requests that do not come in one piece.
+    /// The budget for requests that arrive in several pieces.
     pub(super) received: Arc<Budget>,
-    /// Answers that are not small.
+    /// The budget for unsent responses that are larger than `SMALL_BYTES`.
     pub(super) unsent: Arc<Budget>,
     pub(super) watching: Arc<Budget>,
-    /// Events that wait in outboxes. A watcher that finds no room here reads the history instead.
+    /// The budget for events in outboxes. A watcher that exceeds it reads the history instead.
     pub(super) events: Arc<Budget>,
     /// For the small responses that must never wait, such as those inside a lock.
     pub(super) unlimited: Arc<Budget>,
 }
 
-/// Room for one request; dropping it gives the room back.
+/// The admission slot of one request, which is released on drop.
 pub(super) struct Admitted<'a> {
     admission: &'a Admission,
     of_connection: &'a AtomicUsize,
@@ -54,7 +54,7 @@ impl Admission {
         }
     }
 
-    /// Takes room for a request of `bytes`; 0 for one that is counted elsewhere.
+    /// Admits a request of `bytes`, which is 0 if its memory is accounted for elsewhere.
     pub(super) fn enter<'a>(
         &'a self,
         of_connection: &'a AtomicUsize,
@@ -77,7 +77,7 @@ impl Admission {
         Ok(admitted)
     }
 
-    /// Requests under way, and the bytes of all that is here of requests.
+    /// Returns the number of requests in flight, and the total bytes received for requests.
     pub(super) fn inflight(&self) -> (usize, usize) {
         (
             self.requests.load(Ordering::Relaxed),

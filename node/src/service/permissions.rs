@@ -15,13 +15,13 @@ use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ServedBy {
-    /// Every node, whatever has become of it.
+    /// Any node, in any phase.
     Nodes,
     Members,
     Voters,
 }
 
-/// Every call, with what decides about it. None gets in without being one of these.
+/// Every kind of call, with the arguments that its authorization depends on. No call bypasses this.
 #[derive(Clone, Copy)]
 pub(super) enum Request<'a> {
     Range(&'a RangeRequest),
@@ -32,9 +32,9 @@ pub(super) enum Request<'a> {
     Watch(&'a Interval),
     Changes(&'a Interval),
     RevisionAt,
-    /// One level of the key tree. Each caller is shown what it may read.
+    /// Lists one level of the key tree. The result contains only keys that the caller may read.
     Children,
-    /// The console's other listings, likewise.
+    /// The console's other listings, which are filtered in the same way.
     Browse,
     SlowRequests,
     BackupStatus,
@@ -56,7 +56,7 @@ pub(super) enum Request<'a> {
     Maintenance,
     Snapshot,
     Authenticate,
-    /// Needs no token, but one that is sent must be good.
+    /// Needs no token, but a token that is sent must be valid.
     AuthStatus {
         has_token: bool,
     },
@@ -71,7 +71,7 @@ pub(super) enum Request<'a> {
     KeyspaceManagement,
 }
 
-/// A request that was let in. Dropping it frees its admission slot.
+/// An admitted request. Dropping it frees its admission slot.
 pub(super) struct Entered<'a> {
     _room: Admitted<'a>,
     pub(super) scope: Scope,
@@ -202,7 +202,8 @@ impl<'a> Request<'a> {
     }
 }
 
-/// No key was ever written, and auth was never on: nobody is cut off who has been served.
+/// Returns whether no key was ever written and auth was never enabled. Rejecting requests then
+/// locks out no existing client.
 fn is_new(reader: &Reader) -> bool {
     reader.revision() == Revision(1) && {
         let status = reader.auth().status;
@@ -269,13 +270,15 @@ impl Client {
         })
     }
 
-    /// The same with everything in it that was acknowledged before this call.
+    /// Like `reader`, but linearizable: the state includes every write acknowledged before this
+    /// call.
     pub(super) async fn fresh_reader(&self, asked: Request<'_>) -> Result<Arc<Reader>, Status> {
         self.service.handle.read_barrier().await?;
         self.reader(asked)
     }
 
-    /// Refuses what the caller may not do. This member may lag, so it catches up before it says no.
+    /// Authorizes a request. This member may lag, so it catches up and checks again before
+    /// rejecting.
     pub(super) async fn permit(&self, asked: Request<'_>) -> Result<Scope, Status> {
         let check = || {
             self.service
@@ -285,16 +288,16 @@ impl Client {
         };
         let keyspace = match (check(), asked) {
             (Some(Ok(keyspace)), _) => keyspace,
-            // A node without a state may say so.
+            // A node without a state can still report its status.
             (None, Request::Status | Request::Overview) => None,
-            // These are checked again when they read, or are applied; but not against a setting.
-            // A caller with a name needs the state now, because it may have a keyspace.
+            // These are authorized again when they read or are applied, except for `--await-auth`.
+            // A caller with credentials needs the state now, because it may have a keyspace.
             (
                 None,
                 Request::Range(_) | Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_),
             ) if !self.service.settings.awaits_auth() && self.credentials.is_none() => None,
             _ => {
-                // Without a quorum, what is known here decides.
+                // Without a quorum, the local state decides.
                 let _ = self.service.handle.read_barrier().await;
                 let checked = check().unwrap_or(Err(errors::STATE_NOT_OPEN));
                 checked.inspect_err(|_| self.follow_keyspace())?
@@ -305,7 +308,7 @@ impl Client {
 }
 
 impl<'a> Call<'a> {
-    /// Lets the call in, or refuses it. Every call of etcd's API begins here.
+    /// Admits and authorizes the call, or rejects it. Every call of etcd's API starts here.
     pub(super) async fn enter(self, asked: Request<'_>) -> Result<Entered<'a>, Status> {
         let served_by = asked.served_by();
         if served_by != ServedBy::Nodes {
@@ -335,12 +338,13 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Lets a stream begin. Each request on it is permitted by itself.
+    /// Admits a stream. Each request on it is authorized separately.
     pub(super) fn enter_stream(self) -> Result<(), Status> {
         self.admit(ServedBy::Voters).map(drop)
     }
 
-    /// Phase, learner, version, leader, overload: in etcd's order, as clients see one refusal only.
+    /// Checks phase, learner, API version, leader and overload. The order is etcd's, because a
+    /// client sees only the first error.
     fn admit(self, served_by: ServedBy) -> Result<Admitted<'a>, Status> {
         let service = &*self.client.service;
         let member = service.handle.status();
@@ -364,8 +368,8 @@ impl<'a> Call<'a> {
             .enter(&self.client.requests, self.terms.bytes)
     }
 
-    /// Lets a stream begin. Returns what ends one that needs a leader: three election timeouts
-    /// without any, as in etcd.
+    /// Admits a stream. Returns a future that ends a stream which requires a leader after three
+    /// election timeouts without one, as in etcd.
     pub fn open_stream(self) -> Result<impl Future<Output = Status> + Send + use<>, Status> {
         self.enter_stream()?;
         let (service, needs_leader) = (Arc::clone(&self.client.service), self.terms.needs_leader);

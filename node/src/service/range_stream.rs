@@ -10,10 +10,10 @@ use std::cmp::Ordering;
 
 const FIRST_PAGE_KEYS: i64 = 10;
 
-/// What is left of a range.
+/// The remaining pages of a streamed range.
 pub struct Pages {
     rest: RangeRequest,
-    /// As in etcd, it orders each page, and the pages follow the keys.
+    /// The sort order within each page. As in etcd, the pages themselves are in key order.
     sort_target: SortTarget,
     page_keys: i64,
     page_bytes: usize,
@@ -56,7 +56,7 @@ impl Pages {
         self.is_done
     }
 
-    /// The next page. Only the last one has revision, `more` and `count`.
+    /// Reads the next page. Only the last one has `revision`, `more` and `count` set.
     pub async fn next(&mut self, call: Call<'_>) -> Result<RangeResult, Status> {
         let mut page = self.next_by_key(call).await?;
         let order = |a: &KeyValue, b: &KeyValue| match self.sort_target {

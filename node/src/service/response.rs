@@ -12,7 +12,7 @@ use super::watch::types::Watch;
 use quorate_kv::{Event, Events, KeyValue, Pairs, Reads, Revision, TxnOpResult, Unread, Weight};
 use std::sync::OnceLock;
 
-/// A heavier response is read outside the threads that serve, so that it delays no other request.
+/// A larger response is read on a blocking thread, so that it delays no other request.
 pub(super) const SHORT: Weight = Weight {
     keys: 512,
     bytes: 256 << 10,
@@ -106,7 +106,8 @@ impl<'a> Call<'a> {
         self.lists.is_some() && weight.bytes > self.client.service.config.whole_bytes_max as u64
     }
 
-    /// Waits for the memory of a write's response. A rejection after the write would mislead.
+    /// Reserves the memory for a write's response in advance, because a rejection after the write
+    /// was applied would mislead the client.
     pub(super) async fn room_for_write(
         self,
         scope: &Scope,
@@ -138,8 +139,8 @@ impl<'a> Call<'a> {
         Ok(Room { held, prepaid })
     }
 
-    /// Does the reads of a response, and passes it to `make` where that delays no other request. A
-    /// write brings the room that it has acquired before.
+    /// Reads a response, and passes it to `make`, on a blocking thread if it is large. A write
+    /// passes the `room` that it reserved before it was proposed.
     pub(super) async fn respond<T: Send + 'static>(
         self,
         scope: &Scope,
@@ -203,7 +204,7 @@ pub(super) async fn reserve(client: &Client, bytes: u64) -> Result<Option<Held>,
     if bytes <= SMALL_BYTES as u64 {
         return Ok(None);
     }
-    // While it is made, it is there twice: as values and as bytes for the wire.
+    // While the response is built, it is in memory twice: as values and as encoded bytes.
     hold(client, bytes.saturating_mul(2)).await.map(Some)
 }
 

@@ -25,10 +25,10 @@ const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(1);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Only this much of the time for a piece counts as work, because a slow client is no burden.
+/// At most this much of a piece's time counts as work, because waiting for a client causes no load.
 const WORK_MAX: Duration = Duration::from_millis(20);
 
-/// A snapshot under way. It keeps its segments on the disk until it is dropped.
+/// A snapshot download in progress. It keeps its segments on disk until it is dropped.
 pub struct Download {
     source: Source,
     began_ns: u64,
@@ -36,7 +36,7 @@ pub struct Download {
 }
 
 enum Source {
-    /// With the time at which the last piece was begun, and its size.
+    /// The archive, with the start time in ns and the size of the last piece.
     Native(Box<Archive>, Option<(u64, u64)>),
     /// The pieces from the thread that exports, and the bytes that follow the last one.
     Etcd(mpsc::Receiver<(Bytes, u64)>, Outcome, u64),
@@ -45,8 +45,8 @@ enum Source {
 type Outcome = tokio::sync::oneshot::Receiver<Result<(), Error>>;
 
 impl Call<'_> {
-    /// A snapshot with every write that was acknowledged before this call. Without a quorum, when
-    /// a backup is needed most, it holds what this member has.
+    /// Starts a snapshot that includes every write acknowledged before this call. Without a quorum,
+    /// when a backup is needed most, it contains this member's local state.
     pub async fn snapshot(self) -> Result<Download, Status> {
         self.snapshot_as(None).await
     }
@@ -126,7 +126,7 @@ fn export(service: &Arc<Service>, reader: Arc<Reader>) -> Result<Source, Status>
     Ok(Source::Etcd(received, outcome, 0))
 }
 
-/// etcdctl would repeat a call that is `Unavailable` without end.
+/// Returns the error for a failed snapshot. It is not `Unavailable`, which etcdctl retries forever.
 fn failed(error: &dyn std::error::Error) -> Status {
     Status::new(
         Code::Aborted,
@@ -135,7 +135,7 @@ fn failed(error: &dyn std::error::Error) -> Status {
 }
 
 impl Download {
-    /// The next piece of the file, and the rest.
+    /// Returns the next piece of the file with the rest of the download, or `None` at the end.
     pub async fn next(mut self, client: &Client) -> Result<Option<(Bytes, Self)>, Status> {
         let (service, clock) = (&client.service, &client.service.clock);
         let piece;
@@ -173,7 +173,7 @@ impl Download {
         Ok(piece.map(|piece| (piece, self)))
     }
 
-    /// Bytes still to come, without the digest that ends the file.
+    /// Returns the number of remaining bytes, excluding the digest at the end of the file.
     pub fn remaining_bytes(&self) -> u64 {
         match &self.source {
             Source::Native(archive, _) => archive.remaining_bytes(),

@@ -19,7 +19,7 @@ const LOG_PARTS: u64 = 6;
 /// One response may always have this much memory.
 const RESPONSE_BYTES_MIN: u64 = 24 << 20;
 
-/// What there is too little of for a write. Deletions and compaction are always possible.
+/// The resource that is too scarce for a write. Deletes and compaction are always possible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Shortage {
     #[error(
@@ -68,7 +68,7 @@ impl Service {
             && matches!(shortage, Shortage::Quota { .. })
             && !self.alarms().contains(&alarm)
         {
-            // Should this fail, the next refusal raises it.
+            // If this proposal fails, the next rejected write raises the alarm.
             let _ = Box::pin(self.handle.propose(Op::Alarm {
                 alarm,
                 raised: true,
@@ -115,7 +115,8 @@ impl Service {
         used_bytes > self.memory_limit().state_bytes / 8 * 7
     }
 
-    /// Why writes are refused: until one would fit that was as small as the smallest refused.
+    /// Returns why writes are rejected. A shortage lasts until the smallest rejected write would
+    /// fit.
     pub(super) fn shortage(&self) -> Option<Shortage> {
         let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
         let smallest = if refused_bytes == u64::MAX {

@@ -8,14 +8,14 @@ use quorate_member::{Phase, RequestError};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The election timeouts that the first requests wait for a leader.
+/// The number of election timeouts for which the first requests wait for a leader.
 const WAKING_ELECTIONS: u64 = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The longest wait for the state, whatever the deadline of the request.
 const STATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Service {
-    /// Waits while the member creates or joins its cluster by its flags, or opens its state.
+    /// Waits while the member bootstraps or joins the cluster in its flags, or opens its state.
     pub(crate) async fn started(&self) -> Result<(), Status> {
         if self.is_awake.load(Ordering::Relaxed) {
             return Ok(());
@@ -42,15 +42,17 @@ impl Service {
         }
     }
 
-    /// Until a restored state has leaped, clients may have seen higher revisions than it has.
+    /// Returns whether a restored state has yet to raise its revision (its leap). Until then,
+    /// clients may have seen higher revisions than it has.
     fn awaits_leap(&self) -> bool {
         self.handle
             .reader()
             .is_some_and(|reader| reader.awaits_leap())
     }
 
-    /// After a crash the state is behind what this member has served, until a leader reports how
-    /// much of the log is committed. Without a quorum this gives up, and that state is served.
+    /// Waits until the member has caught up after its start. After a crash, its state is older than
+    /// what it has served, until a leader reports the commit index. Without a quorum, this times
+    /// out and the old state is served.
     pub(crate) async fn awake(&self) {
         if !self.is_awake.load(Ordering::Relaxed) {
             Box::pin(self.wake_up()).await;

@@ -11,16 +11,16 @@ use quorate_member::metrics::{RequestTimer, ServerMetrics};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Under overload every request is slow.
+/// The minimum time between slow-request warnings, because under overload every request is slow.
 const COMPLAINT_PAUSE_MS: u64 = 1000;
 const SLOW_REQUESTS_MAX: usize = 100;
 const SLOW_KEY_BYTES_MAX: usize = 256;
 
-/// What a request is doing.
+/// A phase of a request, for the breakdown of its latency.
 #[derive(Clone, Copy)]
 pub(super) enum Phase {
     Check,
-    /// Waits for memory to hold its answer.
+    /// Waits for the memory for its response.
     Room,
     /// Waits for a quorum, and for this member to apply what that has committed.
     Quorum,
@@ -34,7 +34,7 @@ pub struct SlowRequest {
     pub key: Bytes,
     pub caller: Caller,
     pub error: Option<Status>,
-    /// Checking, waiting for room, waiting for a quorum, reading.
+    /// The time in each phase: checking, waiting for memory, waiting for a quorum, and reading.
     pub phases_ns: [u64; 4],
 }
 
@@ -50,7 +50,7 @@ pub(super) enum Timed {
     LeaseRevoke,
 }
 
-/// As etcd calls them, in the order of [`Timed`].
+/// etcd's names for the kinds of request, in the order of [`Timed`].
 const NAMES: [&str; 8] = [
     "Range",
     "Put",
@@ -103,7 +103,7 @@ impl Timers {
         sums
     }
 
-    /// The newest first.
+    /// Returns the recorded slow requests, newest first.
     pub(super) fn slow(&self) -> Vec<SlowRequest> {
         self.slow.lock().iter().cloned().collect()
     }
@@ -115,7 +115,7 @@ impl Timers {
     }
 }
 
-/// The time of one request.
+/// Measures the latency of one request, by phase.
 pub(super) struct Stopwatch<'a> {
     client: &'a Client,
     key: Bytes,
@@ -125,7 +125,7 @@ pub(super) struct Stopwatch<'a> {
 }
 
 impl<'a> Stopwatch<'a> {
-    /// `key`: the first that the request names.
+    /// Starts timing in `phase`. `key` is the first key of the request.
     pub(super) fn start(client: &'a Client, phase: Phase, key: Bytes) -> Self {
         Self {
             client,
@@ -142,14 +142,14 @@ impl<'a> Stopwatch<'a> {
         (self.phase, self.since_ns) = (phase, now_ns);
     }
 
-    /// Leaves out the time that the limits of a keyspace have taken. The server was not slow.
+    /// Excludes the time spent waiting for a keyspace's limits, which is not server latency.
     pub(super) fn resume_after(&mut self, scope: &Scope) {
         if scope.keyspace().is_some() {
             self.since_ns = self.client.service.clock.monotonic_ns();
         }
     }
 
-    /// Notes that the request has got this answer.
+    /// Records the request's latency and outcome, and logs it if it was slow.
     pub(super) fn stop<T>(mut self, kind: Timed, answer: &Result<T, Status>) {
         self.enter(self.phase);
         let (service, timers) = (&self.client.service, &self.client.service.timers);
@@ -178,7 +178,7 @@ impl<'a> Stopwatch<'a> {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, pause)
             .is_ok()
         {
-            // The first words are those that tools for etcd look for.
+            // Tools for etcd search the log for the prefix `request stats`.
             tracing::warn!(kind, seconds, %caller, "request stats: slow request");
         }
     }

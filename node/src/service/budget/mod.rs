@@ -27,10 +27,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// An answer up to this size is not counted: there is always room for it.
+/// A response up to this size is not counted against the budget, and is always allowed.
 pub(crate) const SMALL_BYTES: usize = 4 << 10;
 
-/// How long somebody waits for room before being told that there is none.
+/// How long a reservation waits for memory before it fails.
 pub(super) const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a waiting request checks whether a stalled transfer can be evicted.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -188,7 +188,7 @@ impl Share {
             .then_some(held)
     }
 
-    /// Counts bytes that are here already, until their last copy is dropped.
+    /// Counts an existing buffer against the budget until its last clone is dropped.
     pub(crate) fn count(self: &Arc<Self>, bytes: Bytes) -> Bytes {
         let _held = self.charge(bytes.len());
         Bytes::from_owner(Counted { bytes, _held })
@@ -211,7 +211,7 @@ impl Share {
     }
 }
 
-/// Room that was taken; dropping it gives it back.
+/// A memory reservation, which is released on drop.
 pub(crate) struct Held {
     share: Arc<Share>,
     bytes: usize,
@@ -252,7 +252,7 @@ impl Held {
     }
 
     pub(crate) fn shrink(&mut self, bytes: usize) {
-        // Who waits looks again when told, so nothing that was not given back may tell them.
+        // A notification makes the waiters retry, so send none unless memory was released.
         if bytes == 0 {
             return;
         }
@@ -289,7 +289,7 @@ impl Drop for Held {
     }
 }
 
-/// Bytes that give their room back with the last one who holds them.
+/// A buffer whose reservation is released when its last clone is dropped.
 struct Counted {
     bytes: Bytes,
     _held: Held,
@@ -315,7 +315,7 @@ mod tests {
         let budget = budget(1000);
         let connections: Vec<_> = (0..3).map(|_| Share::new(&budget)).collect();
         let mut held: Vec<Held> = Vec::new();
-        // Each takes all it can get, in pieces of 10.
+        // Each connection reserves as much as it can, in pieces of 10 bytes.
         let got = connections.iter().map(|connection| {
             let pieces = std::iter::from_fn(|| connection.hold(10)).collect::<Vec<_>>();
             let got = pieces.len() * 10;

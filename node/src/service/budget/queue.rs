@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 pub(super) struct Queue {
     /// The free memory that each waiting reservation needs, by its ticket.
     claims: Mutex<BTreeMap<u64, usize>>,
-    /// The first of those, for callers that do not wait.
+    /// The first value in `claims`, or 0. Callers that do not wait read it without the lock.
     claimed: AtomicUsize,
     last_ticket: AtomicU64,
 }

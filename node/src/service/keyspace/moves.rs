@@ -9,8 +9,8 @@ use quorate_kv::{self as kv, Op, Reader, quota};
 use std::sync::Arc;
 
 impl Call<'_> {
-    /// Reads a keyspace away from the threads that serve. Returns `None` if the read needs a
-    /// revision that the cluster has compacted or has not reached.
+    /// Reads a keyspace on a blocking thread. Returns `None` if the read needs a revision that the
+    /// cluster has compacted or has not reached.
     pub async fn export_keyspace<T: Send + 'static>(
         self,
         name: &str,

@@ -20,11 +20,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// A response counts as one more request for each of these.
+/// A response counts as one additional request per this many bytes.
 const RESPONSE_BYTES_PER_REQUEST: u64 = 64 << 10;
-/// More requests of one keyspace do not wait to be rejected, because they occupy admission slots.
+/// The maximum number of throttled requests per keyspace. Further ones are rejected immediately,
+/// because a waiting request occupies an admission slot.
 const WAITING_MAX: usize = 1024;
-/// A keyspace may have one lease for each of these bytes of its quota, which is a lease's memory.
+/// A keyspace may have one lease per this many bytes of quota. It is the memory that a lease uses.
 const QUOTA_BYTES_PER_LEASE: u64 = 512;
 /// Deletes with shorter bounds are accepted even from a keyspace that exceeds its share.
 const FREE_BOUNDS_BYTES: u64 = 16 << 10;
@@ -58,7 +59,7 @@ pub(in crate::service) struct Tenant {
 /// The tenants by keyspace name.
 pub(in crate::service) type Tenants = Mutex<BTreeMap<Arc<str>, Arc<Tenant>>>;
 
-/// What a write may add to the store.
+/// The amounts by which a write may grow the store.
 #[derive(Clone, Copy, Default)]
 pub(in crate::service) struct Cost {
     pub quota_bytes: u64,
@@ -311,7 +312,7 @@ impl Service {
         };
         let is_within_share = bytes == 0 && cost.bounds_bytes <= FREE_BOUNDS_BYTES
             || self.share(&reader, keyspace).allows(added_bytes + cost.bounds_bytes)
-            // A cluster that is full for everybody gives its own error, and raises its alarm.
+            // If the whole cluster is full, let the write fail there, which also raises the alarm.
             || self.shortage_for(bytes.min(SMALL_WRITE_BYTES)).is_some();
         Ok((is_within_quota && is_within_share).then_some(pending))
     }

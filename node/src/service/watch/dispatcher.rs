@@ -19,15 +19,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const TICK_MS: u64 = 50;
-/// Revisions that are handed out before the streams are woken.
+/// The maximum number of revisions that are dispatched before the streams are woken.
 const BATCH_REVISIONS: usize = 64;
-/// A larger deletion is not turned into events for everybody.
+/// The dispatcher does not expand a range deletion with more keys. Its watchers replay it instead.
 const DELETED_KEYS_MAX: u64 = 4096;
 /// The most memory for the events of one revision, and again for their previous values.
 const REVISION_BYTES_MAX: usize = 4 << 20;
 /// The most memory for the events that are held back.
 const HELD_BYTES_MAX: usize = 64 << 10;
-/// The pause after a crowd was told: for each of its watchers, and at most.
+/// The pause after a delivery to a large group, in µs: per watcher, and its upper limit.
 const RESPONSE_US: u64 = 30;
 const PAUSE_US_MAX: u64 = 10_000;
 const ALL_KEYS: Interval = Interval::From(Bytes::new());
@@ -35,7 +35,7 @@ const ALL_KEYS: Interval = Interval::From(Bytes::new());
 pub struct Dispatcher {
     service: Arc<Service>,
     member_id: u64,
-    /// `None` while a snapshot takes the place of the state.
+    /// `None` while a snapshot replaces the state.
     source: Option<(Arc<Reader>, Cursor)>,
     pub delivered: Revision,
     ticked_ms: u64,
@@ -77,7 +77,8 @@ impl Dispatcher {
         }
     }
 
-    /// Goes on in the state that the member has now, or says why it serves no more.
+    /// Switches to the member's current state if it was replaced. Fails if the member stopped
+    /// serving.
     fn follow_state(&mut self) -> Result<(), Status> {
         let (reader, member) = (self.service.handle.reader(), self.service.member());
         self.service.check_joined(&member)?;
@@ -96,7 +97,8 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// The next revision is compacted or cannot be read. Each watcher finds that out by itself.
+    /// Skips to the latest revision, because the next one is compacted or unreadable. All watchers
+    /// fall behind, and each gets the error from its own replay.
     fn skip_to_end(&mut self, reader: Arc<Reader>) {
         self.held.deliver(&self.service);
         let (cursor, mut hub) = (reader.cursor_at_end(), self.service.hub.lock());
@@ -106,7 +108,7 @@ impl Dispatcher {
         self.source = Some((reader, cursor));
     }
 
-    /// Returns whether more revisions may wait.
+    /// Dispatches a batch of revisions. Returns whether more may be pending.
     fn dispatch_batch(&mut self) -> bool {
         let Some((reader, cursor)) = &mut self.source else {
             return false;
@@ -177,7 +179,7 @@ impl HeldEvents {
     }
 }
 
-/// The events of a revision, as far as they are cheap to hand out.
+/// The events of a revision, up to the limits within which they are cheap to dispatch.
 #[derive(Default)]
 struct Collected {
     events: Vec<Event>,
@@ -229,7 +231,7 @@ impl Collected {
     }
 }
 
-/// Hands out the next revision. Returns false if there is none. It reads nothing under the lock.
+/// Dispatches the next revision, or returns false if there is none. No read holds the hub's lock.
 fn dispatch_next(
     service: &Service,
     cursor: &mut Cursor,
@@ -242,7 +244,7 @@ fn dispatch_next(
     let (revision, mut collected) = (cursor.revision(), Collected::read(cursor, bytes_max)?);
     let matches = loop {
         if collected.omitted.is_some() {
-            // Earlier revisions go before the replay.
+            // Deliver the held events of earlier revisions before the watchers start to replay.
             held.deliver(service);
         }
         // Under one lock, because a watcher that became live in between would miss events.

@@ -16,7 +16,7 @@ const MATCHES_MAX: usize = 1 << 17;
 type Kind = (Bytes, Option<Bytes>, [bool; 4]);
 
 struct Group {
-    /// That of the first watcher. Only the fields of [`Kind`] are used.
+    /// The watch of the group's first watcher. Only the fields of [`Kind`] are used.
     watch: Watch,
     size: usize,
     live: BTreeSet<u64>,
@@ -95,7 +95,7 @@ impl Groups {
         }
     }
 
-    /// Returns the live watchers of a group, which may have ended.
+    /// Returns the live watchers of a group, or none if the group no longer exists.
     pub fn live(&self, number: u64) -> Vec<u64> {
         let group = self.groups.get(&number);
         group

@@ -17,29 +17,29 @@ use std::task::{Poll, Waker};
 
 /// The memory of a watcher and its group, besides the keys.
 const WATCHER_BYTES: usize = 640;
-/// A larger stream gets its progress only at a tick, because each check visits all its watchers.
+/// A stream with more watchers gets progress only on a tick, because each check visits them all.
 const PROMPT_PROGRESS_WATCHERS_MAX: usize = 1024;
-/// Revisions in one response of a replay, as in etcd. A watcher that lacks no more becomes live.
+/// The maximum revisions per replay response, as in etcd. A watcher that is at most this far behind
+/// becomes live.
 pub const REPLAY_REVISIONS_MAX: i64 = 1000;
 
 struct Watcher {
     watch: Watch,
     stream: u64,
     group: u64,
-    /// `None` while it is behind.
+    /// The next revision to deliver, or `None` while the watcher is behind.
     next: Option<Revision>,
-    /// It has had no event since its stream last reported progress.
+    /// Whether it has had no event since its stream's last periodic progress report.
     is_quiet: bool,
 }
 
 pub struct Stream {
     outbox: Outbox,
-    /// The number of each watcher. One that a compaction has ended keeps its ID until it is
-    /// canceled.
+    /// Maps watch IDs to watcher numbers. A compacted watcher keeps its ID until it is canceled.
     ids: BTreeMap<i64, u64>,
     next_id: i64,
     held: Held,
-    /// When it last reported progress unasked.
+    /// The monotonic time of the last periodic progress report, in ms.
     reported_ms: u64,
     /// Set by its first watcher, if the client has a name.
     tenancy: Option<Tenancy>,
@@ -58,7 +58,7 @@ impl Stream {
     }
 }
 
-/// What a stream does next.
+/// The next step of a stream.
 pub enum Next {
     Send(Vec<WatchResponse>),
     /// Waits until the connection may hold this many more bytes.
@@ -74,13 +74,13 @@ pub struct Hub {
     streams: BTreeMap<u64, Stream>,
     watchers: BTreeMap<u64, Box<Watcher>>,
     groups: Groups,
-    /// Streams that have asked for progress, and the store's revision then.
+    /// The streams that have requested progress, each with the store revision at that time.
     asking: BTreeMap<u64, Revision>,
-    /// Streams that have something to do since [`Hub::take_wakers`].
+    /// The streams that have new work since the last [`Hub::take_wakers`].
     touched: BTreeSet<u64>,
     /// Whether a stream has a keyspace that [`Hub::check_keyspaces`] has not checked.
     has_unchecked: bool,
-    /// Of streams and watchers; never used twice.
+    /// The last number assigned to a stream or a watcher. Numbers are never reused.
     last_number: u64,
 }
 
@@ -103,7 +103,7 @@ impl Hub {
         self.streams.is_empty()
     }
 
-    /// Streams, watchers, watchers that are behind, and events that wait.
+    /// Returns the numbers of streams, watchers, watchers that are behind, and pending events.
     pub fn counts(&self) -> [usize; 4] {
         let behind = self.watchers.values().filter(|it| it.next.is_none());
         let pending = self.streams.values().map(|it| it.outbox.pending_events());
@@ -126,7 +126,8 @@ impl Hub {
         self.has_unchecked = true;
     }
 
-    /// Ends the streams whose keyspace fails a check. `None` from the check repeats it next time.
+    /// Ends the streams whose keyspace fails `check`. If it returns `None`, it is repeated next
+    /// time.
     pub fn check_keyspaces(
         &mut self,
         have_changed: bool,
@@ -171,7 +172,7 @@ impl Hub {
             .push(WatchResponse { id, revision, news });
     }
 
-    /// To be woken when the hub is not locked any more.
+    /// Returns the wakers of the streams with new work. Wake them after unlocking the hub.
     pub fn take_wakers(&mut self) -> Vec<Waker> {
         let touched = std::mem::take(&mut self.touched).into_iter();
         touched
@@ -179,7 +180,7 @@ impl Hub {
             .collect()
     }
 
-    /// Adds a watcher while the store is at `current`, or says why not.
+    /// Adds a watcher while the store is at `current`, or returns why it is rejected.
     pub fn create(
         &mut self,
         on: u64,
@@ -219,7 +220,8 @@ impl Hub {
             is_quiet: true,
         };
         self.watchers.insert(number, Box::new(watcher));
-        // The history decides whether the past is still there, however far the dispatcher is.
+        // Replay any past revision, even one that is not dispatched yet, because it may be
+        // compacted.
         if Some(from) <= position.max(Some(current)) {
             self.fall_behind(number, from);
         }
@@ -243,14 +245,14 @@ impl Hub {
         }
     }
 
-    /// Finds the groups that want the events of the revision after `position`, and moves on to it.
-    /// Returns `None` if that is too much work.
+    /// Advances `position` to `revision`, and finds the groups that want its events. Returns `None`
+    /// if there are too many matches.
     pub fn matches(&mut self, revision: Revision, events: &[Event]) -> Option<Vec<Match>> {
         self.position = Some(revision);
         self.groups.matches(events)
     }
 
-    /// Hands the live watchers of a group its events of whole revisions.
+    /// Delivers the events of complete revisions to the live watchers of a group.
     pub fn deliver(&mut self, group: u64, list: &EventList) {
         for number in self.groups.live(group) {
             // A watcher may have become live after some of these revisions.
@@ -265,7 +267,7 @@ impl Hub {
         }
     }
 
-    /// Without room in the outbox, the watcher falls behind (G13).
+    /// Queues events for a watcher. If its outbox is full, the watcher falls behind (G13).
     fn offer(&mut self, number: u64, EventList { events, bytes }: EventList) {
         let mut revisions = events.iter().map(|it| it.event.kv.mod_revision);
         let (Some(watcher), Some(first)) = (self.watchers.get_mut(&number), revisions.next())
@@ -289,7 +291,7 @@ impl Hub {
         }
     }
 
-    /// Has a live watcher read the history by itself, from a revision on.
+    /// Makes a live watcher fall behind, so that it replays the history starting at `from`.
     fn fall_behind(&mut self, number: u64, from: Revision) {
         if let Some(watcher) = self.watchers.get_mut(&number)
             && let Some(next) = watcher.next.take()
@@ -308,21 +310,21 @@ impl Hub {
         }
     }
 
-    /// The same for all watchers of a group.
+    /// Makes all live watchers of a group fall behind.
     pub fn group_falls_behind(&mut self, group: u64, from: Revision) {
         for watcher in self.groups.live(group) {
             self.fall_behind(watcher, from);
         }
     }
 
-    /// The same for all that watch a key of `interval`.
+    /// Makes all live watchers fall behind that watch a key in `interval`.
     pub fn fall_behind_in(&mut self, interval: &Interval, from: Revision) {
         for group in self.groups.overlapping(interval) {
             self.group_falls_behind(group, from);
         }
     }
 
-    /// What a stream does next. The store is at `current` at least.
+    /// Returns the next step of a stream. The store revision is at least `current`.
     pub fn poll(
         &mut self,
         stream: u64,
@@ -361,7 +363,7 @@ impl Hub {
         Poll::Ready(Ok(Next::Replay(*replay, watcher.watch.clone(), end)))
     }
 
-    /// The history was read up to `through`. Returns whether the watcher still waited for that.
+    /// Records that a replay has read up to `through`. Returns whether the watcher still needs it.
     pub fn replayed(
         &mut self,
         stream: u64,
@@ -385,7 +387,7 @@ impl Hub {
             ..replay
         });
         match replay.to {
-            // The other watchers of the stream have their turn first.
+            // Requeue it at the back, so that the stream's other watchers go first.
             None => items.push_back(rest),
             Some(to) if through < to => items.push_front(rest),
             Some(_) => {}
@@ -402,8 +404,9 @@ impl Hub {
         self.asking.entry(stream).or_insert(current);
     }
 
-    /// Answers the streams whose watchers have all been handed everything up to `delivered` (G12).
-    /// As in etcd, one without watchers, or with one that starts in the future, gets no answer.
+    /// Responds to the progress requests of streams whose watchers have all received everything up
+    /// to `delivered` (G12). As in etcd, a stream gets no response if it has no watchers, or one
+    /// that starts at a future revision.
     pub fn answer_progress(&mut self, delivered: Revision, is_tick: bool) {
         for (stream, asked) in std::mem::take(&mut self.asking) {
             if !is_tick && self.streams[&stream].ids.len() > PROMPT_PROGRESS_WATCHERS_MAX {
@@ -425,7 +428,7 @@ impl Hub {
         }
     }
 
-    /// Tells watchers that want it, and have had no event for `interval_ms`, where they stand.
+    /// Sends progress to the watchers with `progress_notify` that had no event for `interval_ms`.
     pub fn report_progress(&mut self, revision: Revision, now_ms: u64, interval_ms: u64) {
         let due = self.streams.iter_mut();
         let due = due.filter(|(_, it)| now_ms.saturating_sub(it.reported_ms) >= interval_ms);
@@ -457,14 +460,14 @@ impl Hub {
 }
 
 impl Watcher {
-    /// Whether it has been handed everything up to `delivered`, and nothing beyond.
+    /// Returns whether the watcher has been sent everything up to `delivered`, and nothing later.
     fn is_at(&self, delivered: Revision) -> bool {
         self.watch.start <= delivered && self.next.is_some_and(|next| next.0 <= delivered.0 + 1)
     }
 }
 
-/// A copy that keeps no buffer of a connection alive; `None` for an empty interval. The empty key
-/// stands for the smallest one.
+/// Copies a key range, so that it keeps no connection buffer alive. Returns `None` if it is empty.
+/// The empty key means the smallest key.
 fn own_interval(interval: &Interval) -> Option<Interval> {
     let start = Bytes::copy_from_slice(interval.start().as_ref().max(&[0]));
     match interval {

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use quorate_kv::Interval;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Groups of watchers, by their number.
+/// An index from watched key ranges to the numbers of their watcher groups.
 #[derive(Default)]
 pub struct Interests {
     keys: BTreeSet<(Bytes, u64)>,
-    /// By the length of the prefix.
+    /// The groups that watch a range, indexed by the length of its prefix.
     prefixes: BTreeMap<usize, BTreeSet<(Bytes, u64)>>,
 }
 
@@ -36,7 +36,7 @@ impl Interests {
         }
     }
 
-    /// All whose interval contains `key`, and perhaps others.
+    /// Returns all groups whose key range contains `key`, and possibly others.
     pub fn candidates(&self, key: &Bytes) -> impl Iterator<Item = u64> {
         let sets = self
             .prefixes

@@ -9,28 +9,29 @@ use quorate_kv::Revision;
 use std::collections::VecDeque;
 use std::task::Waker;
 
-/// Events that may wait for one stream, as if it shared none with other streams. Its watchers then
-/// fall behind, and cost nothing more.
+/// The maximum bytes of queued events per stream, including those shared with other streams. Beyond
+/// it, its watchers fall behind and use no more memory.
 const EVENT_BYTES_MAX: usize = 4 << 20;
 const RESPONSE_BYTES: usize = size_of::<WatchResponse>();
-/// Responses that are handed out at once.
+/// The size at which a batch of responses ends.
 const BATCH_BYTES: usize = 256 << 10;
-/// Room for as many responses as came last is kept, up to this.
+/// An emptied queue keeps the capacity for its last batch, up to this many items.
 const USUAL_ITEMS_MAX: usize = 128;
 
-/// Stands for events that are read from the history when their turn has come.
+/// A placeholder for events that are read from the history when it reaches the front of the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replay {
     pub watcher: u64,
     pub from: Revision,
-    /// `None` while the watcher is behind. Else live events follow this revision.
+    /// The last revision to replay, after which live events follow. `None` while the watcher is
+    /// behind.
     pub to: Option<Revision>,
 }
 
 pub enum Item {
     /// A response that cannot be created again later.
     Notice(WatchResponse),
-    /// A response that is void if its watcher has ended, and the size of its events.
+    /// A response that is dropped if its watcher has ended, and the size of its events.
     Events {
         watcher: u64,
         response: WatchResponse,
@@ -66,7 +67,7 @@ impl Outbox {
         }
     }
 
-    /// Takes events of `bytes` if there is room for them.
+    /// Queues a response with `bytes` of events, if it fits. Returns whether it did.
     pub fn offer(&mut self, watcher: u64, response: WatchResponse, bytes: usize) -> bool {
         let added = bytes_beside(&response, bytes, self.items.back());
         let has_room = self.events.bytes() < EVENT_BYTES_MAX && self.events.grow(added);
@@ -80,7 +81,7 @@ impl Outbox {
         has_room
     }
 
-    /// Takes a response that cannot be made again later. Without room the stream ends.
+    /// Queues a response that cannot be recreated later. If it does not fit, the stream fails.
     pub fn push(&mut self, response: WatchResponse) {
         if self.notices.grow(RESPONSE_BYTES) {
             self.items.push_back(Item::Notice(response));
@@ -89,7 +90,7 @@ impl Outbox {
         }
     }
 
-    /// Takes some of the responses before the first replay, as far as `unsent` has room for them.
+    /// Removes a batch of the responses before the first replay, as far as they fit into `unsent`.
     pub fn take(&mut self, exists: impl Fn(u64) -> bool, unsent: &Share) -> Taken {
         if self.items.is_empty() {
             return Taken::Responses(Vec::new());

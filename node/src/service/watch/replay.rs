@@ -5,7 +5,7 @@ use super::types::{SharedEvent, Watch};
 use quorate_kv::{self as kv, Cursor, Event, Events, Interval, Reader, Revision, Write};
 use std::sync::Arc;
 
-/// The revisions that a replay scans before other clients have their turn.
+/// The maximum number of revisions that a replay scans before it yields to other clients.
 const SCANNED_REVISIONS_MAX: usize = 20_000;
 
 pub enum Replayed {

@@ -31,10 +31,10 @@ const FRAGMENTED_BYTES_MAX: usize = 16 << 20;
 const MERGED_BYTES_MIN: usize = 8 << 10;
 /// While a response is encoded, its events are in memory twice.
 const COPIES: usize = 2;
-/// How often a replay looks whether a snapshot has been installed.
+/// How often a replay checks whether a snapshot has been installed.
 const STATE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Any number of watchers whose responses come in one order. They end when it is dropped.
+/// A stream of any number of watchers, whose responses have one order. Dropping it ends them.
 pub struct WatchStream {
     client: Client,
     number: u64,
@@ -59,7 +59,7 @@ impl Call<'_> {
         let (client, service) = (self.client.clone(), &self.client.service);
         let mut hub = service.hub.lock();
         if hub.position.is_none() {
-            // Go clients give up for good when they hear "no leader".
+            // Do not return "no leader" here, because Go clients would give up permanently.
             let reader = service.handle.reader().ok_or(errors::STATE_NOT_OPEN)?;
             let dispatcher = Dispatcher::new(service, reader);
             let position = dispatcher.delivered;
@@ -103,7 +103,7 @@ impl WatchStream {
             .as_ref()
             .is_err_and(|it| it.code == Code::Unavailable && *it != errors::AWAITS_AUTH)
         {
-            // Unlike a rejection, the end of the stream makes clients try again.
+            // Fail the stream, because clients retry after that, but not after a rejected watcher.
             return permitted;
         }
         let (service, stream) = (&self.client.service, self.number);
@@ -180,7 +180,7 @@ impl WatchStream {
         service.with_hub(|hub| hub.cancel(self.number, id, current));
     }
 
-    /// Asks for [`WatchPayload::Progress`] once all watchers have had what has happened so far.
+    /// Requests a [`WatchPayload::Progress`], sent once all watchers reach the current revision.
     pub fn request_progress(&self) {
         let service = &self.client.service;
         let current = service.watched_revision();
@@ -188,7 +188,7 @@ impl WatchStream {
         service.handle.applied().notify_one();
     }
 
-    /// Waits for the next responses. Nothing is lost when the wait is given up.
+    /// Waits for the next responses. It is cancel-safe.
     pub async fn next(&self) -> Result<Vec<WatchResponse>, Status> {
         Ok(self.next_with(false).await?.0)
     }

@@ -8,29 +8,29 @@ use std::sync::{Arc, OnceLock};
 /// The ID in a response that is about no watcher in particular.
 pub const NO_WATCHER: i64 = -1;
 
-/// Which changes a watcher wants to hear of.
+/// The parameters of a watcher.
 #[derive(Clone, Debug)]
 pub struct Watch {
-    /// Of which keys.
+    /// The watched key range.
     pub interval: Interval,
-    /// From which revision on; 0: from now.
+    /// The first revision to deliver. 0 means the next revision.
     pub start: Revision,
-    /// Its name on the stream; with 0 the next free one is chosen.
+    /// The watch ID within the stream. With 0, the next free ID is assigned.
     pub id: i64,
-    /// With what each key was before.
+    /// Whether each event includes the previous key-value pair.
     pub prev_kv: bool,
-    /// Without puts.
+    /// Whether puts are filtered out.
     pub no_put: bool,
-    /// Without deletions.
+    /// Whether deletions are filtered out.
     pub no_delete: bool,
-    /// Say now and then how far it has come while nothing happens.
+    /// Whether to send periodic progress notifications while there are no events.
     pub progress_notify: bool,
-    /// A large response may travel in pieces.
+    /// Whether a large response may be split into fragments.
     pub fragment: bool,
 }
 
 impl Watch {
-    /// Every change in `interval` from now on.
+    /// Creates a watch for all future changes in `interval`.
     pub fn new(interval: Interval) -> Self {
         Self {
             interval,
@@ -57,44 +57,44 @@ impl Watch {
 /// One message of a stream.
 #[derive(Clone, Debug)]
 pub struct WatchResponse {
-    /// The watcher; -1 for a rejection, and for progress of all.
+    /// The watch ID, or -1 for a rejection and for the progress of the whole stream.
     pub id: i64,
     /// A revision that the store has reached.
     pub revision: Revision,
-    /// What has happened.
+    /// The content of the response.
     pub news: WatchPayload,
 }
 
-/// What a watcher is told.
+/// The content of a watch response.
 #[derive(Clone, Debug)]
 pub enum WatchPayload {
-    /// It exists.
+    /// The watcher was created.
     Created,
-    /// It was not created, and why.
+    /// The watcher was not created, for this reason.
     Rejected(Cow<'static, str>),
     /// Keys have changed.
     Events {
         /// Whole revisions, oldest first.
         events: Arc<[Arc<SharedEvent>]>,
-        /// As the watcher has asked.
+        /// Whether the watcher accepts fragments.
         fragment: bool,
     },
-    /// Nothing follows at or below the revision of the response.
+    /// All events up to the response's revision have been delivered.
     Progress,
-    /// It has ended as asked.
+    /// The watcher was canceled at the client's request.
     Canceled,
-    /// It has ended, because the history now begins at this revision.
+    /// The watcher has ended, because the history is compacted and starts at this revision.
     Compacted(Revision),
 }
 
-/// An event as all watchers get it.
+/// An event that all its watchers share.
 #[derive(Debug)]
 pub struct SharedEvent {
-    /// What has happened.
+    /// The change to a key.
     pub event: Event,
-    /// Left by the first who sends it, for the others.
+    /// The encoded event, which the first stream that sends it caches for the others.
     pub(crate) encoded: OnceLock<Bytes>,
-    /// The same event without the prefix of its keyspace, once a client of that has needed it.
+    /// The same event without its keyspace's prefix, cached for the clients of that keyspace.
     pub(crate) stripped: OnceLock<Arc<Self>>,
 }
 
@@ -109,7 +109,7 @@ impl SharedEvent {
 }
 
 impl WatchResponse {
-    /// Its events; none unless it is [`WatchPayload::Events`].
+    /// Returns its events, which are empty unless the payload is [`WatchPayload::Events`].
     pub fn events(&self) -> &[Arc<SharedEvent>] {
         match &self.news {
             WatchPayload::Events { events, .. } => events,
