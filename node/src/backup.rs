@@ -61,7 +61,7 @@ impl Backups {
         })
     }
 
-    /// Ends the threads, without waiting for a bucket.
+    /// Stops the backup and restore threads without waiting for requests to the bucket.
     pub(crate) fn abort(&self) {
         self.archiver.iter().for_each(|it| it.abort());
         self.restorer.iter().for_each(|it| it.abort());

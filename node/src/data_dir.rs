@@ -29,7 +29,8 @@ const OWN_ENTRIES: [&str; 10] = [
 const NO_HARD_LINKS: &str = "is on a file system without hard links, which snapshots and backups \
     need. Use a volume with ext4, XFS, Btrfs or ZFS";
 
-/// A file system without hard links is rejected for a new member. Existing data still opens.
+/// Opens the data directory. A new member needs a file system with hard links, but existing data
+/// opens without them.
 pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
     let (dir, disk) = (&config.data_dir, RealDisk::new(&config.data_dir));
     if let Some(why) = crate::snapshot::unfinished(dir) {
@@ -62,7 +63,8 @@ pub(crate) fn separate_wal_dir(config: &NodeConfig) -> Option<PathBuf> {
     (!defaults.contains(&wal_dir)).then_some(wal_dir)
 }
 
-/// Other failures, such as a full disk, say nothing about the file system.
+/// Returns whether the file system does not support hard links. Other failures, such as a full
+/// disk, do not count.
 fn lacks_hard_links(dir: &Path, link: impl Fn(&Path, &Path) -> io::Result<()>) -> bool {
     let Ok(file) = tempfile::NamedTempFile::with_prefix_in("lock-probe-", dir) else {
         return false;

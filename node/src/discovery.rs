@@ -71,7 +71,7 @@ impl Resolver {
     }
 }
 
-/// Puts what the DNS says in the place of the list of a static start.
+/// Replaces the initial member list of a static start with the members in the SRV records.
 pub fn resolve(
     config: &mut NodeConfig,
     network: &dyn Network,
@@ -102,7 +102,7 @@ pub fn resolve(
                 why,
                 "SRV discovery failed; continuing with the membership in the data directory"
             );
-            // The list names this member alone, which must not found a cluster of it.
+            // The list contains only this member, which must not bootstrap a cluster from it.
             *state = InitialState::Existing;
         }
         Err(why) => return Err(why),
@@ -161,7 +161,7 @@ fn members(
     Ok(members)
 }
 
-/// `host:port` of each record, sorted.
+/// Queries the SRV records of `name`, and returns the `host:port` of each, sorted.
 fn targets(
     network: &dyn Network,
     resolver: SocketAddr,
@@ -218,7 +218,7 @@ mod tests {
     use simple_dns::ResourceRecord;
     use simple_dns::rdata::SRV;
 
-    /// What a member at this port finds where the records list ports 1 and 2 of this machine.
+    /// Runs discovery for a member at `own_port`. The records list ports 1 and 2 of localhost.
     fn found(own_port: u16) -> Result<Vec<InitialMember>, String> {
         let listener = RealNetwork.listen(([127, 0, 0, 1], 0).into()).unwrap();
         let resolvers = [([127, 0, 0, 1], 1).into(), listener.local_addr().unwrap()];

@@ -12,39 +12,39 @@ use std::net::SocketAddr;
 /// Why a node did not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The member: data directory, log, state machine, membership.
+    /// The member failed: its data directory, log, state machine or membership.
     #[error(transparent)]
     Replica(#[from] LifecycleError),
-    /// The client or admin port.
+    /// A client or admin port cannot be served.
     #[error(transparent)]
     Serve(#[from] ServeError),
-    /// Certificate files.
+    /// The certificate files cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The file of settings.
+    /// The settings file cannot be used.
     #[error(transparent)]
     Settings(#[from] SettingsError),
-    /// The keys of JSON web tokens.
+    /// The keys for JSON Web Tokens cannot be used.
     #[error("--auth-token: {0}")]
     Jwt(String),
-    /// The directory of the log.
+    /// The separate WAL directory cannot be used.
     #[error("--wal-dir: {0}")]
     WalDir(io::Error),
-    /// The first members are not in the DNS.
+    /// The initial members were not found in DNS.
     #[error("--discovery-srv: {0}")]
     Discovery(String),
     /// The settings of continuous backup are invalid.
     #[error("--backup-url: {0}")]
     Backup(String),
-    /// The peer port.
+    /// The peer port cannot be bound.
     #[error(
         "cannot listen on {address} for peers: {source}. Choose a free address, or stop the \
          process that uses this one"
     )]
     ListenPeer {
-        /// Which.
+        /// The address that cannot be bound.
         address: SocketAddr,
-        /// What the system says.
+        /// The error from the operating system.
         source: io::Error,
     },
     /// The system has no random source.
@@ -53,14 +53,13 @@ pub enum RunError {
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
-    /// Signals cannot be awaited.
+    /// The signal handlers cannot be installed.
     #[error("cannot install signal handlers: {0}")]
     Signals(io::Error),
 }
 
 impl RunError {
-    /// The exit code of a process that ends with this error: 4 for a refused data directory, else
-    /// 1.
+    /// Returns the process exit code for this error: 4 for a rejected data directory, otherwise 1.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Replica(error) if error.is_refusal() => 4,

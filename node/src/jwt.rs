@@ -153,7 +153,7 @@ impl Signer {
 #[derive(Debug)]
 pub struct Jwt {
     settings: JwtSettings,
-    /// `None`: somebody else issues the tokens.
+    /// `None` if tokens are issued externally and only verified here.
     signer: Option<Signer>,
     /// `None` for a shared secret.
     verifier: Option<Verifier>,
@@ -217,7 +217,7 @@ impl Jwt {
         })
     }
 
-    /// `None` without a private key.
+    /// Issues a token. Returns `None` if there is no private key.
     pub fn issue(&self, credentials: &Credentials, unix_ms: u64) -> Option<String> {
         let header = json!({"alg": self.settings.method, "typ": "JWT"});
         let expiry = unix_ms.saturating_add(self.settings.ttl_ms).div_ceil(1000);
@@ -230,7 +230,7 @@ impl Jwt {
         Some(format!("{message}.{signature}"))
     }
 
-    /// Whose token this is, if it is genuine and in its time.
+    /// Returns the token's credentials if its signature is valid and it is valid at `unix_ms`.
     pub fn verify(&self, token: &str, unix_ms: u64) -> Option<Credentials> {
         let (message, signature) = token.rsplit_once('.')?;
         let signature = BASE64.decode(signature).ok()?;
@@ -274,7 +274,7 @@ fn read_key<T>(
     parse(&bytes).map(Some).ok_or_else(unfit)
 }
 
-/// From a certificate, or by itself; only one of the size that the method takes.
+/// Parses a PEM certificate or public key. The key must have the size that `method` requires.
 fn parse_public_key(method: &str, file: &[u8]) -> Option<Vec<u8>> {
     let bits = |info: &SubjectPublicKeyInfo<'_>| info.subject_public_key.data.to_vec();
     let (_, pem) = parse_x509_pem(&normalize(file)).ok()?;

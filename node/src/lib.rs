@@ -68,14 +68,14 @@ use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// What a program that embeds a node can ask it, with [`Node::client`].
+/// The in-process client API of an embedded node. See [`Node::client`].
 pub mod client {
     pub use crate::service::{Client, Terms};
     pub use quorate_kv::{Caller, Identity, Interval, KeyChange, Put, RangeRequest, Revision};
     pub use quorate_member::Bootstrap;
 }
 
-/// The parts of the server that the simulator and the fuzz targets use. They change freely.
+/// The parts of the server that the simulator and the fuzz targets use. They are not a stable API.
 #[cfg(feature = "sim")]
 pub mod sim {
     pub use crate::backup::Backups;
@@ -109,11 +109,11 @@ pub struct Node {
 }
 
 impl Node {
-    /// Opens the data directory, joins or forms its cluster as the configuration says, and serves.
-    /// Ports given as 0 are chosen by the system; see [`Node::client_addrs`].
+    /// Opens the data directory, joins or bootstraps the configured cluster, and starts serving.
+    /// The system chooses any port that is given as 0; see [`Node::client_addrs`].
     ///
     /// # Errors
-    /// [`RunError`]; then nothing runs.
+    /// Returns a [`RunError`] if the node cannot start. Nothing is left running.
     pub fn start(config: NodeConfig) -> Result<Self, RunError> {
         Self::start_with(config.into())
     }
@@ -194,41 +194,41 @@ impl Node {
         })
     }
 
-    /// A client of this node that needs no network.
+    /// Returns an in-process client of this node.
     pub fn client(&self, caller: Caller) -> Client {
         self.service.client(caller)
     }
 
-    /// Where clients are served.
+    /// Returns the addresses of the client ports.
     pub fn client_addrs(&self) -> &[SocketAddr] {
         &self.server.client_addrs
     }
 
-    /// Where peers are served.
+    /// Returns the addresses of the peer ports.
     pub fn peer_addrs(&self) -> &[SocketAddr] {
         &self.peer_addrs
     }
 
-    /// Where the admin service is served.
+    /// Returns the address of the admin service, if it is enabled.
     pub fn admin_addr(&self) -> Option<SocketAddr> {
         self.server.admin_addr
     }
 
-    /// Where health and metrics are served in the clear.
+    /// Returns the addresses of the ports that serve only health and metrics.
     pub fn metrics_addrs(&self) -> &[SocketAddr] {
         &self.server.metrics_addrs
     }
 
-    /// Waits until the member has ended by itself.
+    /// Waits until the member stops on its own.
     ///
     /// # Errors
-    /// Why it had to.
+    /// The failure that stopped the member.
     pub async fn ended(&mut self) -> Result<(), RunError> {
         Ok(self.member.ended().await?)
     }
 
-    /// Stops in good order: leadership is handed over, accepted requests are finished, connections
-    /// are closed, and the last changes are backed up.
+    /// Stops gracefully: transfers leadership, finishes accepted requests, closes connections, and
+    /// backs up the last changes.
     pub async fn stop(mut self) {
         self.member.stop().await;
         self.shutdown.cancel();
@@ -247,10 +247,10 @@ impl Drop for Node {
     }
 }
 
-/// Runs a node until SIGTERM, SIGINT or its removal, then stops it in good order.
+/// Runs a node until SIGTERM, SIGINT or its removal from the cluster, then stops it gracefully.
 ///
 /// # Errors
-/// [`RunError`], when it does not start, or has to stop by itself.
+/// Returns a [`RunError`] if the node cannot start, or fails while it runs.
 pub async fn run(config: NodeConfig) -> Result<(), RunError> {
     run_with(config.into()).await
 }
@@ -262,10 +262,10 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
 pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let mut terminate = signal(SignalKind::terminate()).map_err(RunError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
-    // Only through the admin service could its directory become that of another member.
+    // A removed member can become a new one only through the admin service. Without that, it exits.
     let ends_when_removed = options.config.listen_admin.is_none();
     let (disk_timeout_ms, data_dir) = (options.disk_timeout_ms, options.config.data_dir.clone());
-    // This order lets the watchdog outlive the node, whose end can wait for the disk.
+    // This order drops the node before the watchdog, because dropping the node can block on disk.
     let (_watchdog, mut node);
     node = Node::start_with(options)?;
     if ends_when_removed && node.member.was_removed_before() {
@@ -281,7 +281,7 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let service = Arc::clone(&node.service);
     let announce = async {
         service.ready().await;
-        // Test harnesses and installers of etcd wait for these very words.
+        // etcd's test harnesses and installers wait for this exact message.
         tracing::info!("ready to serve client requests");
         if let Err(error) = quorate_base::env::real::notify_supervisor() {
             tracing::warn!(%error, "failed to notify systemd that this member is ready");
@@ -302,10 +302,11 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     Ok(())
 }
 
-/// Says what is in the log of a stopped member, and what a start would make of it. Changes nothing.
+/// Reports the contents of a stopped member's log, and how a start would treat it. It is read-only.
 ///
 /// # Errors
-/// The directory cannot be read, or a member runs in it. Damage is no error.
+/// The directory cannot be read, or a member is running in it. Corruption is described in the
+/// report, and is not returned as an error.
 pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>> {
     let disk = RealDisk::new(data_dir);
     match format::detect(&disk) {

@@ -25,7 +25,7 @@ pub(crate) fn dialing_tls(
     ports.ok()?.peer
 }
 
-/// Binds the peer addresses, and returns them. Without advertised URLs, it advertises those.
+/// Binds and returns the peer addresses. If no peer URLs are advertised, it advertises these.
 pub(crate) fn listen(
     config: &mut NodeConfig,
     also_plaintext: &[SocketAddr],

@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// How often the file is looked at: a `stat`.
+/// How often the file is checked for changes with a `stat`.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -32,23 +32,23 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct SettingsError {
     path: PathBuf,
     why: String,
-    /// What is in the file is not known: it may be well.
+    /// Whether reading the file failed, in which case its content may be valid.
     unread: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InForce {
     pub hot: HotSettings,
-    /// The digest of the file they come from; empty without one.
+    /// The digest of the settings file that is in effect, or empty if there is no file.
     pub digest: String,
-    /// Why the file as it is now is not in force; empty when it is.
+    /// Why the current content of the file is not in effect, or empty if it is.
     pub problem: String,
 }
 
 #[derive(Default)]
 struct LastRead {
     stamp: Option<FileStamp>,
-    /// Reading itself failed: to be tried again although nothing has changed.
+    /// Whether reading failed, so that it must be retried even if the file is unchanged.
     again: bool,
 }
 
@@ -65,10 +65,11 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reads the file, if there is to be one.
+    /// Loads the settings from `base`, and from the settings file if one is configured.
     ///
     /// # Errors
-    /// `SettingsError`: a node does not start with settings that nobody asked for.
+    /// `SettingsError` if the file is unreadable or invalid. The node must then not start, because
+    /// it would run with unintended settings.
     pub fn open(
         base: HotSettings,
         file: Option<PathBuf>,
@@ -137,11 +138,11 @@ impl Settings {
 
     fn refresh_by(&self, read: fn(&Path) -> io::Result<Vec<u8>>) {
         let Some(path) = &self.file else { return };
-        // Somebody else is reading; what is in force is good enough.
+        // Another thread is reloading the file, so keep the current settings for this call.
         let Some(mut last_read) = self.last_read.try_lock() else {
             return;
         };
-        // Taken before reading: what changes meanwhile is seen next time.
+        // Take the stamp before reading, so that the next refresh detects a concurrent change.
         let found = FileStamp::of(path);
         let changed = last_read.stamp != found;
         if !changed && !last_read.again {
@@ -152,7 +153,8 @@ impl Settings {
         match self.load(path, read) {
             Ok(new) => self.take(new),
             Err(error) => {
-                // No file descriptor was left, for one: nothing about the file will change.
+                // A read error such as a lack of file descriptors can pass while the file is
+                // unchanged.
                 last_read.again = error.unread;
                 self.keep(&error, changed);
             }
@@ -202,13 +204,13 @@ impl Settings {
         })
     }
 
-    /// Takes what a file holds that exists in a simulation only.
+    /// Applies `bytes` as the content of the settings file, for the simulator.
     #[cfg(feature = "sim")]
     pub fn take_file(&self, bytes: &[u8]) -> Result<(), String> {
         self.parse(bytes).map(|new| self.take(new))
     }
 
-    /// Tells those who do not ask.
+    /// Pushes the settings to the logger and to the subscribers, which do not poll them.
     fn effect(&self, hot: &HotSettings) {
         logging::set_level(hot.log_level);
         tell(&self.auto_compaction, hot.auto_compaction);
@@ -229,7 +231,7 @@ impl Settings {
         self.in_force.store(Arc::new(new));
     }
 
-    /// Stays with what is in force, and says why; in the log once for every change of the file.
+    /// Keeps the current settings, and records the error. It is logged once per change of the file.
     fn keep(&self, error: &SettingsError, changed: bool) {
         if changed {
             self.reload_failed.inc();
@@ -254,7 +256,7 @@ fn tell<T: PartialEq + Copy>(sender: &watch::Sender<T>, value: T) {
     });
 }
 
-/// The file's content, or a little more than is allowed of it.
+/// Reads the file up to one byte past the size limit, so that an oversized file is detected.
 fn bounded(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let limit = BYTES_MAX as u64 + 1;
@@ -286,7 +288,7 @@ mod tests {
             self.dir.path().join("settings")
         }
 
-        /// As a mounted ConfigMap changes: another file takes the name.
+        /// Replaces the file by a rename, like an update of a mounted ConfigMap.
         fn put(&self, text: &str) {
             let new = self.dir.path().join("new");
             std::fs::write(&new, text).unwrap();

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-/// Between keep-alives that fail.
+/// The delay before a failed request is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Kept alive by a task until it is dropped, and then revoked.
+/// A lease that a background task keeps alive. Dropping it revokes the lease.
 pub struct Lease {
     client: Client,
     id: LeaseId,
@@ -34,7 +34,7 @@ impl Lease {
             let kept = keep_alive(&client, id, asked, Duration::from_secs(ttl));
             ended.run_until_cancelled(kept).await;
             ended.cancel();
-            // Should this fail, it expires.
+            // If the revocation fails, the lease expires.
             let _ = client.call(Terms::default()).revoke(id).await;
         });
         Ok(lease)
@@ -46,12 +46,12 @@ impl Lease {
         Ok(Lock { lease: self, claim })
     }
 
-    /// For [`Put::lease`] in a transaction.
+    /// Returns the lease ID, for use as [`Put::lease`] in a transaction.
     pub fn id(&self) -> LeaseId {
         self.id
     }
 
-    /// Writes a key that ends with this lease.
+    /// Writes a key that is attached to this lease, and is deleted with it.
     pub async fn put(
         &self,
         key: impl Into<Bytes>,
@@ -69,7 +69,7 @@ impl Lease {
         self.ended.cancelled().await;
     }
 
-    /// Ends it, and waits until its keys are gone.
+    /// Revokes the lease, and waits until its keys are deleted.
     pub async fn revoke(self) -> Result<(), Status> {
         self.client
             .call(Terms::default())
@@ -85,7 +85,8 @@ impl Drop for Lease {
     }
 }
 
-/// Returns when the lease is no longer certain. Its time counts from when a request was `sent`.
+/// Renews the lease, and returns when it is revoked or may have expired. The TTL counts from when
+/// the last successful request was `sent`.
 async fn keep_alive(client: &Client, id: LeaseId, mut sent: Instant, ttl: Duration) {
     let renew = async || {
         sleep(ttl / 3).await;
@@ -102,20 +103,20 @@ async fn keep_alive(client: &Client, id: LeaseId, mut sent: Instant, ttl: Durati
     }
 }
 
-/// Released when it is dropped. A program that was paused may have lost it without knowing: guard
-/// writes with [`Lock::is_held`], and anything else with [`Lock::token`].
+/// A distributed lock that is released on drop. A paused process may lose it without noticing, so
+/// guard writes with [`Lock::is_held`], and other actions with [`Lock::token`].
 pub struct Lock {
     lease: Lease,
     claim: Claim,
 }
 
 impl Lock {
-    /// Higher for each holder than for the one before.
+    /// Returns the fencing token, which is higher for each holder than for the previous one.
     pub fn token(&self) -> Revision {
         self.claim.revision
     }
 
-    /// The condition of a transaction that only the holder may make.
+    /// Returns a transaction condition that is true only while this lock is held.
     pub fn is_held(&self) -> Compare {
         Compare {
             interval: Interval::Key(self.claim.key.clone()),
@@ -135,7 +136,7 @@ impl Lock {
         self.lease.ended.run_until_cancelled(deleted).await;
     }
 
-    /// Releases it, and waits until that is done.
+    /// Releases the lock, and waits until the release is committed.
     pub async fn release(self) -> Result<(), Status> {
         self.lease.revoke().await
     }

@@ -44,17 +44,18 @@ use std::time::Duration;
 /// How long [`Store::open`] and [`Store::join`] keep old revisions, ms.
 const HISTORY_MS: u64 = 3_600_000;
 
-/// One member of a cluster. Dropping it is as safe as a crash; [`Store::close`] is politer.
+/// One member of a cluster. Dropping it is as safe as a crash. [`Store::close`] stops it
+/// gracefully.
 pub struct Store {
     node: Node,
     client: Client,
 }
 
 impl Store {
-    /// Opens a store that is its own only member, and listens on no port.
+    /// Opens a single-member store that listens on no port.
     ///
     /// # Errors
-    /// The directory is in use, or cannot be made.
+    /// The directory is in use, or cannot be created.
     pub fn open(dir: impl Into<PathBuf>) -> Result<Self, RunError> {
         let name = SocketAddr::from(([127, 0, 0, 1], 2380));
         Self::start(NodeConfig {
@@ -63,8 +64,8 @@ impl Store {
         })
     }
 
-    /// Opens the member that listens on `own`, of the cluster that `all` form. Every member is
-    /// given the same list. They speak without TLS: for that, see [`Store::start`].
+    /// Opens the member that listens on `own`, in the cluster that `all` form. Every member must
+    /// get the same list. Peer traffic is plaintext. To use TLS, see [`Store::start`].
     ///
     /// # Errors
     /// The directory or the address is in use.
@@ -76,8 +77,8 @@ impl Store {
         Self::start(config(dir.into(), own, all))
     }
 
-    /// Opens a member with all that a node can be told: TLS, ports for etcd's clients, a cluster
-    /// that runs already. [`crate::flags::parse`] makes a configuration of etcd's flags.
+    /// Opens a member with a full node configuration, for example to use TLS, serve etcd clients or
+    /// join an existing cluster. [`crate::flags::parse`] builds one from etcd's flags.
     ///
     /// # Errors
     /// Those of [`Node::start`].
@@ -100,7 +101,7 @@ impl Store {
     /// Waits until the cluster has a leader, however long a quorum of members takes to start.
     ///
     /// # Errors
-    /// Why this member has ended instead.
+    /// The member stopped with an error before it became ready.
     pub async fn ready(&mut self) -> Result<(), RunError> {
         let service = self.node.service.clone();
         tokio::select! {
@@ -109,7 +110,7 @@ impl Store {
         }
     }
 
-    /// Hands leadership over, finishes what was accepted, and frees the directory.
+    /// Transfers leadership, finishes the accepted requests, and releases the data directory.
     pub async fn close(self) {
         self.node.stop().await;
     }
@@ -128,7 +129,7 @@ impl Store {
         self.call().range(request, |found, _| found.kvs).await
     }
 
-    /// Writes a key, and returns the revision that this makes.
+    /// Writes a key, and returns the new revision.
     pub async fn put(
         &self,
         key: impl Into<Bytes>,
@@ -146,12 +147,12 @@ impl Store {
         Ok(self.call().delete_range(delete).await?.1.deleted > 0)
     }
 
-    /// Compares and writes in one step.
+    /// Runs a transaction, which compares and writes atomically.
     pub async fn txn(&self, txn: Txn) -> Result<TxnResult, Status> {
         Ok(self.call().txn(txn).await?.1)
     }
 
-    /// Forgets the history before `revision`.
+    /// Compacts the history before `revision`.
     pub async fn compact(&self, revision: Revision) -> Result<(), Status> {
         self.call()
             .compact(Compact {
@@ -162,18 +163,19 @@ impl Store {
             .map(drop)
     }
 
-    /// Follows the keys that begin with `prefix`.
+    /// Watches the keys that start with `prefix`.
     pub fn watch(&self, prefix: impl Into<Bytes>) -> Watcher {
         Watcher::new(self.client.clone(), Interval::prefix(prefix.into()))
     }
 
-    /// Grants a lease, whose keys go `ttl` after this program has lost touch with the cluster.
+    /// Grants a lease. Its keys are deleted `ttl` after this process loses contact with the
+    /// cluster.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Status> {
         Lease::grant(self.client.clone(), ttl).await
     }
 
-    /// Waits for the lock of this name, in one queue with etcd's clients. Others get it `ttl` after
-    /// this program has lost touch with the cluster.
+    /// Acquires the lock `name`, waiting in the same queue as etcd clients. The lock is released
+    /// `ttl` after this process loses contact with the cluster.
     pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, Status> {
         self.lease(ttl).await?.lock(name.as_ref()).await
     }

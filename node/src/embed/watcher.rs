@@ -6,22 +6,22 @@ use crate::service::{
 use quorate_kv::{Event, Interval, KeyValue, RangeRequest, Revision};
 use std::collections::VecDeque;
 
-/// What a [`Watcher`] says. Whoever applies each to a map has a copy of the keys.
+/// An update from a [`Watcher`]. Applying each one to a map keeps a copy of the watched keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
-    /// All keys there are: forget any others. It comes first, and again when a compaction has taken
-    /// changes that were not seen yet.
+    /// All current keys, which replace any earlier ones. This is the first update. It is sent again
+    /// if a compaction has removed changes that were not delivered yet.
     All(Vec<KeyValue>),
-    /// What has happened since the last update: whole revisions, oldest first.
+    /// The changes since the last update, as complete revisions, oldest first.
     Changes(Vec<Event>),
 }
 
-/// Follows keys through changes of leader and compactions. It is silent while its member is cut
-/// off, and costs bounded memory while nobody asks it.
+/// Watches keys across leader changes and compactions. It delivers nothing while its member is
+/// partitioned, and uses bounded memory while it is not polled.
 pub struct Watcher {
     client: Client,
     interval: Interval,
-    /// The first revision that was not told; `None` when [`Update::All`] is due.
+    /// The first revision that has not been delivered, or `None` if [`Update::All`] is due.
     next: Option<Revision>,
     stream: Option<WatchStream>,
     unread: VecDeque<WatchResponse>,
@@ -38,7 +38,8 @@ impl Watcher {
         }
     }
 
-    /// Waits for the next update. Nothing is lost when the wait is given up, or fails: ask again.
+    /// Waits for the next update. If the call is canceled or fails, no update is lost: call it
+    /// again.
     pub async fn next(&mut self) -> Result<Update, Status> {
         let call = self.client.call(Terms::default());
         loop {

@@ -9,10 +9,10 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 const INTERVAL_MS: RangeInclusive<u64> = 1000..=3_600_000;
-/// A shorter retention is more likely a wrong unit than a wish.
+/// The minimum retention, in ms. A shorter one is probably given in the wrong unit.
 const RETENTION_MS_MIN: u64 = 3_600_000;
 
-/// Checks the settings without reading their files, so that a missing file stops no member.
+/// Validates the settings. It opens no files, so that a missing file cannot stop a member.
 pub(super) fn settings(raw: &Raw) -> Result<Option<Backup>, UsageError> {
     let text = |flag| Some(raw.text(flag).to_owned()).filter(|it| !it.is_empty());
     let Some(url) = text("backup-url") else {

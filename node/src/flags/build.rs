@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 /// Longest election timeout, ms (as in etcd).
 const ELECTION_MS_MAX: u64 = 50_000;
-/// Most learners: with the voters beside them they fit into one record of the log.
+/// The maximum number of learners. They and the voters must fit into one log record.
 pub(super) const LEARNERS_MAX: u64 = 256;
 pub(super) const NAME_BYTES_MAX: usize = 253;
 
@@ -144,10 +144,10 @@ fn managed(raw: &Raw) -> Result<Start, UsageError> {
     Ok(Start::Managed)
 }
 
-/// Who a member of a new cluster is, by the flags that say only that: for a restore.
+/// Builds the identity of a new cluster's member from only the identity flags, for a restore.
 ///
 /// # Errors
-/// What a node would say to these flags.
+/// The flags are invalid. The error is the one that a node would report.
 pub fn initial_member(
     own_name: &str,
     peer_urls: &str,
@@ -255,7 +255,7 @@ pub(super) fn name(text: &str, flag: &str) -> Result<String, UsageError> {
     Ok(text.to_owned())
 }
 
-/// Fills in timing and limits, which all forms of start share.
+/// Fills in the timing and limits, which the short and the long form share.
 pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
     config.heartbeat_ms = positive(raw, "heartbeat-interval")?;
     config.election_ms = positive(raw, "election-timeout")?;
@@ -365,7 +365,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     config.history_authors = raw.bool("history-authors")?;
     config.tokens = tokens::tokens(raw.text("auth-token"))?;
     config.quota_alarm = match raw.text("quota-alarm") {
-        // A managed cluster must not wait for a person.
+        // A managed cluster must recover without a manual `alarm disarm`.
         "" => config.start != Start::Managed,
         _ => raw.bool("quota-alarm")?,
     };

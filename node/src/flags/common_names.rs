@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 pub(super) const COMMON_NAMES: [&str; 7] =
     ["id", "port", "peers", "host", "managed", "epoch", "console"];
 
-/// `common` maps a flag to the name that it was given by, and to its value. Returns the names that
-/// are ignored.
+/// Sets the flags in `common` that can take effect, and returns the names that are ignored.
+/// `common` maps a flag to the variable or key that set it, and to its value.
 pub(super) fn set_where_possible(
     called_as: CalledAs,
     common: BTreeMap<&'static str, (String, String)>,

@@ -9,7 +9,7 @@ use crate::config::AutoCompaction;
 use quorate_api::text::excerpt;
 use quorate_api::units::duration_ms;
 
-/// Shortest retention by time, ms: ten looks a second at most.
+/// The minimum periodic retention, in ms. It limits the compactor to ten checks per second.
 pub(super) const RETENTION_MS_MIN: u64 = 1_000;
 /// Longest retention by time, hours: ten years.
 const RETENTION_HOURS_MAX: u64 = 87_600;
@@ -76,7 +76,7 @@ fn revision(text: &str) -> Result<AutoCompaction, UsageError> {
     }
 }
 
-/// A number without unit; one too large for anything counts as the largest.
+/// Parses a number without a unit. It saturates at `u64::MAX`.
 fn whole_number(text: &str) -> Option<u64> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());

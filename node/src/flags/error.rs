@@ -1,12 +1,12 @@
 //! The error for a rejected command line.
 
-/// Why a command line was refused. The text names the input and the remedy.
+/// The reason why a command line was rejected. The message names the input and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct UsageError {
-    /// What is wrong, with which input, and what to do.
+    /// The message for the user, which names the problem, the input and the remedy.
     pub message: String,
-    /// 2 for a flag that does not exist, 1 for values that do not fit, as etcd does.
+    /// As in etcd, 2 for an unknown flag and 1 for an invalid value.
     pub exit_code: u8,
 }
 

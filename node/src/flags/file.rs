@@ -82,7 +82,7 @@ fn parse(called_as: CalledAs, text: &str) -> Result<Raw, String> {
     Ok(raw)
 }
 
-/// As in etcd, the last of two equal keys wins, and only the first document counts.
+/// Parses the YAML. As in etcd, the last duplicate key wins, and only the first document is used.
 fn document(text: &str, warnings: &mut Vec<String>) -> Result<Map<String, Value>, String> {
     let explain = |error: serde_saphyr::Error| {
         let line = error.location().map_or(1, |location| location.line());

@@ -4,7 +4,7 @@ use super::error::UsageError;
 use super::read::{Raw, parse_bool};
 
 enum Gate {
-    /// The same as this flag of etcd 3.5.
+    /// The gate is equivalent to this etcd 3.5 flag.
     Flag(&'static str),
     /// It has no effect, for this reason.
     Moot(&'static str),
@@ -32,7 +32,7 @@ const GATES: &[(&str, Gate)] = &[
 /// Turns gates into flags and warnings.
 pub(super) fn resolve(raw: &mut Raw) -> Result<(), UsageError> {
     let mut pairs = raw.list("feature-gates");
-    // A gate that is named wins over one that stands for several.
+    // An individually named gate overrides `AllAlpha` and `AllBeta`, so these are applied first.
     pairs.sort_by_key(|pair| !pair.starts_with("All"));
     for pair in pairs {
         let refuse = |why| Err(UsageError::invalid(format!("--feature-gates {pair} {why}")));

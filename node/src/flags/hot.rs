@@ -17,7 +17,7 @@ pub(super) fn hot(raw: &Raw) -> Result<HotSettings, UsageError> {
     })
 }
 
-/// What `file` says, by flag name, and `base` where it says nothing.
+/// Returns `base`, overridden by the values in `file`, which is keyed by flag name.
 pub fn hot_over(
     base: &HotSettings,
     file: BTreeMap<&'static str, String>,
@@ -30,7 +30,7 @@ pub fn hot_over(
     if !raw.is_set("quota-backend-bytes") {
         settings.quota_backend_bytes = base.quota_backend_bytes;
     }
-    // A retention means nothing without its mode: the two come from one place.
+    // The retention depends on the mode, so both must come from the same source.
     if !raw.is_set("auto-compaction-mode") && !raw.is_set("auto-compaction-retention") {
         settings.auto_compaction = base.auto_compaction;
     }
@@ -46,7 +46,7 @@ pub fn hot_over(
     Ok(settings)
 }
 
-/// The level as this server's log has it.
+/// Maps `--log-level` to one of this server's four levels.
 pub(super) fn log_level(raw: &Raw) -> Result<&'static str, UsageError> {
     match raw.text("log-level").to_ascii_lowercase().as_str() {
         "debug" => Ok("debug"),

@@ -54,10 +54,10 @@ pub use error::UsageError;
 pub(crate) use hot::hot_over;
 pub use settings::check_settings;
 
-/// The etcd release whose behaviour this server follows; clients gate features on it.
+/// The etcd release whose behavior this server follows. Clients gate features on it.
 pub const ETCD_VERSION: &str = quorate_api::limits::ETCD_VERSION;
 
-/// How the program was called: decides defaults and the first line of `--version`.
+/// The name by which the binary was run. It determines defaults and the first line of `--version`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CalledAs {
     /// By the name `etcd`: a drop-in replacement.
@@ -75,7 +75,7 @@ pub enum Request {
     Print(String),
 }
 
-/// Where logs go and how much of them.
+/// The log level, format and destinations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// `debug`, `info`, `warn` or `error`.
@@ -84,27 +84,27 @@ pub struct LogConfig {
     pub json: bool,
     /// Where the lines go.
     pub outputs: Vec<LogOutput>,
-    /// Whether files among them are kept small.
+    /// The rotation of log files, or `None` if they are not rotated.
     pub rotation: Option<Rotation>,
-    /// Lines to log at the start: settings that were accepted without effect.
+    /// Warnings to log at startup, for example about settings that have no effect.
     pub warnings: Vec<String>,
 }
 
-/// When a log file is set aside, and for how long it is kept then; 0 is no limit.
+/// When a log file is rotated, and how long rotated files are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Rotation {
-    /// Size of a file, MiB; 0 for 100.
+    /// The maximum size of a log file, in MiB. 0 means 100.
     #[serde(rename = "maxsize")]
     pub mib_max: u32,
-    /// Age of one that was set aside.
+    /// The maximum age of a rotated file, in days. 0 means no limit.
     #[serde(rename = "maxage")]
     pub days_max: u32,
-    /// Number of these.
+    /// The maximum number of rotated files. 0 means no limit.
     #[serde(rename = "maxbackups")]
     pub files_max: u32,
-    /// Whether they are compressed.
+    /// Whether rotated files are compressed.
     pub compress: bool,
 }
 
@@ -137,7 +137,7 @@ pub fn parse(
                 memory_limit,
                 disk_timeout_ms,
                 listen_peer_plaintext,
-                // Without these two, the node behaves as it did before they existed.
+                // These two can be dropped, because their defaults match a plain `NodeConfig`.
                 snapshot_format: _,
                 peer_dial_tls: _,
             } = options;

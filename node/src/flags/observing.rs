@@ -56,7 +56,8 @@ fn tracing(raw: &Raw) -> Result<Tracing, UsageError> {
     })
 }
 
-/// Installers pass these whether the feature is on or not, so they get a warning and no refusal.
+/// Returns warnings for flags of disabled features. Installers pass these flags regardless, so they
+/// are not rejected.
 fn without_their_switch(raw: &Raw) -> Result<Vec<String>, UsageError> {
     let mut warnings = Vec::new();
     for (switch, flag) in [
@@ -119,7 +120,7 @@ pub(super) fn log(called_as: CalledAs, mut raw: Raw) -> Result<LogConfig, UsageE
     })
 }
 
-/// Like Go, this ignores the case of keys, and keys that it does not know.
+/// Parses the rotation settings. Like Go, it ignores unknown keys and the case of keys.
 fn rotation(raw: &mut Raw) -> Result<Rotation, UsageError> {
     let flag = "log-rotation-config-json";
     let fields = serde_json::from_str::<Map<String, Value>>(&raw.text(flag).to_lowercase());

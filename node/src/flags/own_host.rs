@@ -38,7 +38,7 @@ impl Machine for System {
     }
 }
 
-/// Returns `None` if the peers do not determine it.
+/// Returns this node's host name, or `None` if it cannot be derived from the peers.
 pub(super) fn derive(
     id: &str,
     port: u16,

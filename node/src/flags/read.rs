@@ -20,7 +20,7 @@ const IGNORED_BY_ETCD: &str = "cluster-active-size cluster-remove-delay cluster-
 /// For these flags, an empty argument is a value.
 const MAY_BE_EMPTY: [&str; 2] = ["auth-token", "initial-cluster-token"];
 
-/// What was given, by flag name.
+/// The unparsed flag values, by flag name.
 #[derive(Debug, Default)]
 pub(super) struct Raw {
     values: BTreeMap<&'static str, String>,
@@ -30,7 +30,7 @@ pub(super) struct Raw {
 }
 
 impl Raw {
-    /// What was given elsewhere, by names that are flags.
+    /// Wraps values from another source. The keys must be flag names.
     pub(super) fn of(values: BTreeMap<&'static str, String>) -> Self {
         Self {
             values,
@@ -75,7 +75,7 @@ impl Raw {
             .collect()
     }
 
-    /// A flag whose name ends in `-bytes` also accepts a size.
+    /// Parses an integer flag. A flag whose name ends in `-bytes` also accepts a size.
     pub(super) fn number(&self, name: &str) -> Result<i64, UsageError> {
         let (text, is_size) = (self.text(name), name.ends_with("-bytes"));
         let size = || units::bytes(text).filter(|_| is_size)?.try_into().ok();
@@ -134,7 +134,7 @@ pub(super) fn arguments(args: &[String]) -> Result<Raw, UsageError> {
     let mut raw = Raw::default();
     let mut rest = args.iter();
     while let Some(argument) = rest.next() {
-        // It ends the flags, and a member takes nothing else.
+        // A trailing `--` only ends the flags. A member takes no positional arguments after it.
         if argument != "--" || !rest.as_slice().is_empty() {
             read_argument(argument, &mut rest, &mut raw)?;
         }

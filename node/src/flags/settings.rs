@@ -5,7 +5,7 @@ use super::error::UsageError;
 use super::{CalledAs, Request, parse};
 use std::collections::BTreeMap;
 
-/// What whoever manages a node gives it, beside addresses, files and identity.
+/// Flags that the operator sets or reserves, in addition to addresses, files and identity.
 const GIVEN_BY_THE_MANAGER: &[&str] = &[
     "help",
     "listen-admin",
@@ -15,11 +15,11 @@ const GIVEN_BY_THE_MANAGER: &[&str] = &[
     "version",
 ];
 
-/// Whether a managed node would start with these settings, flag name to value: `Ok` has the
-/// warnings that it would log.
+/// Checks whether a managed node would start with `settings`, which maps flag names to values.
+/// Returns the warnings that it would log.
 ///
 /// # Errors
-/// What the node would say instead of starting.
+/// The error with which the node would exit at startup.
 pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>, UsageError> {
     let mut args = vec![
         "--managed".to_owned(),

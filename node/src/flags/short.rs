@@ -30,7 +30,7 @@ const EXCLUDED: &[&str] = &[
     "discovery-srv",
     "managed",
 ];
-/// Shown with every refusal: the whole form in one line.
+/// A complete example of the short form, for error messages.
 const EXAMPLE: &str =
     "for example: quorate node --id node1 --port 8001 --peers localhost:8002,localhost:8003";
 
@@ -131,7 +131,7 @@ fn node(host: &str, port: u16) -> String {
     }
 }
 
-/// Every node once, ourselves first.
+/// Returns all nodes without duplicates, starting with this one.
 fn nodes(own: &str, peers: &[(String, u16)]) -> Result<Vec<String>, UsageError> {
     let mut nodes = vec![own.to_owned()];
     for node in peers.iter().map(|(host, port)| node(host, *port)) {

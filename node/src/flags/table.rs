@@ -11,10 +11,10 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
     Served,
-    /// It has no meaning here: accepted with a warning, because nothing is lost without it.
+    /// The flag has no effect here. It is accepted with a warning, because ignoring it is harmless.
     Accepted,
-    /// It would change what users rely on and is not served yet: refused unless it is left at the
-    /// default.
+    /// The flag is not supported yet, and ignoring it would change behavior that users rely on. It
+    /// is rejected unless it is left at the default.
     NotServed,
     /// etcd 3.7 no longer has it, and it changed the role of the process. The flag is rejected
     /// unless it is left at the default. The variable and the config key are ignored, as in etcd.
@@ -148,7 +148,7 @@ const FLAGS: &[Flag] = &[
         "CA that verifies the certificates of admin clients"),
     flag("admin-cert-allowed-cn", "", Text, Served,
         "required common name of admin clients; must be set if other clients use the same CA"),
-    // TLS that nobody can verify.
+    // TLS with self-signed certificates.
     flag("auto-tls", "false", Bool, Served,
         "without --cert-file, serve clients with a self-signed certificate, generated at every \
          start"),

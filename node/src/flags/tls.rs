@@ -14,7 +14,7 @@ use quorate_member::tls::{
 };
 use std::path::PathBuf;
 
-/// Every flag of TLS: none of them goes with the short form.
+/// All TLS flags. None of them can be combined with the short form.
 pub(super) const FLAGS: &[&str] = &[
     "cert-file",
     "key-file",
@@ -49,7 +49,7 @@ struct Names {
     key: &'static str,
     ca: &'static str,
     crl: Option<&'static str>,
-    /// Asks for a certificate that the node makes itself.
+    /// The flag that requests a self-signed certificate.
     auto: Option<&'static str>,
     /// Flags that mean nothing without a certificate.
     others: &'static [&'static str],
@@ -149,7 +149,7 @@ const WEAK_SUITES: &str = "TLS_RSA_WITH_RC4_128_SHA TLS_RSA_WITH_3DES_EDE_CBC_SH
     TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA \
     TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256";
 
-/// `--cipher-suites` permits suites and does not demand them, so the list is narrowed to ours.
+/// Removes unsupported suites from `--cipher-suites`, which permits suites but requires none.
 pub(super) fn drop_unserved_suites(raw: &mut Raw) -> Result<(), UsageError> {
     let is_in = |list: &str, name: &str| list.split(' ').any(|it| it == name);
     let (weak, mut suites): (Vec<_>, Vec<_>) =
@@ -309,7 +309,7 @@ fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
                 .to_owned(),
         );
     }
-    // As in etcd, a trusted CA alone asks for certificates.
+    // As in etcd, setting a trusted CA is enough to require client certificates.
     tls.callers = match (tls.trusted_ca_file.is_some(), optional) {
         (false, _) => Callers::NotAsked,
         (true, true) => Callers::Optional,
@@ -394,7 +394,7 @@ fn admin(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     Ok(Some(tls))
 }
 
-/// Certificate, key and CA of a port; `None`: it has none of them.
+/// Returns the certificate, key and CA of a port, or `None` if none of them is set.
 fn files(raw: &Raw, names: &Names, common: &Common) -> Result<Option<PortTls>, UsageError> {
     let (cert, key, ca) = (names.cert, names.key, names.ca);
     let is_auto = names.auto.map(|flag| raw.bool(flag)).transpose()? == Some(true);
@@ -435,7 +435,7 @@ fn files(raw: &Raw, names: &Names, common: &Common) -> Result<Option<PortTls>, U
     }))
 }
 
-/// The port's URLs ask for TLS exactly when it has a certificate.
+/// Checks that a port has a certificate if and only if its URLs use TLS.
 fn schemes_agree(
     raw: &Raw,
     flag: &str,
@@ -448,7 +448,7 @@ fn schemes_agree(
     for url in all {
         match (urls::is_secure(&url), has_certificate) {
             (true, true) | (false, false) => {}
-            // A port that the system chooses could not be told from the others.
+            // Port 0 is excluded, because it could not be distinguished from the TLS ports.
             (false, true) if may_mix && url.starts_with("http") && !url.ends_with(":0") => {}
             (true, false) => {
                 return refuse(format!("--{flag} \"{url}\" needs --{cert} and --{key}"));

@@ -1,4 +1,4 @@
-//! Replaces the values that etcd starts with and that we cannot use, each with a warning.
+//! Replaces flag values that etcd accepts but Quorate cannot use, with a warning for each.
 //!
 //! A setting that promises security is never weakened here. Managed nodes are not adjusted, so that
 //! the operator can reject a bad `spec.config` before any member restarts.
@@ -57,14 +57,14 @@ pub(super) fn adjust(raw: &mut Raw) {
     }
     retention(raw);
     keep_valid(raw, "cors", "", |it| urls::origins("", it).is_ok());
-    // Without any name, every name would be allowed.
+    // The fallback is `localhost`, because an empty list would allow every host name.
     keep_valid(raw, "host-whitelist", "localhost", |it| {
         urls::hosts("", it).is_ok()
     });
     initial_cluster(raw);
 }
 
-/// An empty value stands for the default.
+/// Replaces a flag's value, and records a warning. An empty `value` means the default.
 fn replace(raw: &mut Raw, flag: &'static str, value: &str) {
     let given = excerpt(raw.text(flag)).into_owned();
     raw.set(flag, value);
@@ -115,7 +115,8 @@ fn keep_valid(raw: &mut Raw, flag: &'static str, otherwise: &str, is_valid: fn(&
     }
 }
 
-/// Peer URLs are compared by their addresses. As in etcd, only the first start needs the list.
+/// Matches this member's peer URLs to `--initial-cluster` by address. As in etcd, only the first
+/// start needs the list.
 fn initial_cluster(raw: &mut Raw) {
     if !raw.is_set("initial-cluster") {
         return;
@@ -140,7 +141,7 @@ fn initial_cluster(raw: &mut Raw) {
         raw.set(flag, &listed.join(","));
     } else if build::data_dir(raw).join(WAL_DIR).exists() {
         raw.unset("initial-cluster");
-        // If the directory turns out to be unused, this member must not found a cluster alone.
+        // If the directory turns out to be unused, this member must not bootstrap a cluster alone.
         raw.set("initial-cluster-state", "existing");
         let warning = "--initial-cluster is ignored, because it does not list this member as it is \
                        configured now. The membership in the data directory is used";
@@ -148,7 +149,7 @@ fn initial_cluster(raw: &mut Raw) {
     }
 }
 
-/// A wildcard address stands for every host with that port.
+/// Returns whether two URLs have the same scheme and address. A wildcard matches every host.
 fn is_same_place(advertised: &str, listed: &str) -> bool {
     let places = |url: &str| {
         let (scheme, authority) = url.split_once("://")?;

@@ -36,7 +36,7 @@ pub(super) fn check(flag: &str, url: &str) -> Result<(), UsageError> {
     host_and_port(flag, url).map(|_| ())
 }
 
-/// The file behind `unix://path` or `unixs://path`, if the flag may name one.
+/// Returns the path of a `unix://` or `unixs://` URL, if the flag accepts Unix sockets.
 fn socket_path<'a>(flag: &str, url: &'a str) -> Option<&'a str> {
     let (scheme, path) = url.split_once("://")?;
     let is_for_clients = matches!(flag, "listen-client-urls" | "advertise-client-urls");
@@ -94,8 +94,8 @@ fn host_and_port<'a>(flag: &str, url: &'a str) -> Result<(&'a str, u16), UsageEr
     Ok((host, port))
 }
 
-/// The addresses of a list of listen URLs. A listener is bound to an IP address or to localhost,
-/// as in etcd: a name could move to another machine.
+/// Returns the socket addresses of a list of listen URLs. As in etcd, a host must be an IP address
+/// or localhost, because a name could move to another machine.
 pub(super) fn listen_addresses(flag: &str, text: &str) -> Result<Vec<SocketAddr>, UsageError> {
     let mut addresses = Vec::new();
     for url in list(flag, text)? {
@@ -123,7 +123,7 @@ pub(super) fn listen_addresses(flag: &str, text: &str) -> Result<Vec<SocketAddr>
     Ok(addresses)
 }
 
-/// Of those URLs of a list that have TLS, or have none.
+/// Like `listen_addresses`, for only the URLs with TLS, or only those without.
 pub(super) fn listen_addresses_with(
     flag: &str,
     text: &str,
@@ -165,7 +165,7 @@ pub(super) fn hosts(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
     hosts.map(check).collect()
 }
 
-/// Origins of web pages as browsers write them, or `*`.
+/// Parses a list of CORS origins or `*`, and normalizes them to the form that browsers send.
 pub(super) fn origins(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
     let check = |given: &str| {
         let origin = given

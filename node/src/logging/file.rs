@@ -17,7 +17,7 @@ pub(super) struct LogFile {
     file: File,
     bytes: u64,
     rotation: Option<Rotation>,
-    /// Compresses and deletes what was set aside.
+    /// The thread that compresses and deletes rotated files.
     tidying: Option<Thread>,
 }
 
@@ -61,7 +61,7 @@ impl Write for LogFile {
                 rotation.mib_max
             };
             if self.bytes + line.len() as u64 > u64::from(mib) << 20 {
-                // A file that grows is better than a line that is lost.
+                // If rotation fails, the file keeps growing, so that no line is lost.
                 let _ = self.rotate(rotation);
             }
         }
@@ -75,13 +75,13 @@ impl Write for LogFile {
     }
 }
 
-/// Sorts as the time does.
+/// Formats a timestamp for a file name. The names sort chronologically.
 fn stamp(unix_ms: u64) -> String {
     moment::shown(unix_ms).replace([':', '.'], "-")
 }
 
 fn tidy(path: &Path, newest: &Path, rotation: Rotation, now_ms: u64) -> io::Result<()> {
-    // An earlier round may have deleted it.
+    // The cleanup after an earlier rotation may have deleted this file.
     if rotation.compress && newest.exists() {
         let packed = File::create(newest.with_added_extension("gz"))?;
         let mut packed = GzEncoder::new(packed, flate2::Compression::fast());
@@ -117,7 +117,8 @@ fn tidy(path: &Path, newest: &Path, rotation: Rotation, now_ms: u64) -> io::Resu
 mod tests {
     use super::*;
 
-    /// Writes five lines of a file each, beside what is there; returns all names.
+    /// Creates the files `beside`, writes five lines that each fill a log file, and lists all
+    /// files.
     fn rotated(config: &str, beside: &[&str]) -> Vec<String> {
         let dir = tempfile::tempdir().unwrap();
         for name in beside {

@@ -53,7 +53,7 @@ pub fn init(config: &LogConfig) -> io::Result<()> {
     };
     let subscriber = tracing_subscriber::registry().with(filter).with(lines);
     subscriber.try_init().map_err(io::Error::other)?;
-    // Nobody else sets it: a second subscriber was refused above.
+    // This cannot fail, because a second call has already returned an error above.
     let _ = FILTER.set(handle);
     for warning in &config.warnings {
         tracing::warn!("{warning}");
@@ -61,17 +61,17 @@ pub fn init(config: &LogConfig) -> io::Result<()> {
     Ok(())
 }
 
-/// From now on lines of this level and above are logged. Without [`init`], which an embedding
-/// program may have left out, the log is not ours and nothing happens.
+/// Sets the minimum level that is logged. It has no effect if [`init`] was not called, as in an
+/// embedding program that has its own subscriber.
 pub fn set_level(level: &str) {
     if let Some(handle) = FILTER.get() {
-        // Fails only when the subscriber is gone, and with it the log.
+        // This fails only if the subscriber has been dropped.
         let _ = handle.reload(filter(level));
     }
 }
 
 fn filter(level: &str) -> EnvFilter {
-    // Chatter of the HTTP stack below warnings helps nobody who runs a store.
+    // Messages of the HTTP stack below the warning level are noise to an administrator.
     EnvFilter::new(format!("{level},h2=warn,hyper=warn,tower=warn"))
 }
 

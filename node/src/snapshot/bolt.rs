@@ -12,12 +12,12 @@ use std::os::unix::fs::FileExt;
 
 pub(super) const MAGIC: u32 = 0xED0C_DAED;
 pub(super) const VERSION: u32 = 2;
-/// Of a page, of each element in it, and of a bucket alike.
+/// The size of a page header, of each element header in a page, and of a bucket header.
 pub(super) const HEADER_BYTES: usize = 16;
 pub(super) const BRANCH: u32 = 1;
 pub(super) const LEAF: u32 = 2;
 const DEPTH_MAX: usize = 64;
-/// With its overflow: a few of the largest values.
+/// The maximum size of a page with its overflow pages. It fits a few of the largest values.
 const PAGE_BYTES_MAX: u64 = 128 << 20;
 const BAD_PAGE: Error = Error::Damaged("a database page is malformed");
 
@@ -31,11 +31,11 @@ pub(super) struct Rows<'d> {
     database: &'d Database,
     /// The pages from the root down, each with the number of its elements that were visited.
     path: Vec<(Bytes, usize)>,
-    /// The bytes that may still be read. A tree has no page twice, so this ends a loop.
+    /// The bytes that may still be read. A valid tree has no page twice, so this stops a cycle.
     budget: u64,
 }
 
-/// The first two pages each say where the tree begins; the later one counts.
+/// A meta page, which points to the root. Of the file's two, the later transaction is used.
 struct Meta {
     page_bytes: u64,
     root: u64,
@@ -60,7 +60,7 @@ impl Meta {
 impl Database {
     pub(super) fn open(file: File) -> Result<Self, Error> {
         let first = Meta::read(&file, 0).ok_or(Error::Unknown)?;
-        // Going by the other one might silently lose the last transaction.
+        // Both meta pages must be valid. Using only one might silently lose the last transaction.
         let second = Meta::read(&file, first.page_bytes).ok_or(BAD_PAGE)?;
         let meta = if second.transaction > first.transaction {
             second
@@ -87,7 +87,7 @@ impl Database {
             if key == name {
                 rows.path.clear();
                 match u64_at(&part(&bucket, 0, HEADER_BYTES)?, 0) {
-                    // A small bucket holds its only page itself.
+                    // A small bucket stores its only page inline.
                     0 => rows.path.push((bucket.slice(HEADER_BYTES..), 0)),
                     id => rows.descend(id)?,
                 }

@@ -93,7 +93,7 @@ pub fn salvage(
     })
 }
 
-/// The storage engine's advice is for a member that is about to start.
+/// Formats an error without the storage engine's remedy, which applies only to a starting member.
 fn without_remedy(error: &Fatal) -> String {
     match error {
         Fatal::Log(StorageError::Corrupt {

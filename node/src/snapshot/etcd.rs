@@ -15,7 +15,7 @@ use std::fs::File;
 use std::io;
 
 const BAD_ROW: Error = Error::Damaged("a database record is malformed");
-/// Leaves every counter room to grow.
+/// The upper bound for imported numbers, which keeps every counter far from overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// The name of our additional bucket, and the version of its format.
@@ -72,7 +72,7 @@ impl Extras {
     }
 }
 
-/// The bucket of versions.
+/// A reader of etcd's `key` bucket, which holds all key versions.
 struct Versions<'d> {
     rows: Rows<'d>,
     last: (Revision, u32),
@@ -81,7 +81,8 @@ struct Versions<'d> {
 impl Versions<'_> {
     fn next(&mut self) -> Result<Option<(KeyValue, u32)>, Error> {
         while let Some((name, row)) = self.rows.next()? {
-            // etcdutl leaves an empty row when it raises the revision. A compaction says the same.
+            // Skip the empty row that etcdutl writes to raise the revision. The compaction row has
+            // it too.
             if !row.is_empty() {
                 let (kv, sub) = version(&name, row)?;
                 let before = std::mem::replace(&mut self.last, (kv.mod_revision, sub));
@@ -162,7 +163,8 @@ pub(super) fn read(file: File, take: Take<'_>) -> Result<(), Error> {
     read_auth(&database, take)
 }
 
-/// Its name is the revision, `_`, the place within the revision, and `t` for a deletion.
+/// Decodes a row of the `key` bucket. Its name consists of the main revision, `_`, the
+/// sub-revision, and `t` for a tombstone.
 fn version(name: &[u8], row: Bytes) -> Result<(KeyValue, u32), Error> {
     let (main, sub) = (number(name, 0)?.cast_signed(), number(name, 9)?);
     let kv: mvccpb::KeyValue = decode(row)?;

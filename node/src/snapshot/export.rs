@@ -26,7 +26,7 @@ const EMPTY_BUCKETS: [&str; 4] = ["alarm", "cluster", "members", "members_remove
 /// While the size of the file is measured, it regularly receives an empty piece.
 pub type Sink<'a> = &'a mut dyn FnMut(Bytes, u64) -> Result<(), Error>;
 
-/// Reads the data twice. The last piece is the digest.
+/// Writes the snapshot to `sink`. It reads the data twice. The last piece is the digest.
 pub fn write_etcd(export: &Export, sink: Sink<'_>) -> Result<(), Error> {
     let mut unreported_bytes = 0;
     let layout = write_pages(export, &mut |page| {

@@ -36,7 +36,7 @@ use std::io::{Read, Seek};
 use std::path::Path;
 use std::sync::Arc;
 
-/// It exceeds the microseconds since 1970, and is far from overflowing.
+/// The maximum revision bump. It exceeds the microseconds since 1970, and is far from overflowing.
 pub const BUMP_MAX: u64 = 1 << 52;
 const DIGEST_BYTES: u64 = 32;
 
@@ -78,33 +78,33 @@ impl Format {
     }
 }
 
-/// What a snapshot holds.
+/// A summary of the contents of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// The store's revision when it was taken.
     pub revision: i64,
-    /// What `HashKV` answers for that revision.
+    /// The result of `HashKV` at that revision.
     pub hash: u32,
-    /// How many keys exist then.
+    /// The number of keys.
     pub keys: u64,
-    /// How many leases exist then.
+    /// The number of leases.
     pub leases: usize,
-    /// How many users exist then.
+    /// The number of users.
     pub users: usize,
 }
 
-/// A snapshot file whose checksum has been looked at.
+/// An open snapshot file whose checksum, if it has one, is verified.
 pub struct Snapshot {
     file: File,
     digest: Vec<u8>,
 }
 
 impl Snapshot {
-    /// Reads the whole file. A database that was copied out of etcd's directory has no checksum at
-    /// its end, and is opened with `needs_checksum` off.
+    /// Opens a snapshot, and reads all of it to verify its checksum. A database that was copied
+    /// from etcd's data directory has no checksum, so open it with `needs_checksum` set to false.
     ///
     /// # Errors
-    /// It cannot be read, or is not whole.
+    /// The file cannot be read, or its checksum is wrong, or is required and missing.
     pub fn open(path: &Path, needs_checksum: bool) -> Result<Self, Error> {
         let mut file = File::open(path)?;
         let bytes = file.metadata()?.len();
@@ -133,7 +133,7 @@ impl Snapshot {
         Ok(Self { file, digest })
     }
 
-    /// Restores it for a moment, in the system's temporary directory.
+    /// Summarizes the snapshot by restoring it into the system's temporary directory.
     ///
     /// # Errors
     /// It could not be restored.
@@ -144,12 +144,13 @@ impl Snapshot {
         Ok(summarize(&to)?.1)
     }
 
-    /// Makes the data directory of one member of a new cluster. All members must be restored from
-    /// the same file with the same `bump`, and a token that no earlier restore had. With a bump the
-    /// revision leaps by it and the history counts as compacted: every watcher starts over.
+    /// Creates the data directory of one member of a new cluster. All members must be restored from
+    /// the same file, with the same `bump` and a token that no earlier restore used. A bump raises
+    /// the revision by that amount and marks the history as compacted, so that every watcher starts
+    /// over.
     ///
     /// # Errors
-    /// Nothing is left behind then.
+    /// The restore failed. It leaves no files behind.
     pub fn restore(self, member: &NodeConfig, bump: u64) -> Result<Summary, Error> {
         self.restore_in(Staging::new(member, false)?, bump)
     }

@@ -143,7 +143,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if !self.kept.as_ref().is_some_and(Standby::exists) {
-            // After a successful restore, the first is gone and the second is not empty.
+            // After a successful restore, the subdirectory is gone and the target is not empty.
             drop(fs::remove_dir_all(self.path()));
             drop(self.is_new.then(|| fs::remove_dir(&self.target)));
         }
@@ -179,8 +179,8 @@ impl Staging {
             return Err(Error::NoNewCluster);
         };
         let target = std::path::absolute(&member.data_dir)?;
-        // Two lives of a cluster under one identity would mix their logs. Members that are restored
-        // apart have only the token to tell this life from another of the same file.
+        // Two restored clusters with one identity would mix their logs. Members are restored
+        // separately, so only the token distinguishes this restore from another of the same file.
         let is_alone = initial_cluster.iter().all(|it| it.name == member.name);
         let mut rng = SystemRng::open()?;
         let life = match token.as_str() {
