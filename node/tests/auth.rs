@@ -9,7 +9,7 @@ use quorate_node::config::{JwtSettings, Tokens};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "canary-4711";
-/// In base64.
+/// The keys `a` to `d` in base64.
 const A: &str = "YQ==";
 const B: &str = "Yg==";
 const C: &str = "Yw==";
@@ -35,8 +35,8 @@ pub fn log_in(lone: &Lone, name: &str) -> String {
     answer["token"].as_str().expect("a token").to_owned()
 }
 
-/// Ada may read and write from a to b, read from b to c and from x on, and write c. Lease 1 has
-/// key d, lease 2 key b, and lease 3 none.
+/// Enables auth with the users root and ada. Ada may read and write from a to b, read from b to c
+/// and from x on, and write c. Lease 1 has key d, lease 2 has key b, and lease 3 has none.
 pub fn guard(lone: &Lone) {
     let permit = |kind, key, end| json!({"name": "r", "perm": {"permType": kind, "key": key, "range_end": end}});
     for (path, body) in [

@@ -19,12 +19,12 @@ use std::io::{BufRead, BufReader};
 use tempfile::TempDir;
 use tower::ServiceExt;
 
-/// The edges of Ada's rights, and the key right behind each.
+/// The bounds of Ada's permissions, each followed by the next possible key.
 const KEYS: [&str; 8] = ["a", "a\0", "b", "b\0", "c", "c\0", "x", "x\0"];
 const NOBODY: &str = "user name is empty";
 const INVALID: &str = "invalid auth token";
 const DENIED: &str = "permission denied";
-/// Whatever they are sent with.
+/// The methods that any user may call, and those that only root may, whatever their arguments.
 const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate \
     Children Search Leases Claims Rights Overview Versions Routes";
 const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel BackupStatus Wait Keep List Set Remove \
@@ -41,7 +41,7 @@ fn writes(key: &str) -> bool {
     ("a".."b").contains(&key) || key == "c"
 }
 
-/// A method, its request, and whether Ada may.
+/// A method, its request, and whether Ada is allowed to send it.
 type Case = (&'static str, Value, bool);
 
 fn nested(op: &Value) -> Value {
@@ -143,7 +143,7 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-/// A token, and why its bearer is refused whatever the rights.
+/// A caller's token, and the error that it gets regardless of permissions, if any.
 type Asker = (Option<String>, Option<&'static str>);
 
 fn token(secret: &[u8], user: &str, expiry: u32) -> String {
@@ -161,7 +161,7 @@ fn token(secret: &[u8], user: &str, expiry: u32) -> String {
     format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-/// Two members, so one leads and one follows.
+/// Starts two members, so that there is a leader and a follower.
 async fn start(secret: &[u8]) -> [Lone; 2] {
     let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.10:0"));
     let [a, b] = listeners.map(|it| it.and_then(|it| it.local_addr()).expect("a free port"));
@@ -184,7 +184,7 @@ async fn start(secret: &[u8]) -> [Lone; 2] {
     [a.await, b.await]
 }
 
-/// The error or the first answer, as text.
+/// Calls a gRPC method, and returns its error or its first response as text.
 async fn over_grpc(
     member: &Lone,
     method: &MethodDescriptor,
@@ -214,7 +214,7 @@ async fn over_grpc(
     format!("{:?} {first:?}", answer.headers())
 }
 
-/// The first line of the body.
+/// Sends an HTTP request, and returns the first line of the response body.
 pub fn over_http(member: &Lone, route: &str, body: &Value, token: Option<&str>) -> String {
     let header = token
         .map(|it| format!("\r\nAuthorization: {it}"))
@@ -228,7 +228,7 @@ pub fn over_http(member: &Lone, route: &str, body: &Value, token: Option<&str>) 
     body.nth(1).expect("a body")
 }
 
-/// Returns how many answers it has judged.
+/// Sends every case as one caller, and returns the number of responses that were checked.
 async fn ask_everything(member: &Lone, (token, refusal): &Asker) -> usize {
     let (token, cases, mut judged) = (token.as_deref(), cases(), 0);
     let mut judge = |asked: &str, answer: String, expected| {
@@ -242,7 +242,7 @@ async fn ask_everything(member: &Lone, (token, refusal): &Asker) -> usize {
     let routes: Value =
         serde_json::from_str(include_str!("../../docs/openapi.json")).expect("JSON");
     let descriptors = DescriptorPool::decode(quorate_api::DESCRIPTORS).expect("they are generated");
-    // The admin service has a port of its own.
+    // The admin service is served on a separate port.
     let services = descriptors.services().filter(|it| it.name() != "Admin");
     for method in services.flat_map(|it| Vec::from_iter(it.methods())) {
         let name = match method.full_name() {
@@ -314,9 +314,9 @@ async fn every_call_is_refused_exactly_when_the_model_says_so() {
         (Some(token(&secret, "ada", u32::MAX)), None),
     ];
     let mut judged = 0;
-    // etcd has once lost its check of permissions while an alarm was raised.
+    // Include an alarm, because etcd had a bug that skipped permission checks during one.
     for (member, alarm) in [(0, "NONE"), (1, "NONE"), (0, "NOSPACE")] {
-        // A write, so that the member has caught up as well.
+        // This is a write, so it also makes the member catch up.
         let raise = json!({"action": "ACTIVATE", "alarm": alarm});
         assert_eq!(
             post(&members[member], &root, "maintenance/alarm", &raise)["error"],

@@ -10,14 +10,14 @@ use quorate_support::wait;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// How long anything may take.
+/// The timeout for each step of a test.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 const SECOND: AutoCompaction = AutoCompaction::Periodic {
     retention_ms: 1_000,
 };
 
-/// Asks for a retention by time, as a file that is there whole or not at all.
+/// Sets a periodic retention by replacing the settings file atomically.
 fn ask(data: &TempDir, retention: &str) {
     let new = data.path().join("new");
     let text = format!("auto-compaction-mode=periodic\nauto-compaction-retention={retention}\n");
@@ -86,7 +86,7 @@ async fn a_node_that_runs_follows_new_settings() {
     ask(&data, "1s");
     write_until_compacted(&node).await;
     assert!(write(&node).await > revision);
-    // It waits for an hour now, and does not hold up the end.
+    // A compactor that is waiting for an hour must not delay the shutdown.
     ask(&data, "1h");
     node.stop().await;
 }

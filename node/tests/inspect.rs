@@ -20,7 +20,7 @@ fn put(key: &[u8], value: &'static str) -> Request {
     })
 }
 
-/// Returns the revision.
+/// Runs the requests in one transaction, and returns its revision.
 async fn write(lone: &Lone, all: impl IntoIterator<Item = Request>) -> i64 {
     let success = all
         .into_iter()
@@ -40,7 +40,7 @@ async fn write(lone: &Lone, all: impl IntoIterator<Item = Request>) -> i64 {
         .revision
 }
 
-/// All pages, and how many they were.
+/// Returns the children from all pages, and the number of pages.
 async fn children(lone: &Lone, mut request: ChildrenRequest) -> (Vec<Child>, usize) {
     let mut all = Vec::new();
     for pages in 1.. {
@@ -57,7 +57,7 @@ async fn children(lone: &Lone, mut request: ChildrenRequest) -> (Vec<Child>, usi
     unreachable!("the keys have an end")
 }
 
-/// The slow and obvious way: each key by itself.
+/// Computes the expected children naively, one key at a time.
 fn expected(keys: &BTreeSet<Vec<u8>>, prefix: &[u8], delimiter: &[u8]) -> Vec<(Vec<u8>, u64)> {
     let mut counts = BTreeMap::new();
     for rest in keys.iter().filter_map(|key| key.strip_prefix(prefix)) {
@@ -239,7 +239,7 @@ async fn a_user_finds_no_trace_of_what_it_may_not_read() {
             "{path}"
         );
     }
-    // One folder, of which she may read a part.
+    // Ada may write `c` but read no key with this prefix, so the listing is empty.
     let whole = json!({"delimiter": STANDARD.encode("x"), "prefix": STANDARD.encode("c")});
     assert_eq!(
         post(&lone, &log_in(&lone, "ada"), "inspect/children", &whole)["children"],
@@ -266,7 +266,7 @@ async fn a_read_only_console_changes_nothing_by_any_call_and_programs_go_on_writ
     let paths = routes["paths"].as_object().unwrap().keys();
     let page = "HTTP/1.0\r\nHost: localhost\r\nOrigin: http://localhost";
     let mut refused = 0;
-    // These two never end, and only read.
+    // Skip watch and observe, which never end and only read.
     for path in paths
         .filter(|it| it.starts_with("/v3") && !it.ends_with("watch") && !it.ends_with("observe"))
     {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
-/// Starts it with these settings, and with the file `settings` beside its data if there is one.
+/// Starts a node with these settings, and with the file `settings` in `data` if it exists.
 pub async fn start(data: &TempDir, hot: HotSettings) -> Node {
     let file = data.path().join("settings");
     start_as(NodeConfig {
@@ -22,7 +22,7 @@ pub async fn start(data: &TempDir, hot: HotSettings) -> Node {
     .await
 }
 
-/// Starts it with this configuration.
+/// Starts a node with this configuration, and bootstraps its cluster.
 pub async fn start_as(config: NodeConfig) -> Node {
     let config = NodeConfig {
         heartbeat_ms: 50,
@@ -68,7 +68,8 @@ impl Lone {
         Self::of(node, data).await
     }
 
-    /// Connects once the node has published its name. That is its last own log entry.
+    /// Connects once the node has published its name, which is the last entry that it proposes
+    /// itself.
     pub async fn of(node: Node, data: TempDir) -> Self {
         let client = node.client(Caller::NODE);
         let call = client.call(Terms::default());
@@ -95,7 +96,7 @@ impl Lone {
         Self::within(self.data).await
     }
 
-    /// Returns the revision.
+    /// Writes a value of `value_bytes` bytes, and returns the revision.
     pub async fn put(&self, key: &str, value_bytes: usize, lease: i64) -> i64 {
         let (key, value) = (key.to_owned().into(), vec![b'x'; value_bytes].into());
         let request = pb::PutRequest {
@@ -119,7 +120,7 @@ impl Lone {
         value.expect("such a metric")
     }
 
-    /// The whole answer to a request of HTTP/1.0.
+    /// Sends an HTTP/1.0 request, and returns the complete response.
     pub fn http(&self, head: &str, body: &str) -> String {
         std::io::read_to_string(self.send(head, body)).expect("an answer")
     }

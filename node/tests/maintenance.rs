@@ -27,7 +27,7 @@ async fn a_full_quota_stops_all_but_deletions_until_it_is_disarmed() {
     });
     let (lone, full) = (lone.await, "etcdserver: mvcc: database space exceeded");
     assert_eq!(refusal(&lone, "kv/put"), full);
-    // With room again.
+    // The restart uses the default quota, so there is free space again.
     let lone = lone.restarted().await;
     assert_eq!(
         alarm(&lone, "GET", "NONE"),

@@ -50,7 +50,7 @@ async fn routes_take_the_parameters_and_answer_the_fields_that_it_names() {
             .filter(|it| it["in"] == "query")
             .filter_map(|it| it["name"].as_str())
             .collect();
-        // A route that is given a wrong parameter lists the right ones.
+        // The error for an unknown parameter lists the supported ones.
         let remedy = ask("wrong=1")["remedy"].to_string();
         assert!(
             named.is_empty() || remedy.contains(&format!(": {}.", named.join(", "))),

@@ -7,7 +7,7 @@ use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Identity, KeyChange, Put, Terms};
 use tempfile::TempDir;
 
-/// What the history says of a put by alice.
+/// Makes a put as alice, and returns its entry in the key's history.
 async fn put_by_alice(config: NodeConfig) -> KeyChange {
     let node = lone::start_as(config).await;
     let client = node.client(alice());

@@ -14,9 +14,9 @@ use tempfile::TempDir;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
-/// How long the room may take to appear.
+/// How long the freed space may take to become writable.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Far less than a segment of the log: nothing of it is ever rewritten here.
+/// The quota is far smaller than a log segment, so no segment is rewritten in these tests.
 const QUOTA_BYTES: u64 = 100_000;
 
 type Client = pb::kv_client::KvClient<Channel>;
@@ -39,7 +39,7 @@ async fn full_node(data: &TempDir) -> (Node, Client) {
     (node, client)
 }
 
-/// The same key again and again: every value but the newest is history.
+/// Overwrites the same key, so that all values but the latest are history.
 async fn put(client: &mut Client) -> Result<(), tonic::Status> {
     let request = pb::PutRequest {
         key: "a".into(),

@@ -21,7 +21,7 @@ use tempfile::TempDir;
 
 const MEMBERS: usize = 3;
 
-/// The authority of the cluster, and the files every member uses.
+/// A three-member cluster, with the CA bundle and certificate files that its members use.
 struct Cluster {
     files: TempDir,
     _data: TempDir,
@@ -72,7 +72,7 @@ impl Cluster {
                 tls: TlsSettings {
                     client: port("client"),
                     peer: port("peer"),
-                    // One authority signs for all: a name tells who is an administrator.
+                    // One CA signs all certificates, so the common name identifies administrators.
                     admin: port("admin").map(|port| PortTls {
                         allowed: Allowed::CommonName("root".to_owned()),
                         ..port
@@ -127,7 +127,7 @@ impl Cluster {
     }
 }
 
-/// A caller that trusts these authorities and shows a leaf of the first.
+/// Returns TLS settings that trust these CAs, and present a certificate from the first.
 fn caller(trusted: &[&TestCa]) -> ClientTls {
     let pem = |name: &str, text: &str| Pem {
         name: name.to_owned(),
@@ -189,7 +189,7 @@ async fn three_members_over_tls_serve_and_refuse_strangers() {
         assert_eq!(read.await.expect("the test has what it needs").count, 1);
     }
     let stranger = TestCa::new("untrusted");
-    // It trusts the cluster, and the cluster does not trust it.
+    // This client trusts the cluster's CA, but the cluster does not trust the client's.
     let refused = put_key(
         &client(&endpoints, &caller(&[&stranger, &ca])),
         "x".to_owned(),
@@ -199,7 +199,7 @@ async fn three_members_over_tls_serve_and_refuse_strangers() {
     cluster.stop().await;
 }
 
-/// Two writers: one keeps its connection, one makes a new one for every request.
+/// Writes until `stop`, and returns the errors. With `afresh`, each request uses a new connection.
 async fn write_on(
     endpoints: Vec<String>,
     tls: Arc<arc_swap::ArcSwap<ClientTls>>,
@@ -221,7 +221,7 @@ async fn write_on(
     failed
 }
 
-/// Waits until the writers have written so much more.
+/// Waits until the writers have made `count` more writes.
 async fn more(written: &AtomicU64, count: u64) {
     let goal = written.load(Ordering::Relaxed) + count;
     let reached = async || written.load(Ordering::Relaxed) >= goal;
@@ -229,7 +229,7 @@ async fn more(written: &AtomicU64, count: u64) {
     waited.expect("the writers make progress");
 }
 
-/// Every member must report, on each port, a leaf not seen before.
+/// Checks that every member reports a new certificate on each port.
 async fn check_reports(cluster: &Cluster, tls: &ClientTls, old: &[String]) {
     for slot in 0..MEMBERS {
         let reports = cluster.certificates(slot, tls).await;
@@ -299,7 +299,7 @@ async fn the_authority_is_replaced_under_load_without_a_failed_request() {
             Vec::<String>::new()
         );
     }
-    // The authority there was is worth nothing any more.
+    // Certificates from the old CA are rejected after the rotation.
     let refused = put_key(
         &client(&endpoints, &caller(&[&old_ca, &new_ca])),
         "x".to_owned(),

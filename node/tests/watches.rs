@@ -25,7 +25,7 @@ pub fn all_from(start_revision: i64) -> pb::WatchCreateRequest {
 }
 
 impl Watching {
-    /// On a connection of its own.
+    /// Opens a watch stream on a new connection, and creates its first watcher.
     pub async fn open(lone: &Lone, first: pb::WatchCreateRequest) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{}", lone.node.client_addrs()[0]));
         let mut stub = client::watch(endpoint.expect("an address").connect_lazy());
@@ -52,7 +52,7 @@ impl Watching {
         next(&mut self.responses).await
     }
 
-    /// Those of the next response, as `PUT key@revision`.
+    /// Returns the events of the next response, formatted as `PUT key@revision`.
     pub async fn events(&mut self) -> Vec<String> {
         let events = next(&mut self.responses)
             .await

@@ -19,7 +19,7 @@ async fn a_watch_runs_over_a_websocket_and_ends_with_it() {
     let mut socket = TcpStream::connect(lone.node.client_addrs()[0])
         .await
         .unwrap();
-    // Key and answer are those of RFC 6455.
+    // The key and the expected accept value are the example from RFC 6455.
     let head = "GET /v3/watch HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\n\
                 Upgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     socket.write_all(head.as_bytes()).await.unwrap();
@@ -59,7 +59,7 @@ async fn a_client_that_answers_no_ping_is_let_go() {
     let preface_and_settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     mute.write_all(preface_and_settings).await.unwrap();
     let connections = || lone.metric("quorate_server_connections");
-    // With the one of `lone`, which answers, and the one that asks.
+    // The count includes the connection of `lone`, which answers pings, and the metrics request.
     until("it is there", async || connections() == 3).await;
     until("it is gone", async || connections() == 2).await;
 }

@@ -120,7 +120,7 @@ async fn events_beyond_the_rate_wait_and_are_not_lost() {
     let pool = Pool::new().await;
     pool.save("shop", json!({"requests_per_second": 1}));
     let mut events = watch(&pool, "a").await;
-    // The first event takes the rate of sixteen seconds.
+    // The first event uses up sixteen seconds of the rate limit.
     assert_eq!(
         pool.put(&pool.root, "keyspaces/shop/a", vec![0; 1 << 20]),
         ""

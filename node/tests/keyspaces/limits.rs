@@ -21,7 +21,7 @@ pub(super) fn as_shop<T>(pool: &Pool, message: T) -> tonic::Request<T> {
     request
 }
 
-/// Writes the bytes that the write rate allows in addition to one second of it.
+/// Uses up the burst allowance, which the write rate limit grants beyond one second of its rate.
 fn use_up_the_burst(pool: &Pool) {
     for _ in 0..2 {
         assert_eq!(pool.put(&pool.shop, "z", vec![0; (3 << 18) - 257]), "");
@@ -147,7 +147,7 @@ async fn concurrent_large_reads_are_limited_before_they_are_served() {
             ""
         );
     }
-    // All five requests fit into the burst, but one response takes the rate of eleven seconds.
+    // All five requests fit into the burst, but one response uses up eleven seconds of the rate.
     pool.save("shop", json!({"requests_per_second": 5}));
     let list = async |_| {
         let request = pb::RangeRequest {

@@ -8,7 +8,8 @@ use quorate_api::{client, etcdserverpb as pb};
 use serde_json::{Value, json};
 
 impl Pool {
-    /// Takes a step toward a table that gives a prefix to another partition. Returns the error.
+    /// Prepares or commits a routing table that gives `prefix` to another partition. Returns the
+    /// error.
     fn route(&self, prefix: &str, commit: bool) -> Value {
         let partitions = json!([
             {"name": "main", "endpoints": ["http://main:2379"]},
