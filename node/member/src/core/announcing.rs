@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct Announcing {
     held: BTreeMap<u64, PeerMessage>,
-    /// When all that is held leaves. It stays for the whole run, so that no write sets a timer.
+    /// When all held messages are sent. It stays set during a burst, so that no write sets a timer.
     due_us: Option<u64>,
-    /// Until when each follower is told at once.
+    /// For each follower, the time until which it is notified without delay.
     eager_until_us: BTreeMap<u64, u64>,
 }
 
@@ -29,7 +29,7 @@ impl Announcing {
         self.due_us
     }
 
-    /// Takes out of `send` what can wait, and puts in what has waited enough.
+    /// Holds back the messages in `send` that can wait, and adds the held ones that are due.
     pub fn sift(&mut self, send: &mut Vec<(u64, PeerMessage)>, is_in_a_run: bool, now_us: u64) {
         if !is_in_a_run && self.due_us.is_none() {
             return;

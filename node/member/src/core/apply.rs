@@ -7,7 +7,7 @@ use crate::core::Core;
 use quorate_kv::{Applied, Fatal, OpKind, RequestId, Response};
 use quorate_raft::{Entry, EntryId, Payload, Term, mark};
 
-/// Entries applied before the loop looks at its inbox again.
+/// The maximum number of entries applied before the loop checks its inbox again.
 const APPLY_BATCH_MAX: usize = 1024;
 
 pub struct ApplyState {
@@ -35,12 +35,12 @@ impl Core {
         !self.to_apply.is_empty()
     }
 
-    /// Applies committed entries and answers who waits for them; returns whether more wait that
-    /// could be applied now.
+    /// Applies committed entries and completes their requests. Returns whether more entries could
+    /// be applied now.
     ///
-    /// Applying pauses while too much of it is in memory only (F12). The disk decides when it goes
-    /// on; Raft, ticks and reads of what is applied do not wait. `on_applied` hears of each command
-    /// as soon as it is applied, and whether it was carried out or refused.
+    /// Applying pauses while too much applied data is only in memory (F12), until the disk catches
+    /// up. Raft, ticks and reads of applied data continue. `on_applied` is called right after each
+    /// command is applied, with its kind and whether it succeeded.
     pub fn apply(&mut self, on_applied: &mut dyn FnMut(OpKind, bool)) -> Result<bool, Fatal> {
         if self.to_apply.is_empty() || self.exchanging || self.pauses() {
             return Ok(false);
@@ -85,7 +85,8 @@ impl Core {
             self.counts.applied += 1;
             self.retention.push(&entry);
         }
-        // First: entries that are applied ahead of the log on disk may stand where it held others.
+        // This comes first, because entries applied ahead of the log on disk may have replaced
+        // other entries at the same indexes.
         self.allow_durable();
         self.store.end_batch();
         self.follow_leases();
@@ -100,7 +101,7 @@ impl Core {
         Ok(!self.to_apply.is_empty() && !self.pauses())
     }
 
-    /// Whether applying waits for the state on disk; says so once when that begins or ends.
+    /// Returns whether applying must wait for the disk. Logs once when a pause starts or ends.
     fn pauses(&mut self) -> bool {
         let store = self.store();
         let (paused, unsynced_bytes) = (store.log().is_over_limit(), store.log().tail_bytes());
@@ -146,8 +147,8 @@ impl Core {
         }
     }
 
-    /// Another state has taken the place of the one that ended with `before`, and is served. What
-    /// it contains is applied, however it came there.
+    /// Updates the core after a new state has replaced the one that ended at `before`. Every entry
+    /// that the new state contains counts as applied.
     pub fn state_replaced(&mut self, before: EntryId) {
         self.comparison.reset();
         self.follow_feature_level();
@@ -163,8 +164,8 @@ impl Core {
         self.effects.peers_changed = true;
     }
 
-    /// Applies again what a state that was exchanged lacks of what was applied up to `before`.
-    /// Until then nobody may read it. Returns false when the log in memory no longer has all of it.
+    /// Reapplies the entries up to `before` that a replacement state lacks. The state must not be
+    /// read until then. Returns false if the log in memory no longer has all of them.
     pub(super) fn apply_again(&mut self, before: EntryId) -> Result<bool, Fatal> {
         let from = self.applied().index;
         if from >= before.index {
@@ -178,7 +179,7 @@ impl Core {
         };
         for entry in entries {
             mark!("history: entries are applied again");
-            // Who waited for an answer has had it.
+            // The request for this entry has already received its response.
             self.apply_one(&entry)?;
         }
         self.store.end_batch();

@@ -6,7 +6,7 @@
 use quorate_raft::{Entry, LogIndex, Payload};
 use std::collections::VecDeque;
 
-/// Committed entries not applied yet beyond which new proposals are refused, as in etcd.
+/// New proposals are rejected while more committed entries than this are unapplied, as in etcd.
 pub const APPLY_LAG_MAX: usize = 5000;
 /// A backlog is full with this many entries, which cost memory also when they are empty.
 pub const BACKLOG_ENTRIES_MAX: usize = 1 << 20;
@@ -15,11 +15,11 @@ pub const BACKLOG_ENTRIES_MAX: usize = 1 << 20;
 pub struct Backlog {
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// Payload bytes beyond which a follower takes no more entries from its leader, until it has
-    /// applied half of them: what is dropped comes again, and a leader that found room for one
-    /// entry would send a whole window after it. Beyond half of them, new proposals are refused.
+    /// The payload bytes at which a follower stops accepting entries, until it has applied half of
+    /// them. The leader resends dropped entries, and would send a full window as soon as one entry
+    /// fit. New proposals are rejected above half of this limit.
     bytes_max: usize,
-    /// It has reached its bound, and not half of it since.
+    /// Whether the backlog has reached its limit and has not yet shrunk to half of it.
     is_full: bool,
 }
 
@@ -41,12 +41,12 @@ impl Backlog {
         self.bytes
     }
 
-    /// So far behind that new proposals would only wait.
+    /// Returns whether the backlog is so long that new proposals should be rejected.
     pub fn is_long(&self) -> bool {
         self.entries.len() > APPLY_LAG_MAX || self.bytes > self.bytes_max / 2
     }
 
-    /// So far behind that further entries of a leader have no room.
+    /// Returns whether the backlog is too long to accept more entries from the leader.
     pub fn is_full(&self) -> bool {
         self.is_full
     }
@@ -65,7 +65,7 @@ impl Backlog {
         Some(entry)
     }
 
-    /// Forgets everything up to `last`: a snapshot contains it.
+    /// Drops the entries up to `last`, because a snapshot contains them.
     pub fn skip_to(&mut self, last: LogIndex) {
         while let Some(entry) = self.entries.front()
             && entry.id.index <= last

@@ -11,14 +11,14 @@
 
 use quorate_raft::LogIndex;
 
-/// A commit that takes longer is not waited for.
+/// Proposals do not wait for a commit that takes longer than this.
 const QUICK_US: u64 = 10_000;
-/// So many proposals are worth a batch of their own.
+/// This many waiting proposals are sent as a batch without further delay.
 const MANY: usize = 256;
-/// Fewer clients are not waited for.
+/// A batch waits for returning clients only if at least this many are expected.
 const SEVERAL: usize = 4;
 const GATHERING_US_MAX: u64 = 2000;
-/// A batch that follows the last commit within this time continues a run.
+/// A batch that follows the last commit within this time continues a run (a burst of batches).
 pub const RUN_GAP_US: u64 = 5000;
 const RUN_BATCHES_MIN: u64 = 16;
 
@@ -64,7 +64,7 @@ impl Batching {
         self.gathering.is_none()
     }
 
-    /// A batch of `len` proposals ends with the entry `last`.
+    /// Records that a batch of `len` proposals was appended, ending with the entry `last`.
     pub fn proposed(&mut self, last: LogIndex, len: usize, now_us: u64) {
         if self.under_way.is_none() {
             let is_close = now_us <= self.committed_us + RUN_GAP_US;
@@ -78,7 +78,7 @@ impl Batching {
         }
     }
 
-    /// When [`Batching::is_due`] must be asked again although nothing has arrived.
+    /// Returns when [`Batching::is_due`] must be called again, even if nothing arrives.
     pub fn due_us(&self) -> Option<u64> {
         self.gathering.map(|it| it.until_us)
     }
@@ -93,7 +93,8 @@ impl Batching {
 mod tests {
     use super::*;
 
-    /// Entry 1 took so long, and entry 2 was proposed at 100 ms, for so many clients.
+    /// Returns the state after entry 1 took `us` to commit, and entry 2 was proposed at 100 ms as a
+    /// batch of `clients` proposals.
     fn after_a_commit_of(us: u64, clients: usize) -> Batching {
         let mut batching = Batching::default();
         batching.proposed(LogIndex(1), 1, 0);

@@ -16,8 +16,8 @@ pub enum LocalState {
         term: Term,
     },
     InForce(LogIndex),
-    /// The leader of this term was asked to remove itself, and has stepped down: the log will tell
-    /// whether that is why.
+    /// The leader of `term` was asked to remove itself, and has stepped down. The log will show
+    /// whether it was removed.
     Outlived {
         id: u64,
         term: Term,
@@ -38,7 +38,7 @@ pub enum Origin {
         from: u64,
         call: u64,
     },
-    /// Nobody has asked: a learner votes that was added to become a voter.
+    /// The leader's own call, which promotes a learner that was added to become a voter.
     Intent,
 }
 
@@ -69,7 +69,7 @@ pub struct Calls {
 }
 
 impl Calls {
-    /// Names calls from `first` on.
+    /// Creates an empty set of calls, whose IDs start after `first`.
     pub const fn new(first: u64) -> Self {
         Self {
             next: first,
@@ -82,7 +82,7 @@ impl Calls {
 }
 
 pub enum Step {
-    /// A voter on its way out becomes a learner first (C6).
+    /// A voter that is being removed is first demoted to a learner (C6).
     Demote,
     Finish,
     Command(u64),

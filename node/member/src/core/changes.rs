@@ -14,7 +14,7 @@ use quorate_raft::{Change, ChangeError, InvalidChange, LogIndex, MemberId, PeerS
 /// A connection younger than this does not count in etcd's rules.
 const CONNECTION_AGE_MS_MIN: u64 = 5000;
 
-/// A refusal, or "not now, try again with the next turn".
+/// Why a change has not started: it was rejected, or it must be retried in the next turn.
 pub enum Held {
     Refused(CallRefusal),
     Later,
@@ -27,9 +27,9 @@ enum Strict {
 }
 
 impl Core {
-    /// Begins a change; `None`: it is in force already.
+    /// Starts a change. Returns `None` if the change is already in effect.
     pub(super) fn start(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
-        // Whatever earlier leaders have left must be applied, or the checks would be blind to it.
+        // The entries of earlier leaders must be applied first, or the checks would miss them.
         if self.applying.term() != self.raft.term() {
             return Err(Held::Later);
         }
@@ -77,8 +77,8 @@ impl Core {
         mut member: Member,
         expected: Option<u64>,
     ) -> Result<Step, Held> {
-        // The second voter would have to acknowledge its own addition, and cannot start before it
-        // has been added. So it comes as a learner and votes once it has caught up.
+        // A second voter would have to acknowledge its own addition, but cannot start until it has
+        // been added. So it joins as a learner, and is promoted once it has caught up.
         member.becomes_voter = !member.learner && self.raft.membership().voters.len() == 1;
         member.learner |= member.becomes_voter;
         let (id, learner, stays_learner) = (
@@ -88,8 +88,8 @@ impl Core {
         );
         let op = MemberOp::Add(member);
         self.check_expected(expected)?;
-        // In etcd's order: the health of the cluster comes first, because the rest is decided by
-        // what is applied.
+        // As in etcd, the cluster's health is checked first. The other checks depend on the applied
+        // state.
         self.check_strict(expected, Strict::Add { learner })?;
         self.check_members(&op)?;
         let learners = self.members.iter().filter(|member| member.learner).count();
@@ -120,9 +120,9 @@ impl Core {
         if !self.store().reader().members().members.contains_key(&id) {
             return Err(Held::Refused(CallRefusal::MemberNotFound));
         }
-        // In etcd's order: whether the member keeps up comes before whether it is a learner. In a
-        // short log nobody is far behind: a learner that was never there is told from one that has
-        // everything by its first acknowledgement.
+        // As in etcd, the member's progress is checked before whether it is a learner. In a short
+        // log, no member is far behind. Only a first acknowledgment distinguishes a learner that is
+        // up to date from one that has never connected.
         let status = self.raft.status();
         let there = |peer: &PeerStatus| peer.id.0 == id && peer.matched > LogIndex(0);
         if id != self.id() && !status.peers.iter().any(there) {
@@ -157,7 +157,7 @@ impl Core {
                 .propose_change(change, expected, None)
                 .map(|()| Step::Demote);
         }
-        // A leader goes in one step: demoted, it would no longer lead to finish the second.
+        // A leader is removed in one step. Once demoted, it could not lead the second step.
         let change = Change::Remove(MemberId(id));
         self.propose_change(change, expected, Some((caller, op)))
             .map(|()| Step::Finish)
@@ -170,7 +170,7 @@ impl Core {
             .map_err(|error| Held::Refused(refusal(&error)))
     }
 
-    /// The second step of a removal: the learner goes, and its ID with it.
+    /// Runs the second step of a removal, which removes the learner and retires its ID.
     pub(super) fn remove_learner(&mut self, request: &MemberRequest) -> Result<Step, Held> {
         let MemberChange::Remove { id, .. } = &request.change else {
             return Ok(Step::Finish);
@@ -216,7 +216,7 @@ impl Core {
         }
     }
 
-    /// Whether a compare-and-set call asks for what is there already.
+    /// Returns whether a compare-and-set call requests a change that is already in effect.
     fn is_in_force(&self, request: &MemberChange) -> bool {
         let members = self.store().reader().members();
         match request {
@@ -247,8 +247,8 @@ impl Core {
         }
     }
 
-    /// etcd's strict reconfiguration check. Compare-and-set callers bring their own gates, and the
-    /// core refuses what would cost the quorum in any case.
+    /// Runs etcd's strict reconfiguration check. Compare-and-set callers skip it because they do
+    /// their own checks. Raft rejects a change that would lose the quorum in any case.
     fn check_strict(&self, expected: Option<u64>, change: Strict) -> Result<(), Held> {
         if expected.is_some() || !self.config.strict_reconfig_check {
             return Ok(());
@@ -282,8 +282,8 @@ impl Core {
         }
         let unhealthy = match change {
             Strict::Add { .. } => voters.len() > 1 && connected < quorum(voters.len() + 1),
-            // Who is not connected at all is no part of the quorum that answers. A connection too
-            // young to count is one: that member may be the one the others need.
+            // A disconnected member is not part of the active quorum, so it can be removed. A
+            // member that has only just connected is checked, because the others may need it.
             Strict::RemoveVoter(id) => {
                 (id == self.id() || self.connected.contains_key(&id))
                     && connected.saturating_sub(1) < 1 + (voters.len() - 1) / 2
@@ -297,7 +297,7 @@ impl Core {
         }
     }
 
-    /// Connected for long enough to count in etcd's rules; we always are to ourselves.
+    /// Returns whether `id` is this member, or has been connected long enough for etcd's rules.
     fn is_connected(&self, id: u64) -> bool {
         let old_enough = |since: &u64| since + CONNECTION_AGE_MS_MIN <= self.time.ms();
         id == self.id() || self.connected.get(&id).is_some_and(old_enough)

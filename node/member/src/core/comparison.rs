@@ -17,12 +17,12 @@ const RECENT_MAX: usize = 4096;
 #[derive(Default)]
 pub struct Comparison {
     recent: VecDeque<(LogIndex, u64)>,
-    /// What peers have asked, until we have applied as much.
+    /// Each peer's comparison request, held until this member has applied up to its index.
     asked: BTreeMap<u64, (LogIndex, u64)>,
     differing: BTreeSet<u64>,
-    /// Who has not answered the last question.
+    /// The peers that have not responded to the last comparison request.
     awaited: BTreeSet<u64>,
-    /// When we ask next.
+    /// When the next comparison starts, in ms.
     due_ms: Option<u64>,
 }
 
@@ -47,7 +47,7 @@ impl Comparison {
         self.asked.entry(by).or_insert((index, digest));
     }
 
-    /// Another state has taken the place of ours.
+    /// Discards the digests and results after this member's state has been replaced.
     pub fn reset(&mut self) {
         self.recent.clear();
         self.differing.clear();
@@ -73,7 +73,7 @@ impl Core {
             .due_ms
             .is_some_and(|ms| ms <= self.time.ms());
         if is_due && applied.term == self.raft.term() {
-            // Again soon, unless the answers settle it.
+            // Retry after an election timeout, unless the responses settle the comparison.
             self.comparison.due_ms = Some(self.time.ms() + self.config.election_ms);
             let (index, awaited) = (applied.index, &mut self.comparison.awaited);
             let others = self.members.iter().map(|member| member.id);
@@ -101,7 +101,7 @@ impl Core {
 
     pub(super) fn compared(&mut self, with: u64, is_equal: bool) {
         self.comparison.awaited.remove(&with);
-        // Whoever agrees with a majority cannot be outvoted.
+        // A member that agrees with a majority does not need the remaining responses.
         if self.comparison.awaited.is_empty() || is_equal && self.agrees_with_most() {
             let next_ms = self.config.comparison.every_ms;
             self.comparison.due_ms = next_ms.map(|ms| self.time.ms().saturating_add(ms));

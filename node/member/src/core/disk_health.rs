@@ -63,7 +63,7 @@ impl Waits {
         self.unsynced_bytes
     }
 
-    /// Returns whether a follower asks for more entries although the earlier ones are not durable.
+    /// Returns whether a follower should request more entries before the earlier ones are durable.
     pub fn wants_receipts(&self, buffer_bytes: usize, now_ms: u64) -> bool {
         self.wal_ms(now_ms) >= LATE_MS && self.unsynced_bytes < buffer_bytes
     }
@@ -140,7 +140,7 @@ impl Policy {
         self.slow_since_ms = is_slow.then(|| self.slow_since_ms.unwrap_or(now_ms));
         let slow_ms = self.slow_since_ms.map_or(0, |since_ms| now_ms - since_ms);
         let has_hung = |part: u64| timeout_ms > 0 && seen.hung_ms >= timeout_ms / part;
-        // The peers' reports are older than this member's own wait, so one look is not enough.
+        // The peers' reports are older than this member's own wait, so one sample is not enough.
         let is_slow = slow_ms >= election_ms;
         self.sheds_clients = is_slow
             && is_stalled(seen.wait_ms, election_ms)

@@ -94,9 +94,9 @@ impl Core {
         !self.stopping && self.raft.propose(&mut vec![command], &mut self.out).is_ok()
     }
 
-    /// What the node itself has to say through the log: this member's name and client URLs.
+    /// Proposes this member's name and client URLs if they need to be published.
     pub(super) fn propose_own(&mut self) {
-        // One that has expired or was refused is tried again.
+        // A proposal that has expired or was rejected is retried.
         self.own
             .publishing
             .take_if(|counter| !self.proposals.contains(*counter));
@@ -106,7 +106,8 @@ impl Core {
         let (id, name, urls) = (self.id(), &self.config.name, &self.config.client_urls);
         match self.members.iter().find(|member| member.id == id) {
             Some(me) if me.name != *name || me.client_urls != *urls => {}
-            // Under repair it is said again in any case: an entry of our own is the proof.
+            // During a repair, publish even if nothing changed. Applying this member's own entry
+            // proves that the repair is complete.
             Some(_) | None if self.wants_proof() => {}
             // A restored state needs a command to raise its revision.
             Some(_) if self.store.awaits_leap() => {}
@@ -120,7 +121,7 @@ impl Core {
         self.own.publishing = Some(self.propose_unawaited(&Caller::NODE, Op::Member(op)));
     }
 
-    /// Proposes a command for which no client waits; returns our counter of it.
+    /// Proposes a command that no client waits for, and returns its counter.
     pub(super) fn propose_unawaited(&mut self, caller: &Caller, op: Op) -> u64 {
         let counter = self.own.next_counter();
         let command = self.own_command(counter, caller, op);

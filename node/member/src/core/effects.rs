@@ -6,31 +6,32 @@ use crate::peer::PeerMessage;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{EntryId, LogIndex, Persist, SnapshotWanted};
 
-/// What a turn asks of the driver, in the order in which it may be carried out.
+/// The work that a turn requests from the driver, in an order in which it may be carried out.
 #[derive(Default)]
 pub struct Effects {
-    /// To make durable; report by [`super::Core::persisted`].
+    /// The writes to make durable. The driver reports completion with [`super::Core::persisted`].
     pub persist: Vec<Persist>,
-    /// To send; nothing here waits for `persist`.
+    /// The messages to send. None of them has to wait for `persist`.
     pub send: Vec<(u64, PeerMessage)>,
     pub snapshots: Vec<SnapshotWanted>,
-    /// Peers that ask for one because their history is damaged.
+    /// The snapshots that peers have requested because their revision logs are damaged.
     pub histories: Vec<SnapshotWanted>,
     /// The log on disk may be released up to here.
     pub release: Option<LogIndex>,
-    /// Known to be committed, and durable here: a hint for the next start.
+    /// An entry that is committed and locally durable, saved as a hint for the next start.
     pub commit: Option<EntryId>,
     pub peers_changed: bool,
     /// The feature level has risen to this, and must be recorded in the identity file.
     pub feature_level: Option<FeatureLevel>,
-    /// A repair has come to its end: to be made durable, then [`super::Core::repair_ended`].
+    /// A repair is complete. The driver makes that durable, then calls
+    /// [`super::Core::repair_ended`].
     pub repaired: bool,
 }
 
-/// What happened since the driver last looked, for metrics.
+/// The events since the driver last collected the counts, for metrics.
 #[derive(Default)]
 pub struct Counts {
-    /// Proposals of this node that wait for an answer now.
+    /// The number of this node's proposals that are currently pending.
     pub proposals_pending: usize,
     pub history_damaged: bool,
     pub history_replaced: u64,
@@ -41,7 +42,7 @@ pub struct Counts {
     pub slow_reads: u64,
     /// Learners that became voters by a call that this member carried out as leader.
     pub promoted: u64,
-    /// Calls to promote that it refused as leader, by why.
+    /// The reason for each promotion that this member rejected as leader.
     pub promotes_refused: Vec<&'static str>,
     pub proposals_failed: u64,
     pub leases_ended: u64,

@@ -104,7 +104,7 @@ impl Failover {
 }
 
 impl Core {
-    /// The process of `peer` has probably exited.
+    /// Starts a failover if `peer`, whose process has probably exited, is the leader.
     pub(super) fn peer_down(&mut self, peer: u64) {
         // A snapshot is installed only if its sender is still the leader at the end.
         if self.exchanging || !self.raft.forget_leader(MemberId(peer), &mut self.out) {
@@ -145,7 +145,7 @@ impl Core {
             mark!("failover: the candidate lacks entries");
             failover.overtake(now_us);
         } else if *last > ours || envelope.from < self.raft.id() || !is_asking {
-            // If both went on, each would vote for itself.
+            // If both continued, each would vote for itself.
             mark!("failover: yields to another candidate", is_asking);
             self.raft.withdraw(&mut self.out);
             failover.postpone(now_us);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 const PROPOSE_BYTES_MAX: usize = 4 << 20;
 
 impl Core {
-    /// A follower hands us proposals for `term`.
+    /// Queues the proposals that a follower has forwarded for `term`, or rejects them.
     pub(super) fn take_forward(&mut self, from: u64, term: Term, commands: Vec<(u64, Arc<[u8]>)>) {
         self.tell_commits_at_once(from, self.config.tick_ms);
         let leads = self.leads_in(term);
@@ -54,8 +54,8 @@ impl Core {
         self.leads() && self.raft.term() == term
     }
 
-    /// Why proposals for `term` are refused that were turned down on their way in. Room is the
-    /// leader's business: another one may have some.
+    /// Returns the reason to report for proposals for `term` that were rejected on arrival. Only
+    /// the leader's lack of space counts, because another member may be the leader and have space.
     pub(super) fn why_refused(&self, term: Term, why: ForwardRefusal) -> ForwardRefusal {
         match why {
             ForwardRefusal::NoSpace if !self.leads_in(term) => ForwardRefusal::NotLeader,
@@ -93,7 +93,7 @@ impl Core {
         self.proposals.refuse(counters, term, &error);
     }
 
-    /// Tells a follower that these were not proposed.
+    /// Notifies a follower that the commands with these counters were not proposed.
     pub(super) fn refuse_forward(
         &mut self,
         to: u64,
@@ -141,7 +141,7 @@ impl Core {
                     self.proposals
                         .mark_sent(counters.into_iter(), self.raft.term());
                 }
-                // They go later: after the transfer, or when something has committed.
+                // They are retried after the leadership transfer, or after the next commit.
                 Err(
                     ProposeError::NotLeader(_)
                     | ProposeError::Transferring(_)
@@ -152,8 +152,8 @@ impl Core {
     }
 
     pub(super) fn propose_forwarded(&mut self) {
-        // Led again in a later term, this member must not propose what was meant for the earlier
-        // one: its sender may have sent it again.
+        // A member that is reelected must not propose commands meant for its earlier term, because
+        // their sender may have resent them.
         let term = self.raft.term();
         if !self.forwarded.are_for(term) {
             return self.refuse_forwarded();
@@ -169,7 +169,7 @@ impl Core {
                 Err(ProposeError::NotLeader(_) | ProposeError::Transferring(_)) => {
                     return self.refuse_forwarded();
                 }
-                // Room comes with every commit. Meanwhile no more is taken than the bound.
+                // Every commit frees capacity. Until then, the queue's limit bounds the backlog.
                 Err(ProposeError::TooMuchUncommitted) => return,
             }
         }

@@ -15,11 +15,11 @@ use crate::peer::PeerMessage;
 use crate::types::CanStop;
 use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted, mark};
 
-/// First pause between two requests for a history, ms; doubles up to the maximum.
+/// The initial delay between two snapshot requests, in ms. It doubles up to the maximum.
 const ASK_MS_MIN: u64 = 1_000;
 const ASK_MS_MAX: u64 = 256_000;
 
-/// A member that knows of damage to its history.
+/// The retry state of a member that knows that its revision log is damaged.
 #[derive(Debug)]
 pub struct Healing {
     ask_ms: u64,
@@ -92,7 +92,8 @@ impl Core {
         LogIndex(self.raft.status().first.0 - 1)
     }
 
-    /// A member asks for a history: as leader we send a snapshot, if the others can do without it.
+    /// Handles a member's request to replace its revision log. The leader sends a snapshot if the
+    /// cluster can spare that member.
     pub(super) fn history_wanted(&mut self, by: u64, at_least: LogIndex) {
         match self.can_stop(by) {
             Ok(verdict) if verdict.allowed => self.effects.histories.push(SnapshotWanted {
@@ -105,13 +106,13 @@ impl Core {
                 reason,
                 "delaying the snapshot that a member requested to replace its damaged revision log"
             ),
-            // Whoever leads by now will be asked.
+            // This member is not the leader. The requester retries with the current one.
             Err(_) => {}
         }
     }
 
-    /// Whether a state that ends with `last` can take the place of a damaged one: it holds nothing
-    /// that is not here, and the log in memory has all that it lacks.
+    /// Returns whether a state that ends at `last` can replace a damaged one. It must contain only
+    /// entries that are applied here, and the log in memory must have the entries that it lacks.
     pub(super) fn can_replace_history(&self, last: EntryId) -> bool {
         let is_damaged = !self.is_repairing() && self.store().reader().damage().is_some();
         let is_ours = self.raft.term_at(last.index) == Some(last.term);

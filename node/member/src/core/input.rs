@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 pub type ProposeReply = Reply<Result<kv::Applied, RequestError>>;
 pub type ReadReply = Reply<Result<(), RequestError>>;
-/// The ms that remain; `None` when the leader cannot say, or does not answer.
+/// Receives a lease's remaining ms, or `None` if the leader does not know or does not respond.
 pub type LeaseReply = Reply<Option<u64>>;
 pub type AdminReply<T> = Reply<Result<T, AdminError>>;
 
@@ -24,7 +24,7 @@ pub enum Input {
         command: Arc<[u8]>,
         reply: ProposeReply,
     },
-    /// A client of this node wants a linearizable point.
+    /// A client of this node requests a read barrier for a linearizable read.
     Read { reply: ReadReply },
     Lease {
         question: LeaseQuestion,
@@ -37,7 +37,7 @@ pub enum Input {
         from: u64,
         messages: Vec<PeerMessage>,
     },
-    /// Commands that a peer has forwarded may not reach the log.
+    /// Commands that a peer has forwarded were rejected on arrival, and must not be proposed.
     ForwardRefused {
         from: u64,
         term: Term,
@@ -48,7 +48,7 @@ pub enum Input {
     /// There is evidence that a peer's process has exited.
     PeerDown { peer: u64 },
     PeerRefused {
-        /// Who we were then: a directory that joins anew is another member.
+        /// This member's ID at the time. A data directory that rejoins gets a different ID.
         member: u64,
         by: u64,
         why: HelloRefusal,
@@ -65,7 +65,7 @@ pub enum AdminCall {
         join: Join,
         reply: AdminReply<()>,
     },
-    /// Begin a later epoch alone.
+    /// Start a later epoch as the only member.
     Recover {
         recover: Recover,
         reply: AdminReply<()>,

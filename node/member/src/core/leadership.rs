@@ -35,7 +35,8 @@ impl Core {
         }
     }
 
-    /// Returns the voter that answers, has a good disk and holds most, in that order of importance.
+    /// Returns the best voter to lead next. It prefers recent contact, then a healthy disk, then
+    /// the longest log.
     pub(super) fn best_successor(&self) -> Option<MemberId> {
         let voters = &self.raft.membership().voters;
         let status = self.raft.status();
@@ -54,7 +55,7 @@ impl Core {
         .map(|peer| peer.id)
     }
 
-    /// Whether a quorum of voters is connected, this member counted where it is one.
+    /// Returns whether a quorum of voters is connected, counting this member if it is a voter.
     pub(super) fn reaches_quorum(&self) -> bool {
         let membership = self.raft.membership();
         let reached = |id: &&MemberId| **id == self.raft.id() || self.connected.contains_key(&id.0);
@@ -83,7 +84,7 @@ impl Core {
         }
     }
 
-    /// Whether the voters that answer and hold what is committed are a quorum without `id`.
+    /// Decides whether the responsive, up-to-date voters still form a quorum without `id`.
     pub(super) fn can_stop(&self, id: u64) -> Result<CanStop, AdminError> {
         if !self.leads() {
             return Err(AdminError::NotLeader);
@@ -115,8 +116,8 @@ impl Core {
         let answering: Vec<&MemberId> = voters.iter().filter(healthy).collect();
         let left = answering.iter().filter(|voter| voter.0 != id).count();
         let needed = voters.len() / 2 + 1;
-        // With one or two voters no member can ever be spared: then all must be there to come back
-        // to.
+        // With one or two voters, no member can ever be spared. A stop is then allowed if all
+        // voters are healthy, so that the quorum returns when the member does.
         let small = voters.len() <= 2 && answering.len() == voters.len();
         if left >= needed || small {
             return Ok(CanStop {
@@ -135,7 +136,7 @@ impl Core {
         })
     }
 
-    /// Begins to hand leadership to the most suitable voter that is connected, if there is any.
+    /// Starts a leadership transfer to the best connected voter. Returns whether one has started.
     pub fn hand_over(&mut self) -> bool {
         let Some(to) = self.best_successor() else {
             return false;
@@ -152,10 +153,10 @@ impl Core {
         }
     }
 
-    /// Whether this member, which is stopping, does not lead any more, or has nobody to lead on.
+    /// Returns whether this stopping member is no longer the leader, or has no possible successor.
     ///
-    /// The successor may be stopping as well. Once it has gone away the next one is asked, and when
-    /// all have, waiting would serve nobody: without a quorum nothing can be committed either.
+    /// The successor may be stopping too. If it disconnects, the next one is tried. When none is
+    /// left, waiting is pointless, because nothing can be committed without a quorum.
     fn has_handed_over(&mut self) -> bool {
         if !self.leads() {
             return true;
@@ -171,7 +172,7 @@ impl Core {
         !self.hand_over()
     }
 
-    /// Takes no more requests, and hands leadership over.
+    /// Stops accepting requests, and transfers leadership.
     pub fn begin_stop(&mut self) {
         self.stopping = true;
         if self.leads() {
@@ -179,9 +180,9 @@ impl Core {
         }
     }
 
-    /// Whether a member that is stopping has handed over, and nothing that was accepted is left to
-    /// finish, or nothing of it can be: what waits is then answered with an error that leaves open
-    /// whether it has happened.
+    /// Returns whether a stopping member may exit. It must have given up leadership, and its
+    /// pending requests must have completed or be unable to. Any that remain then fail with an
+    /// error that leaves their outcome unknown.
     pub fn may_end(&mut self) -> bool {
         let is_drained = self.proposals.len() == 0 && self.reads.len() == 0;
         self.has_handed_over() && (is_drained || !self.reaches_quorum())

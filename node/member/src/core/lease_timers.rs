@@ -9,17 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// An active lease becomes idle after half of its TTL without a keep-alive, or after this long.
 const ACTIVE_MS_MAX: u64 = 60_000;
-/// How often the log is told what remains of an idle lease, for members that restart.
+/// How often an idle lease's remaining time is written to the log, for members that restart.
 const CHECKPOINT_MS: u64 = 300_000;
-/// Leases that end within so long end together, in the order of their IDs: neighbours in every map.
+/// Leases that expire within this interval expire together in ID order, which makes them neighbors
+/// in every map.
 const TOGETHER_MS: u64 = 100;
 
 struct Timer {
     ttl_ms: u64,
     ends_ms: u64,
-    /// Its place in `due`.
+    /// The time under which this timer is stored in `due`.
     due_ms: u64,
-    /// As the log says.
+    /// Whether the log records the lease as active, rather than idle.
     is_active: bool,
     /// We have proposed a checkpoint of it that is not applied yet.
     is_proposed: bool,
@@ -41,7 +42,7 @@ impl Timer {
     }
 }
 
-/// The first moment, in whole ms, by which `ms` have certainly passed.
+/// Returns the earliest time, in whole ms, by which `ms` have certainly passed.
 fn after(now_ms: u64, ms: u64) -> u64 {
     (now_ms + 1).saturating_add(ms)
 }
@@ -49,12 +50,12 @@ fn after(now_ms: u64, ms: u64) -> u64 {
 #[derive(Default)]
 pub struct LeaseTimers {
     timers: BTreeMap<LeaseId, Timer>,
-    /// When each is looked at next. A keep-alive leaves this alone.
+    /// When each lease is checked next. A keep-alive does not update this.
     due: BTreeSet<(u64, LeaseId)>,
 }
 
 impl LeaseTimers {
-    /// Takes what the log says of a lease.
+    /// Sets a lease's timer from its state in the log, or removes the timer if `lease` is `None`.
     pub fn set(&mut self, id: LeaseId, lease: Option<Lease>, now_ms: u64) {
         if let Some(before) = self.timers.remove(&id) {
             self.due.remove(&(before.due_ms, id));
@@ -71,8 +72,8 @@ impl LeaseTimers {
         self.timers.insert(id, timer);
     }
 
-    /// This member leads now. Its predecessor may have renewed any active lease a moment ago, and
-    /// the holders of the others get `grace_ms` to find the new leader.
+    /// Extends the deadlines when this member becomes the leader. The previous leader may have just
+    /// renewed any active lease. Holders of idle leases get `grace_ms` to find the new leader.
     pub fn take_over(&mut self, now_ms: u64, grace_ms: u64) {
         let due = self.timers.iter_mut().map(|(id, timer)| {
             let least_ms = if timer.is_active {
@@ -87,7 +88,7 @@ impl LeaseTimers {
         self.due = due.collect();
     }
 
-    /// Gives an active lease its whole TTL again, and returns that.
+    /// Restarts an active lease's full TTL, and returns the TTL in ms.
     pub fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<u64> {
         let timer = self.timers.get_mut(&id);
         let timer = timer.filter(|timer| timer.is_active && !timer.is_proposed)?;
@@ -105,7 +106,7 @@ impl LeaseTimers {
         )
     }
 
-    /// The next lease of which the log must be told, and what remains of it.
+    /// Returns the next lease that needs a checkpoint in the log, and its remaining ms.
     pub fn pop_due(&mut self, now_ms: u64) -> Option<(LeaseId, u64)> {
         while self.due.first()?.0 <= now_ms {
             let (_, id) = self.due.pop_first()?;
@@ -119,7 +120,7 @@ impl LeaseTimers {
         None
     }
 
-    /// Undoes [`LeaseTimers::pop_due`]: nothing could be proposed.
+    /// Undoes [`LeaseTimers::pop_due`] when the checkpoint could not be proposed.
     pub fn put_back(&mut self, id: LeaseId) {
         if let Some(timer) = self.timers.get_mut(&id) {
             timer.is_proposed = false;

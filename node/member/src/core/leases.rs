@@ -18,30 +18,30 @@ use quorate_kv::{Command, LeaseId, LeaseOp, Op, RequestId};
 use quorate_raft::{EntryId, Term, mark};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Leases and keys that end with one entry, unless one lease has more keys. One entry is being
-/// committed at a time, so that clients' writes get between them.
+/// The maximum number of leases and keys that one entry expires, unless one lease has more keys.
+/// Only one such entry is in flight at a time, so that client writes can commit between them.
 const CHECKPOINT_WORK_MAX: usize = 768;
-/// A member that is silent for longer is not waited for.
+/// Checkpoints do not wait for a member that has been silent for more ticks than this.
 const AWAY_TICKS: u32 = 4;
 const MESSAGE_QUESTIONS_MAX: usize = 4096;
 
-/// After several keep-alives at once, the next ones gather for so long: they have seconds to spare.
+/// After a batch of keep-alives, the next batch is delayed this long. They have seconds to spare.
 const GATHERING_US: u64 = 10_000;
-/// The same when somebody waits for the answer in order to go on.
+/// The shorter delay that applies when a client is blocked on the response.
 const HURRIED_US: u64 = 1000;
 
 struct Gathering {
     since_us: u64,
-    /// What was asked about last. Whoever renews it again so soon does that in a loop.
+    /// The leases in the previous batch. A client that renews one again this soon is in a loop.
     before: BTreeSet<i64>,
     is_hurried: bool,
 }
 
-/// Questions that were asked together.
+/// A batch of lease requests that were sent together.
 struct Asked {
     term: Term,
     since_ms: u64,
-    /// Whoever is dropped hears "unknown".
+    /// Dropping a reply tells its waiter that the result is unknown.
     replies: Vec<LeaseReply>,
     answers: Option<Vec<Option<u64>>>,
     barrier: Answer<Result<(), RequestError>>,
@@ -53,9 +53,9 @@ pub struct Leases {
     timers: Option<LeaseTimers>,
     /// The term in which this member has taken over the timers.
     led: Option<Term>,
-    /// Our last checkpoint.
+    /// The entry of the last checkpoint that this member proposed.
     proposed: EntryId,
-    /// It was full, so the next one does not wait for a tick.
+    /// Whether the last checkpoint was full, so that the next one does not wait for a tick.
     has_backlog: bool,
     unasked: Vec<(LeaseQuestion, LeaseReply)>,
     gathering: Option<Gathering>,
@@ -76,7 +76,7 @@ impl Leases {
         }
     }
 
-    /// Hands out the answers whose barrier has been passed.
+    /// Sends the responses whose read barrier has completed.
     pub fn settle(&mut self, term: Term) {
         self.asked.retain(|_, asked| {
             let Some(answers) = &asked.answers else {
@@ -104,14 +104,14 @@ impl Leases {
         )
     }
 
-    /// Another state has taken the place of ours.
+    /// Discards the timers after this member's state has been replaced.
     pub fn reset(&mut self) {
         (self.timers, self.led) = (None, None);
     }
 }
 
 impl Core {
-    /// Has the timers follow what was applied.
+    /// Updates the timers with the lease changes that have been applied.
     pub(super) fn follow_leases(&mut self) {
         let changes = self.store.take_lease_changes();
         self.counts.leases_ended += changes.iter().filter(|(_, it)| it.is_none()).count() as u64;
@@ -132,7 +132,7 @@ impl Core {
         proposed.term == self.raft.term() && proposed.index > self.applied().index
     }
 
-    /// The timers, if this member leads `term` and has applied all checkpoints of its predecessors.
+    /// Returns the timers if this member leads `term` and has applied all earlier checkpoints.
     fn own_timers(&mut self, term: Term) -> Option<&mut LeaseTimers> {
         if !self.leads_in(term) || self.applied().term != term || self.exchanging {
             return None;
@@ -167,7 +167,7 @@ impl Core {
         questions.into_iter().map(answer).collect()
     }
 
-    /// Asks the questions that have gathered, when a round of reads can begin with them.
+    /// Sends the queued lease requests to the leader, once a read round can start with them.
     pub(super) fn flush_leases(&mut self) {
         if self.leads() && self.leases.has_backlog && self.all_keep_up() {
             self.checkpoint_leases();
@@ -193,8 +193,8 @@ impl Core {
         }
     }
 
-    /// Whether those who answer have the last checkpoint. A quorum alone would leave the slowest
-    /// behind, and with it the writes of its clients. A tick does not wait for this.
+    /// Returns whether all responsive peers have the last checkpoint. Waiting only for a quorum
+    /// would let the slowest peer lag, and delay its clients' writes. Ticks skip this check.
     fn all_keep_up(&self) -> bool {
         let peers = self.raft.status().peers;
         peers.iter().all(|peer| {
@@ -238,10 +238,10 @@ impl Core {
         self.checkpoint_leases();
     }
 
-    /// Proposes what remains of the leases that are due. Straight to the log: unlike a client's
-    /// proposal, this must not be repeated in another term.
+    /// Proposes the remaining times of the leases that are due. The entry is appended directly,
+    /// because unlike a client's proposal it must not be retried in another term.
     fn checkpoint_leases(&mut self) {
-        // The next one is synced while this turn applies the last.
+        // The next checkpoint can be synced while this turn applies the previous one.
         let is_next = self.leases.proposed.index <= self.raft.commit() && !self.has_committed();
         if self.awaits_checkpoint() && !is_next {
             return;

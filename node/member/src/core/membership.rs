@@ -18,9 +18,10 @@ use crate::types::{AdminError, MembershipView, Recover, RequestError};
 use quorate_kv::Applied;
 use quorate_raft::{LogIndex, MemberId};
 
-/// Calls that wait, on the member that took them and again on the leader.
+/// The maximum number of pending calls, both on the receiving member and on the leader.
 const CALLS_MAX: usize = 256;
-/// Election timeouts that a change waits for an earlier one, or for a young leader.
+/// How many election timeouts a change waits for an earlier change, or for a new leader to be
+/// ready.
 const PENDING_ELECTIONS: u64 = 2;
 
 impl Core {
@@ -36,7 +37,8 @@ impl Core {
             AdminCall::Join { join, reply } => {
                 let same =
                     join.cluster_uuid == self.config.cluster_uuid && join.member_id == self.id();
-                // Who gives this directory to another member says the same, and is believed.
+                // A caller that reassigns this directory to another member confirms a peer's report
+                // that this member was removed.
                 self.removed |= join.displaces == Some(self.id()) && self.is_said_to_be_removed();
                 reply.send(self.already_joined(same));
             }
@@ -54,7 +56,8 @@ impl Core {
             return Ok(());
         }
         if self.removed {
-            // It stays for a moment, so that others learn of it; then the directory may join anew.
+            // The member stays briefly so that others learn of its removal. The directory can then
+            // rejoin.
             return Err(RequestError::Removed.into());
         }
         Err(AdminError::AlreadyJoined {
@@ -63,7 +66,7 @@ impl Core {
         })
     }
 
-    /// A member that runs: the epoch has begun, or another one has.
+    /// Handles `Recover` on a running member, which succeeds only if it is already in that epoch.
     fn already_recovered(&self, recover: Recover) -> Result<(), AdminError> {
         let ours = self.config.cluster_uuid == recover.cluster_uuid;
         if ours && self.config.epoch == recover.epoch && !self.removed {
@@ -112,10 +115,10 @@ impl Core {
         self.calls.local.insert(self.calls.next, call);
     }
 
-    /// Takes a call that a follower has handed to us.
+    /// Queues a call that a follower has forwarded.
     pub(super) fn remote_call(&mut self, from: u64, call: u64, request: MemberRequest) {
         let origin = Origin::Remote { from, call };
-        // The member that took the call has checked it; the log must not depend on that.
+        // The follower has validated the call, but the log's integrity must not rely on that.
         if check_urls(&request.change).is_err() {
             return self.finish(origin, Err(CallRefusal::Invalid));
         }
@@ -244,7 +247,7 @@ impl Core {
         }
     }
 
-    /// For the metrics: only promotions are counted.
+    /// Counts a rejected call in the metrics, if it is a promotion.
     fn count_refused(&mut self, request: &MemberRequest, why: CallRefusal) {
         if matches!(request.change, MemberChange::Promote { .. }) {
             self.counts.promotes_refused.push(why.name());
@@ -261,8 +264,8 @@ impl Core {
         }
     }
 
-    /// A peer answers a call of this node: to be believed from whom it was sent to. What an earlier
-    /// leader says about a call that another one has taken meanwhile is no answer (G16).
+    /// Handles a peer's response to a call, but only if the call was last sent to that peer. A
+    /// former leader's response is ignored once the call has been resent to another leader (G16).
     pub(super) fn call_reply(
         &mut self,
         from: u64,
@@ -281,7 +284,7 @@ impl Core {
         };
         match outcome {
             Ok(index) => local.state = LocalState::InForce(index),
-            // A definite "no": it goes to whoever leads next.
+            // The call was certainly not executed, so it is resent to the next leader.
             Err(CallRefusal::NotLeader) => {
                 if let LocalState::Sent { term, .. } = local.state {
                     self.leader.rejected(term);
@@ -326,7 +329,8 @@ impl Core {
         }
     }
 
-    /// We lead no more: what was not begun is refused, what was begun is unknown.
+    /// Handles the loss of leadership. Queued calls are rejected, and the outcome of the active
+    /// call is unknown.
     pub(super) fn refuse_calls_of_lost_leadership(&mut self) {
         for requested in std::mem::take(&mut self.calls.queue) {
             self.finish(requested.origin, Err(CallRefusal::NotLeader));
@@ -341,8 +345,9 @@ impl Core {
         }
     }
 
-    /// The leader is another one: calls sent to the old one have an unknown outcome. Those with
-    /// compare-and-set are repeated, which is harmless; others end.
+    /// Handles a change of leader, after which calls sent to the old one have an unknown outcome.
+    /// Compare-and-set calls are safe to retry, so they are resent. Other calls fail, except that a
+    /// leader's removal of itself waits for the log.
     pub(super) fn calls_after_leader_change(&mut self, leader: Option<MemberId>) {
         let term = self.raft.term();
         let mut unknown = Vec::new();
@@ -374,8 +379,8 @@ impl Core {
 
     pub(super) fn expire_calls(&mut self, ms_max: u64) {
         let now_ms = self.time.ms();
-        // A command that has expired, or was never proposed, holds nobody up. Who waits for it
-        // hears of a timeout.
+        // A command that has expired or was never proposed must not block later calls. Its caller
+        // gets a timeout.
         if let Some(Active {
             step: Step::Command(own),
             ..
@@ -433,8 +438,8 @@ const fn expected(request: &MemberChange) -> Option<u64> {
     }
 }
 
-/// Whether a member can be reached at these URLs, and every other member be told of them: what is
-/// proposed must fit into a message between members.
+/// Checks that the peer URLs are valid, and few and short enough that the proposal fits in a
+/// message between members.
 fn check_urls(request: &MemberChange) -> Result<(), AdminError> {
     let (MemberChange::Add {
         peer_urls: urls, ..

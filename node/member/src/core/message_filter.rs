@@ -12,9 +12,9 @@ pub struct MessageFilter {
 }
 
 impl MessageFilter {
-    /// Whether a message may be acted upon. One that is impossible is dropped, and so is one of a
-    /// term far ahead of ours until most of the other voters have spoken of such terms: a member
-    /// that was away for long asks them all, and each answers with its own.
+    /// Returns whether Raft may process a message. Impossible messages are dropped. So are messages
+    /// with a term far ahead of ours, until a majority of the other voters has sent such terms. A
+    /// member that was down for long contacts them all, and each responds with its term.
     pub fn accepts(&mut self, raft: &Node, envelope: &Envelope) -> bool {
         let why = if !raft.is_far_ahead(envelope.term) {
             self.far_ahead.remove(&envelope.from);
@@ -24,7 +24,7 @@ impl MessageFilter {
             let others = raft.membership().all_voters();
             let others: Vec<MemberId> = others.filter(|id| *id != raft.id()).collect();
             let agreed = others.iter().filter(|id| self.far_ahead.contains(id));
-            // Whoever knows nobody yet has no term of its own.
+            // A member that knows no other voter yet has no term to compare with.
             let most = others.is_empty() || agreed.count() > others.len() / 2;
             (!most).then_some(
                 "its term is far ahead of this member's, and a majority of the other voters has \
@@ -35,7 +35,7 @@ impl MessageFilter {
             return true;
         };
         let from = envelope.from;
-        // It may come again and again.
+        // The same message may arrive repeatedly, so it is logged only once.
         if self.last_dropped.replace((from, why)) != Some((from, why)) {
             tracing::error!(peer = %from, why, "dropped an invalid message from a peer");
         }

@@ -91,7 +91,7 @@ pub const PROMOTE_LAG_MAX: u64 = 1000;
 pub const TICKS_PER_HEARTBEAT: u64 = 2;
 /// A request waits this long, plus two election timeouts, as in etcd.
 const REQUEST_MS_MAX: u64 = 5000;
-/// Election timeouts a request waits for somebody to lead: long enough for an ordinary election.
+/// How many election timeouts a request waits for a leader. This covers an ordinary election.
 const LEADERLESS_ELECTIONS: u64 = 3;
 
 pub struct CoreConfig {
@@ -100,7 +100,7 @@ pub struct CoreConfig {
     pub cluster_id: u64,
     pub directory_id: [u8; 16],
     pub incarnation: u64,
-    /// The same as peers are told of it.
+    /// The incarnation in the form in which it is sent to peers.
     pub life: OwnIncarnation,
     pub epoch: u64,
     /// Name and client URLs to publish.
@@ -268,12 +268,12 @@ impl Core {
         self.removed
     }
 
-    /// Whether this directory must never take part again.
+    /// Returns whether this data directory is permanently barred from the cluster.
     pub fn is_stale(&self) -> bool {
         self.refusals.verdict() == Verdict::Stale
     }
 
-    /// Whether a read that comes now need not wait for the end of another round.
+    /// Returns whether a new read can start a round without waiting for another round to finish.
     pub fn has_room_for_reads(&self) -> bool {
         self.reads.has_room()
     }
@@ -335,7 +335,7 @@ impl Core {
         }
     }
 
-    /// A snapshot transfer to a peer has ended: the last index it contained, if it got there.
+    /// Reports the end of a snapshot transfer. On success, `outcome` is the snapshot's last index.
     pub fn snapshot_sent(&mut self, to: u64, outcome: Result<LogIndex, ()>) {
         let to = MemberId(to);
         self.raft.snapshot_sent(to, outcome, &mut self.out);
@@ -411,8 +411,8 @@ impl Core {
         }
     }
 
-    /// Entries that could only wait to be applied are not taken. Raft sends them again, and its
-    /// heartbeats go on.
+    /// Returns false for new entries while the apply backlog is full. Raft resends them, and
+    /// heartbeats continue.
     fn has_room_for(&self, message: &Message) -> bool {
         let appends = matches!(message, Message::Append { entries, .. } if !entries.is_empty());
         !(appends && self.to_apply.is_full())
@@ -422,8 +422,8 @@ impl Core {
         self.effects.send.push((to, message));
     }
 
-    /// Says something to every peer that hears us, so that both ends notice a connection that is
-    /// gone. The leader also hears whether clients watch here.
+    /// Pings every connected peer, so that both ends detect a broken connection. Also tells the
+    /// leader whether this member has watchers.
     pub fn ping(&mut self, sent_ns: u64, is_watched: bool) {
         let pings = self.connected.keys();
         let pings = pings.map(|peer| (*peer, PeerMessage::Ping { sent_ns }));
@@ -466,7 +466,7 @@ impl Core {
         self.time.set_us(now_us);
     }
 
-    /// When a turn is wanted although nothing has arrived, apart from ticks.
+    /// Returns when the next turn is needed, apart from ticks, even if no input arrives.
     pub fn due_us(&self) -> Option<u64> {
         let due = [
             self.batching.due_us(),
@@ -495,7 +495,7 @@ impl Core {
         if !self.exchanging {
             self.raft.tick(&mut self.out);
             let is_idle = self.raft.role() == RoleKind::Follower && !self.is_repairing();
-            // It has nobody to wait for.
+            // A sole voter does not need to wait for an election timeout.
             if is_idle && self.votes() && self.is_only_voter() {
                 self.raft.campaign(&mut self.out);
             }
@@ -525,7 +525,7 @@ impl Core {
         self.note_commit();
     }
 
-    /// Which of etcd's three texts a request gets that began a full deadline ago.
+    /// Returns which of etcd's three timeout errors applies to a request that expires now.
     fn timeout_error(&self) -> RequestError {
         let began = self
             .time
@@ -540,8 +540,8 @@ impl Core {
         RequestError::Timeout
     }
 
-    /// Ends the intake of a turn: everything unsent goes to the log or to the leader, and all
-    /// waiting reads become one round.
+    /// Ends the input phase of a turn. Unsent proposals are appended or forwarded to the leader,
+    /// and all waiting reads start one round.
     pub fn end_intake(&mut self) {
         self.advance_failover();
         self.update_receipts();
@@ -559,7 +559,7 @@ impl Core {
                 Ok(()) => {
                     self.counts.reads += self.reads.begin(round, self.time.ms());
                 }
-                // They wait for a leader, or for room.
+                // The reads wait until there is a leader, or Raft can accept more reads.
                 Err(ReadError::NoLeader | ReadError::TooManyReads) => {}
             }
         }

@@ -13,7 +13,7 @@ use quorate_raft::{Notice, Output, ReadFloor, ReadOutcome, RoleKind};
 const SLOW_READ_MS: u64 = 500;
 
 impl Core {
-    /// Moves what the core asks for into effects; returns whether there was anything.
+    /// Moves Raft's output into the effects. Returns whether there was any output.
     pub fn collect(&mut self) -> bool {
         let Output {
             persist,
@@ -55,8 +55,8 @@ impl Core {
         some
     }
 
-    /// Makes room for the next round in this very turn. One that was refused is repeated in a later
-    /// turn, and not as fast as it is refused.
+    /// Finishes the confirmed read rounds, so that the next round can start in this turn. A dropped
+    /// round is retried in a later turn, to avoid a busy loop.
     pub(super) fn end_confirmed_rounds(&mut self) {
         let is_confirmed = |it: &mut ReadFloor| it.outcome != ReadOutcome::Dropped;
         let confirmed = self.out.reads.extract_if(.., is_confirmed).collect();

@@ -37,20 +37,21 @@ impl Persistence {
 }
 
 impl Core {
-    /// Every persist up to here is durable.
+    /// Reports that every write up to `up_to` is durable.
     pub fn persisted(&mut self, up_to: PersistId) {
         self.resources.waits.complete(up_to, self.time.ms());
         for id in self.persistence.durable.0 + 1..=up_to.0 {
             self.raft.persisted(PersistId(id), &mut self.out);
         }
         self.persistence.durable = self.persistence.durable.max(up_to);
-        // What was applied before it was durable here waits for this, and nothing may follow it.
+        // Entries applied before they were durable here wait for this, and there may be no later
+        // batch to trigger it.
         if self.persistence.allowed < self.applied().index {
             self.allow_durable();
         }
     }
 
-    /// Lets the state on disk follow the log on disk (W10).
+    /// Allows the state on disk to advance up to the durable end of the log (W10).
     pub(super) fn allow_durable(&mut self) {
         self.persistence.allowed = self.raft.durable();
         self.store().log().allow_durable(self.persistence.allowed);

@@ -16,7 +16,7 @@ use quorate_raft::{Term, mark};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Proposals of this node that wait for an answer. Beyond, new ones get `TooManyRequests`.
+/// The maximum number of pending proposals on this node. Further ones get `TooManyRequests`.
 pub const PROPOSALS_MAX: usize = 65_536;
 
 pub enum Waiter {
@@ -35,7 +35,7 @@ struct Proposal {
 #[derive(Default)]
 pub struct Proposals {
     all: BTreeMap<u64, Proposal>,
-    /// Counters of the unsent ones, in the order in which they go.
+    /// The counters of the unsent proposals, in sending order.
     unsent: BTreeSet<u64>,
 }
 
@@ -69,8 +69,8 @@ impl Proposals {
         );
     }
 
-    /// Unsent commands from the front, up to `bytes_max` but at least one. Whoever proposes them
-    /// gives the time, ms since 1970, to be filled in.
+    /// Returns the first unsent commands, up to `bytes_max` but at least one. A leader passes
+    /// `proposed_ms`, in ms since 1970, which is written into each command.
     pub fn unsent(&mut self, bytes_max: usize, proposed_ms: Option<u64>) -> Vec<(u64, Arc<[u8]>)> {
         let mut bytes = 0;
         let mut found = Vec::new();
@@ -99,8 +99,8 @@ impl Proposals {
         }
     }
 
-    /// These, sent in `term`, did not reach the log, for certain: they go again. What was sent
-    /// again in a later term meanwhile stays with the leader of that term.
+    /// Queues proposals again that were sent in `term` and certainly did not reach the log.
+    /// Proposals that have since been resent in a later term are not affected.
     pub fn mark_unsent(&mut self, counters: impl IntoIterator<Item = u64>, term: Term) {
         for counter in counters {
             if let Some(proposal) = self.all.get_mut(&counter)
@@ -121,7 +121,7 @@ impl Proposals {
         }
     }
 
-    /// An entry of `term` was applied: what was sent in an older term goes again.
+    /// Queues the proposals sent before `term` again, after an entry of `term` has been applied.
     pub fn term_applied(&mut self, term: Term) {
         for (counter, proposal) in &mut self.all {
             if proposal.sent.is_some_and(|sent| sent < term) {
@@ -132,8 +132,8 @@ impl Proposals {
         }
     }
 
-    /// A snapshot replaced the log up to an entry of `term`: what was sent until then may be
-    /// contained in it.
+    /// Fails the proposals sent in `term` or earlier, after a snapshot has replaced the log up to
+    /// an entry of `term`. The snapshot may contain them, so their outcome is unknown.
     pub fn snapshot_installed(&mut self, term: Term) {
         let lost: Vec<u64> = self
             .all
@@ -158,8 +158,8 @@ impl Proposals {
         }
     }
 
-    /// Ends what has waited too long: unsent ones after `unsent_ms_max` without a leader,
-    /// everything after `ms_max`. Returns how many.
+    /// Fails proposals after `ms_max`, and unsent ones after `unsent_ms_max`, which is set while
+    /// there is no leader. Returns how many have expired.
     pub fn expire(
         &mut self,
         now_ms: u64,
@@ -175,8 +175,8 @@ impl Proposals {
             };
             (proposal.since_ms + limit <= now_ms).then(|| error.clone())
         };
-        // All are looked at: the counters of this node's own proposals are the highest, however old
-        // they are.
+        // Every proposal is checked, because counters are not ordered by age. This node's own
+        // proposals always have the highest ones.
         let late: Vec<(u64, RequestError)> = self
             .all
             .iter()
@@ -200,13 +200,13 @@ impl Proposals {
 
 pub struct ForwardedProposal {
     pub from: u64,
-    /// The follower counts on it: in no other term is this proposed.
+    /// The only term in which this may be proposed. The follower relies on that.
     pub term: Term,
     pub counter: u64,
     pub command: Arc<[u8]>,
 }
 
-/// Proposals of followers, to go into the next append of their term.
+/// Forwarded proposals that wait for the next append in their term.
 #[derive(Default)]
 pub struct Forwarded {
     waiting: VecDeque<ForwardedProposal>,
@@ -241,7 +241,7 @@ impl Forwarded {
         Some(proposal)
     }
 
-    /// Commands from the front, up to `bytes_max` but at least one.
+    /// Returns the first commands, up to `bytes_max` but at least one.
     pub fn front(&self, bytes_max: usize) -> Vec<Arc<[u8]>> {
         let mut bytes = 0;
         let fits = |proposal: &&ForwardedProposal| {

@@ -8,10 +8,10 @@ use crate::types::RequestError;
 use quorate_raft::{LogIndex, ReadId};
 use std::collections::BTreeMap;
 
-/// Reads of this node that wait for an answer. Beyond, new ones get `TooManyRequests`.
+/// The maximum number of pending reads on this node. Further ones get `TooManyRequests`.
 pub const READS_MAX: usize = 65_536;
-/// Rounds of read confirmation in flight. What arrives during one shares the next: under load a
-/// second one would only halve the batches, as the leader confirms one round at a time.
+/// The maximum number of read rounds in flight. Reads that arrive during a round share the next
+/// one. The leader confirms one round at a time, so a second would only halve the batch size.
 const READ_ROUNDS_MAX: usize = 1;
 /// Rounds that were confirmed and wait for the state machine.
 const CONFIRMED_MAX: usize = 4096;
@@ -30,14 +30,14 @@ struct Round {
 pub struct Reads {
     waiting: Vec<WaitingRead>,
     rounds: BTreeMap<ReadId, Round>,
-    /// Confirmed; wait until this index is applied.
+    /// Confirmed reads, keyed by the index that must be applied before they complete.
     confirmed: BTreeMap<LogIndex, Vec<WaitingRead>>,
     next: u64,
     len: usize,
 }
 
 impl Reads {
-    /// Names rounds from `first` on.
+    /// Creates an empty set of reads, whose round IDs start after `first`.
     pub fn new(first: u64) -> Self {
         Self {
             next: first,
@@ -61,7 +61,7 @@ impl Reads {
         self.rounds.len() < READ_ROUNDS_MAX && self.confirmed.len() < CONFIRMED_MAX
     }
 
-    /// A fresh name for a round of all that wait, when there is room for one (E2).
+    /// Returns an unused ID for a round of all waiting reads, if another round may start (E2).
     pub fn next_round(&mut self) -> Option<ReadId> {
         if self.waiting.is_empty() || !self.has_room() {
             return None;
@@ -70,7 +70,7 @@ impl Reads {
         Some(ReadId(self.next))
     }
 
-    /// The round was registered; returns how many wait for it.
+    /// Moves the waiting reads into `round`, which Raft has accepted. Returns their number.
     pub fn begin(&mut self, round: ReadId, now_ms: u64) -> usize {
         let reads = std::mem::take(&mut self.waiting);
         let len = reads.len();
@@ -96,7 +96,7 @@ impl Reads {
         }
     }
 
-    /// The round failed; whoever waits joins the next one.
+    /// Moves the reads of a failed round into the next round.
     pub fn retry(&mut self, round: ReadId) {
         if let Some(Round { mut reads, .. }) = self.rounds.remove(&round) {
             reads.append(&mut self.waiting);

@@ -45,7 +45,8 @@ impl Refusals {
 }
 
 impl Core {
-    /// A peer that was dialled has refused this member, or one has called with a proof against it.
+    /// Handles a rejection by a peer that this member dialed, or a proof from an incoming peer that
+    /// this member is stale.
     pub(super) fn refused(&mut self, by: u64, why: HelloRefusal) {
         let said = match why {
             HelloRefusal::Removed => Said::Removed,
@@ -53,7 +54,7 @@ impl Core {
             HelloRefusal::Stale(seen) if self.config.life.is_outlived_by(by, &seen) => {
                 Said::LaterStart
             }
-            // These pass, or say nothing about this member.
+            // These reasons are temporary, or are not evidence about this member.
             HelloRefusal::Stale(_)
             | HelloRefusal::OtherCluster
             | HelloRefusal::OtherMember
@@ -71,7 +72,7 @@ impl Core {
         self.weigh_refusals();
     }
 
-    /// Looks again at what was said: who accepts this member has taken back what it said before.
+    /// Recomputes the verdict. A peer that accepts a connection withdraws its earlier rejection.
     pub(super) fn weigh_refusals(&mut self) {
         let connected = &self.connected;
         self.refusals
@@ -86,7 +87,7 @@ impl Core {
             let refused = self.refusals.by_peer.get(&id.0).copied();
             refused.or(accepted).unwrap_or(Said::Nothing)
         });
-        // A proof is one whoever brings it, and also to a member that knows nobody.
+        // A proof counts from any peer, even if this member knows no other voters.
         let said = self.refusals.by_peer.values().copied();
         let proofs = said.filter(|said| *said == Said::LaterStart);
         let others: Vec<Said> = others.chain(proofs).collect();
@@ -129,7 +130,7 @@ impl Core {
             .any(|said| *said == Said::Removed)
     }
 
-    /// Whether this member is neither to speak to its peers nor to listen.
+    /// Returns whether this member must neither send nor process peer messages.
     pub(super) fn is_cut_off(&self) -> bool {
         matches!(self.refusals.verdict, Verdict::StayOut | Verdict::Stale)
     }

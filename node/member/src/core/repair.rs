@@ -16,7 +16,7 @@ use quorate_raft::{Entry, LogIndex, mark};
 
 #[derive(Debug, Default)]
 pub struct Repairing {
-    /// Where our own proposal stands in the log.
+    /// The index of this member's own proposal, which proves that the repair is complete.
     proof: Option<LogIndex>,
     ending: bool,
 }
@@ -26,14 +26,14 @@ impl Core {
         self.repair.is_some()
     }
 
-    /// Whether an entry of our own is still to come into the log.
+    /// Returns whether the repair still needs an entry proposed by this member.
     pub(super) fn wants_proof(&self) -> bool {
         self.repair
             .as_ref()
             .is_some_and(|repair| repair.proof.is_none())
     }
 
-    /// A proposal of this life of the member has been applied.
+    /// Records the proof, if this applied proposal is the one that publishes this member's name.
     pub(super) fn note_proof(&mut self, counter: u64, index: LogIndex) {
         if self.own.is_publishing(counter)
             && let Some(repair) = &mut self.repair
@@ -42,11 +42,11 @@ impl Core {
         }
     }
 
-    /// Whether the state machine has an entry already: under repair the log is fetched again from
-    /// further back.
+    /// Returns whether the state machine already contains `entry`. This happens during a repair,
+    /// which fetches the log again from an earlier index.
     ///
     /// # Panics
-    /// When the entry is another one than that which was applied: both are committed.
+    /// If `entry` differs from the last applied entry at the same index, as both are committed.
     pub(super) fn is_contained(&self, entry: &Entry) -> bool {
         let applied = self.applied();
         let contained = self.is_repairing() && entry.id.index <= applied.index;
@@ -73,10 +73,11 @@ impl Core {
         }
     }
 
-    /// The end of the repair is durable.
+    /// Ends the repair, after the driver has made its completion durable.
     ///
     /// # Panics
-    /// Without the proof: this member would vote, and leaders count copies that it has lost.
+    /// If there is no durable proof. This member would then vote, and leaders would count copies of
+    /// entries that it has lost.
     pub fn repair_ended(&mut self) {
         let proof = self.repair.take().and_then(|repair| repair.proof);
         let durable = self.raft.durable();

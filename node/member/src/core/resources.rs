@@ -21,7 +21,7 @@ pub struct ResourceWatch {
     reports: BTreeMap<u64, (u64, ResourceReport)>,
     /// When the disk was last observed.
     observed_ms: u64,
-    /// Until when a wait was not the disk's fault, because it lacked space or nothing was running.
+    /// Waits before this time do not count, because the disk was full or the process was paused.
     excused_ms: u64,
     /// No leadership transfer starts before this time.
     hand_over_ms: u64,
@@ -31,7 +31,7 @@ pub struct ResourceWatch {
     pub published: Resources,
 }
 
-/// Returns who may rewrite segments, and until when. `waiting` is in ascending order.
+/// Returns the member that may rewrite segments, and until when. `waiting` is in ascending order.
 ///
 /// A quorum hides one busy disk, but not several. The turn passes on when it expires or is no
 /// longer wanted.
@@ -64,7 +64,7 @@ impl Core {
         }
     }
 
-    /// Lets a follower with a late disk keep receiving entries, while it has memory for them.
+    /// Lets a follower with a slow disk keep receiving entries, while it has memory for them.
     pub(super) fn update_receipts(&mut self) {
         let (waits, buffer_bytes) = (&self.resources.waits, self.config.limits.log_bytes);
         let is_on = waits.wants_receipts(buffer_bytes, self.time.ms())

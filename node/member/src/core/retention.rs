@@ -43,8 +43,8 @@ impl Core {
         }
     }
 
-    /// The first entry that a peer lacks which was heard of lately. One that receives a snapshot
-    /// will lack whatever was written since that was taken.
+    /// Returns the first index that a recently active peer lacks. A peer that is receiving a
+    /// snapshot will need every entry after it, so it counts as lacking all entries.
     fn lacked_by_peers(&self) -> LogIndex {
         let (status, ticks_max) = (
             self.raft.status(),
@@ -64,7 +64,8 @@ impl Core {
         lacked.min().unwrap_or(LogIndex(u64::MAX))
     }
 
-    /// Lets the disk forget what is trimmed and contained in the durable state (W10).
+    /// Releases the log on disk up to the last entry that is trimmed and in the durable state
+    /// (W10).
     pub(super) fn maybe_release(&mut self) {
         let synced = self.store().log().synced().index;
         let up_to = self.retention.trimmed.min(synced);
@@ -74,14 +75,14 @@ impl Core {
         }
     }
 
-    /// The log begins behind `last`.
+    /// Records that the log now starts after `last`.
     pub(super) fn log_replaced(&mut self, last: EntryId) {
         self.retention.retained = Retained::default();
         self.retention.trimmed = last.index;
     }
 }
 
-/// Entries beyond the bound that are dropped together: trimming has a price per call.
+/// How many entries over the limit are dropped together, because each trim has a fixed cost.
 const TRIM_STEP: usize = 512;
 
 /// Entries applied and kept in memory, oldest first, with their sizes.
@@ -92,7 +93,7 @@ struct Retained {
 }
 
 impl Retained {
-    /// Entries that were applied in an earlier life are kept like others.
+    /// Starts with the entries that were applied before a restart. Their sizes count as 0.
     fn since(first: LogIndex, applied: LogIndex) -> Self {
         let entries = (first.0..=applied.0).map(|index| (LogIndex(index), 0));
         Self {
@@ -107,14 +108,14 @@ impl Retained {
         self.bytes += bytes;
     }
 
-    /// Whether there is so much beyond the bounds that it is worth a [`Retained::trim`].
+    /// Returns whether the limits are exceeded enough to justify a [`Retained::trim`].
     fn is_beyond(&self, entries_max: usize, bytes_max: usize) -> bool {
         self.entries.len() >= entries_max + TRIM_STEP || self.bytes > bytes_max
     }
 
-    /// Forgets what is beyond the bounds; returns the last index forgotten. From the first index on
-    /// that is still wanted only the bytes count: whoever is brought up to date would else lack
-    /// again what was written meanwhile.
+    /// Drops the entries over the limits, and returns the last dropped index. From `wanted` on,
+    /// only the byte limit applies. Otherwise, a peer that is catching up would again lack the
+    /// entries written in the meantime.
     fn trim(&mut self, entries_max: usize, bytes_max: usize, wanted: LogIndex) -> Option<LogIndex> {
         let mut forgotten = None;
         while let Some((index, bytes)) = self.entries.front().copied()

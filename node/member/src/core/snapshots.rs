@@ -11,8 +11,8 @@ use quorate_raft::{
 };
 
 impl Core {
-    /// What a snapshot of the state at `at` says about itself, but for its last entry; `None` when
-    /// the log no longer tells the membership there.
+    /// Returns the metadata for a snapshot of the state at `at`, without its last entry. Returns
+    /// `None` if the log no longer has the membership at that index.
     pub fn snapshot_meta(&self, at: LogIndex) -> Option<SnapshotMeta> {
         let (membership, membership_index) = self.raft.membership_at(at)?;
         Some(SnapshotMeta {
@@ -22,9 +22,9 @@ impl Core {
         })
     }
 
-    /// Whether the state of a snapshot that `from` has sent as the leader of `term` takes the place
-    /// of ours. Asked before anything is touched; one that comes ahead of the leader's messages
-    /// comes again (D5).
+    /// Decides whether a snapshot that `from` sent as the leader of `term` replaces this member's
+    /// state. This runs before anything is changed. A snapshot that arrives before the leader's
+    /// messages is rejected, and is sent again (D5).
     pub fn judge_snapshot(
         &self,
         from: u64,
@@ -39,37 +39,37 @@ impl Core {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Whether the log follows a snapshot whose state is in place. It need not when that only
-    /// replaced a damaged one, or when the leader has sent the entries meanwhile.
+    /// Returns whether the log must be reset to a snapshot whose state is installed. That is not
+    /// needed if it only replaced a damaged state, or if the leader has since sent the entries.
     pub fn follows_snapshot(&self, meta: &SnapshotMeta) -> bool {
         self.raft.is_snapshot_news(meta)
     }
 
-    /// Ends the state machine, until [`Core::exchange_store`] puts another one in its place. Until
-    /// then nothing is applied, and the leader that we follow is answered, but nobody else: it must
-    /// still be the leader when the state is there. Returns the keys, which take long to drop.
+    /// Closes the state machine until [`Core::exchange_store`] replaces it. Until then, nothing is
+    /// applied and Raft responds only to the current leader, which must still lead when the new
+    /// state is ready. Returns the keys, because dropping them is slow.
     pub fn begin_exchange(&mut self) -> impl Send + use<> {
         self.exchanging = true;
         self.store.retire()
     }
 
-    /// Whether this is the leader that we follow, and nothing that would end that.
+    /// Returns whether a message is from the current leader and would not end its leadership.
     pub(super) fn is_of_leader(&self, envelope: &Envelope) -> bool {
         let is_leader = self.raft.leader() == Some(envelope.from);
         let stays = !matches!(envelope.message, Message::TimeoutNow);
         is_leader && stays && envelope.term == self.raft.term()
     }
 
-    /// Puts a state machine in the place of the one that ended with `before`, and applies again
-    /// what it lacks: nobody reads anything older than he has. Returns false when the log in memory
-    /// no longer has all of that.
+    /// Replaces the state machine that ended at `before`, and reapplies the entries that the new
+    /// one lacks, so that reads never go back in time. Returns false if the log in memory no longer
+    /// has all of those entries.
     pub fn exchange_store(
         &mut self,
         store: kv::Store,
         before: EntryId,
         expected: EntryId,
     ) -> Result<bool, Fatal> {
-        // Under repair nobody reads, and the leader sends again what follows the snapshot.
+        // A repair serves no reads, and the leader resends the entries after the snapshot.
         let is_awaited = store.applied() == expected && self.is_repairing();
         self.store = store;
         self.leases.reset();
@@ -77,8 +77,8 @@ impl Core {
         Ok(is_awaited || self.apply_again(before)?)
     }
 
-    /// The state of the snapshot is in place, and the log on disk begins behind it. Returns whether
-    /// Raft has followed.
+    /// Passes a snapshot to Raft, once its state is installed and the log on disk starts after it.
+    /// Returns whether Raft has accepted it.
     pub fn install_snapshot(&mut self, from: u64, term: Term, meta: SnapshotMeta) -> bool {
         let last = meta.last;
         let from = MemberId(from);

@@ -3,23 +3,23 @@
 //!
 //! This module is pure, and does not know how the voters are queried.
 
-/// What another voter says when this member dials the address where that voter is known to be.
+/// Another voter's response when this member dials that voter's known address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Said {
-    /// Nothing yet, or nothing that counts.
+    /// No response yet, or none that affects the verdict.
     Nothing,
     Accepted,
     Removed,
-    /// It knows another data directory under this member's ID.
+    /// The voter knows a different data directory under this member's ID.
     OtherDirectory,
-    /// It has seen a later start of this very directory, and proves it.
+    /// The voter has seen a later start of this same data directory, and has proof of it.
     LaterStart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     TakePart,
-    /// Take no part until more have spoken; write nothing down.
+    /// Do not participate until more voters have responded. Nothing is recorded on disk.
     StayOut,
     Removed,
     Stale,
@@ -27,7 +27,7 @@ pub enum Verdict {
 
 pub fn judge(others: &[Said]) -> Verdict {
     let count = |wanted| others.iter().filter(|said| **said == wanted).count();
-    // Nobody is never a majority: a member alone believes no word without a proof.
+    // Zero voters are not a majority, so a lone member accepts no report without a proof.
     let majority = others.len() / 2 + 1;
     if count(Said::LaterStart) > 0 || count(Said::OtherDirectory) >= majority {
         Verdict::Stale

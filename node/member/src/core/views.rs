@@ -26,8 +26,7 @@ impl Core {
         }
     }
 
-    /// Which entry brought the members as they are applied here, and whether no change of them is
-    /// under way.
+    /// Returns the index of the applied membership, and whether no change is in progress.
     fn membership_shown(&self, status: &Status) -> (u64, bool) {
         let applied = self.store().membership_index();
         let newest = status.membership_index;
@@ -38,7 +37,7 @@ impl Core {
         let leads = status.role == RoleKind::Leader;
         let tick = Duration::from_millis(self.config.tick_ms);
         let view = |member: &Member| {
-            // Followers know of none.
+            // Only the leader tracks the progress of peers.
             let peer = status.peers.iter().find(|peer| peer.id.0 == member.id);
             PeerView {
                 id: member.id,
@@ -62,7 +61,8 @@ impl Core {
         membership.voters.contains(&us) || membership.outgoing.contains(&us)
     }
 
-    /// A member that has joined while no seed answered learns the ID from the replicated state.
+    /// Returns the cluster ID. A member that joined while no seed responded reads it from the
+    /// replicated state.
     fn cluster_id(&self) -> u64 {
         match self.config.cluster_id {
             0 => self.store().reader().members().cluster.id,
@@ -74,7 +74,7 @@ impl Core {
         let status = self.raft.status();
         let (membership_index, membership_settled) = self.membership_shown(&status);
         let learner = !self.votes();
-        // One that has only begun to catch up does not know yet what it was added as.
+        // A member that has just started to catch up does not know its intended role yet.
         let is_listed_so = |me: &Member| me.id == self.id() && me.learner && !me.becomes_voter;
         MemberStatus {
             phase: if self.removed {

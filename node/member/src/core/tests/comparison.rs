@@ -39,7 +39,7 @@ fn raises_the_alarm(own: &[u8], others: [&[u8]; 2]) -> bool {
         let mut answers = said(&mut other, |it| matches!(it, PeerMessage::Compared { .. }));
         asker.hear(asker.peers[at], answers.remove(0));
     }
-    // It has the leader's part too: what it has proposed becomes the next entries.
+    // Act as the leader too, by applying the member's proposals as the next entries.
     let forwards = said(&mut asker, |it| matches!(it, PeerMessage::Forward { .. }));
     let commands = forwards.into_iter().flat_map(|forward| match forward {
         PeerMessage::Forward { commands, .. } => commands,

@@ -19,20 +19,20 @@ use std::sync::Arc;
 
 const BOOT_NONCE: u64 = 99;
 
-/// One core.
+/// A core under test, with the messages that it has sent.
 pub struct TestCore {
     pub core: Core,
     /// Its peers' IDs.
     pub peers: Vec<u64>,
-    /// What it has sent so far.
+    /// The messages that it has sent, with their recipients.
     pub sent: Vec<(u64, PeerMessage)>,
     counter: u64,
     _root: tempfile::TempDir,
 }
 
 impl TestCore {
-    /// A member of a cluster of `voters` that has applied its first entry. Its state becomes
-    /// durable only when the test says so.
+    /// Creates a member of a cluster of `voters` that has applied its first entry. Its state
+    /// becomes durable only when the test calls `flush`.
     pub fn of(voters: usize, tail_bytes_max: u64) -> Self {
         let root = tempfile::tempdir().unwrap();
         let urls = |number| format!("http://127.0.0.1:{number}");
@@ -78,7 +78,7 @@ impl TestCore {
         lone
     }
 
-    /// A member alone, which leads.
+    /// Creates a sole voter that is the leader.
     pub fn leading(tail_bytes_max: u64) -> Self {
         let mut lone = Self::of(1, tail_bytes_max);
         for _ in 0..100 {
@@ -88,7 +88,8 @@ impl TestCore {
         lone
     }
 
-    /// One of three voters, elected in term 2. Nobody has answered it as the leader yet.
+    /// Creates one of three voters, elected in term 2. No peer has responded to it as the leader
+    /// yet.
     pub fn elected() -> Self {
         let mut lone = Self::of(3, 1 << 20);
         let voter = lone.peers[0];
@@ -101,7 +102,7 @@ impl TestCore {
         lone
     }
 
-    /// One turn of the loop: everything is synced in the log at once.
+    /// Runs one turn of the event loop. Writes to the log are synced immediately.
     pub fn turn(&mut self) {
         self.core.end_intake();
         loop {
@@ -118,7 +119,7 @@ impl TestCore {
         }
     }
 
-    /// A tick, and its turn.
+    /// Advances the time by one tick, and runs a turn.
     pub fn tick(&mut self) {
         let now_ms = self.core.time.ms() + self.core.config.tick_ms;
         self.core.set_now_us(now_ms * 1000);
@@ -138,14 +139,14 @@ impl TestCore {
         answer
     }
 
-    /// A peer says something.
+    /// Delivers a peer's message, and runs a turn.
     pub fn hear(&mut self, from: u64, message: PeerMessage) {
         let messages = vec![message];
         self.core.input(Input::Messages { from, messages });
         self.turn();
     }
 
-    /// A member in `term` says something.
+    /// Delivers a Raft message from a member in `term`, and runs a turn.
     pub fn hear_raft(&mut self, from: u64, term: u64, message: Message) {
         let envelope = Envelope {
             from: MemberId(from),
@@ -156,12 +157,12 @@ impl TestCore {
         self.hear(from, PeerMessage::Raft(envelope));
     }
 
-    /// What it has said since the last look.
+    /// Returns the messages sent since the last call.
     pub fn take_sent(&mut self) -> Vec<(u64, PeerMessage)> {
         std::mem::take(&mut self.sent)
     }
 
-    /// The state becomes durable as far as it may.
+    /// Makes the state durable as far as the log allows.
     pub fn flush(&mut self) {
         while self.core.store().log().flush_step().unwrap() == Flushed::Worked {}
     }

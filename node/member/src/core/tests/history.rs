@@ -5,7 +5,7 @@ use crate::core::input::Input;
 use crate::peer::PeerMessage;
 use quorate_raft::{AppendOutcome, LogIndex, Message};
 
-/// Lets a follower acknowledge all that there is.
+/// Makes a follower acknowledge the leader's entire log.
 fn acknowledge(lone: &mut TestCore, by: u64) {
     let last = lone.core.raft.last().index;
     let outcome = AppendOutcome::Matched { last };
@@ -34,7 +34,7 @@ fn a_leader_sends_a_history_only_while_the_others_can_do_without_that_member() {
         acknowledge(&mut lone, peer);
     }
     assert_eq!(asked(&mut lone), 1);
-    // The other one falls silent: a majority needs the damaged one.
+    // The other follower stops responding, so a quorum needs the damaged member.
     for _ in 0..100 {
         lone.tick();
         acknowledge(&mut lone, damaged);

@@ -19,7 +19,7 @@ fn request(change: MemberChange) -> MemberRequest {
     MemberRequest { caller, change }
 }
 
-/// Somebody asks this member for a change.
+/// Builds a client's request for a membership change.
 fn change(change: MemberChange, reply: AdminReply<MembershipView>) -> Input {
     let request = request(change);
     Input::Admin(AdminCall::Change { request, reply })
@@ -118,7 +118,7 @@ fn acknowledged(sent: &[(u64, PeerMessage)]) -> Option<LogIndex> {
 #[test]
 fn f12_a_follower_that_cannot_apply_takes_no_more_than_it_has_room_for() {
     let (mut lone, leader, mut last) = stuck_follower();
-    // One allocation stands for many: only its size is counted.
+    // All entries share one allocation, because only their size is counted.
     let large = put(1, 2, &vec![7; 1 << 20]);
     let mut taken = 0;
     while taken <= 2 * crate::Limits::default().log_bytes {
@@ -140,7 +140,7 @@ fn f12_a_follower_that_cannot_apply_takes_no_more_than_it_has_room_for() {
         "{taken} bytes wait"
     );
     assert!(lone.core.counts.dropped > 0);
-    // Heartbeats and empty appends are answered: the leader keeps its follower.
+    // Heartbeats and empty appends still get responses, so the leader stays in contact.
     let sent = append(&mut lone, leader, last, Vec::new(), last);
     assert_eq!(acknowledged(&sent), Some(LogIndex(last)));
     while lone.core.applied().index < LogIndex(last) {
@@ -192,7 +192,7 @@ fn f14_what_followers_hand_over_is_bounded_and_refused_beyond() {
     let mut lone = TestCore::leading(1 << 40);
     let (term, last) = (lone.core.raft.term(), lone.core.raft.status().last);
     let large = put(1, 2, &vec![7; 1 << 20]);
-    // While the core has no room, what arrives waits here; the bound is in bytes.
+    // Forwarded commands are queued until the next turn, up to a limit in bytes.
     lone.take_sent();
     let mut taken = 0;
     let refused = loop {
@@ -210,7 +210,7 @@ fn f14_what_followers_hand_over_is_bounded_and_refused_beyond() {
     };
     let refused = refusal(&[refused]);
     assert_eq!(refused, Some((7, ForwardRefusal::Busy, vec![taken])));
-    // The bound of the core is reached first; what it commits makes room for the rest.
+    // Raft's limit on uncommitted bytes is reached first. Its commits free capacity for the rest.
     lone.turn();
     lone.turn();
     let proposed = lone.core.raft.status().last.index.0 - last.index.0;
@@ -264,7 +264,7 @@ fn g16_only_the_member_that_was_asked_answers_a_call() {
     assert_eq!(answer, AdminError::MemberNotFound);
 }
 
-/// How often a follower has asked its leader for anything since the last look.
+/// Returns how many forwards and calls the follower has sent to `leader` since the last check.
 fn asked(lone: &mut TestCore, leader: u64) -> usize {
     let sent = lone.take_sent();
     let asks = |(to, message): &&(u64, PeerMessage)| {
@@ -371,7 +371,7 @@ fn a_membership_is_shown_with_the_index_of_the_entry_that_brought_it() {
         },
     };
     append(&mut lone, leader, 1, vec![removal], 1);
-    // Whoever sees three members must not be told the index that stands for two.
+    // A view of three members must not carry the index of the two-member membership.
     assert_eq!(shown(&lone), (1, false, 3), "in effect, but not applied");
     append(&mut lone, leader, 2, Vec::new(), 2);
     assert_eq!(shown(&lone), (2, true, 2));

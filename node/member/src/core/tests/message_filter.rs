@@ -16,7 +16,7 @@ fn a_term_far_ahead_is_believed_when_most_of_the_others_speak_of_it() {
         lone.hear_raft(peers[0], term, heartbeat());
         assert_eq!(lone.core.raft.term(), before, "{term}");
     }
-    // It was away for long: both others know better.
+    // Both peers report such a term, as they would after this member was down for a long time.
     lone.hear_raft(peers[1], 1 << 40, heartbeat());
     assert_eq!(lone.core.raft.term(), Term(1 << 40));
 }

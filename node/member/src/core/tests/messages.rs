@@ -54,7 +54,7 @@ fn a_read_that_comes_during_a_round_begins_when_that_ends() {
     assert!(asked_round(&mut lone).is_some(), "and not with a tick");
 }
 
-/// A follower whose keep-alive the leader has answered, and the round that has left with it.
+/// Returns a follower whose keep-alive has the leader's response, and the pending read round.
 fn renewed() -> (TestCore, Answer<Option<u64>>, ReadId) {
     let (mut lone, (reply, mut answer)) = (follower(), Reply::channel());
     let (id, renews) = (7, true);
@@ -88,7 +88,7 @@ fn a_renewal_does_not_count_when_a_later_leader_is_confirmed() {
     assert!(answer.try_recv().is_err());
 }
 
-/// Both followers acknowledge all that the leader has. Returns who is told that it is committed.
+/// Makes both followers acknowledge the leader's log. Returns the peers notified of the commit.
 fn acknowledge(lone: &mut TestCore) -> Vec<u64> {
     lone.take_sent();
     for peer in lone.peers.clone() {

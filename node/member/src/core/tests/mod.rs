@@ -13,7 +13,7 @@ use crate::core::Core;
 use quorate_kv::Store;
 use quorate_raft::{Entry, Node};
 
-/// What tests of the driver look at, and put into its core.
+/// Accessors through which the driver's tests inspect and change the core.
 impl Core {
     pub fn raft(&self) -> &Node {
         &self.raft
@@ -23,7 +23,7 @@ impl Core {
         &mut self.store
     }
 
-    /// As if a quorum had them.
+    /// Queues an entry for applying, as if a quorum had committed it.
     pub fn commit(&mut self, entry: Entry) {
         self.to_apply.extend(vec![entry]);
     }
