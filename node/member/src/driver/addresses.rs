@@ -4,7 +4,7 @@
 
 use quorate_kv as kv;
 
-/// The directory belongs to another member than the flags describe.
+/// The data directory belongs to a different member than the flags describe.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the data directory belongs to member {found:x} with peer URLs {theirs:?}, but this node \
@@ -18,8 +18,8 @@ pub struct SwappedDirectory {
     pub other: u64,
 }
 
-/// A directory whose member is reached elsewhere, at a node that is reached where another member
-/// is: two directories were exchanged.
+/// Detects swapped data directories. It fails if this node advertises a peer URL of another member,
+/// and none of the member `id` that owns the directory.
 pub fn check_addresses(
     id: u64,
     ours: &[String],

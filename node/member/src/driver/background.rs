@@ -20,8 +20,7 @@ pub struct BackgroundThread {
 }
 
 impl BackgroundThread {
-    /// Begins to work. A step says how long to rest after it, or `None` when there is nothing to do
-    /// any more.
+    /// Spawns the thread. `step` returns how long to sleep before the next step, or `None` to exit.
     pub fn start(
         name: &str,
         mut step: impl FnMut() -> Option<Duration> + Send + 'static,

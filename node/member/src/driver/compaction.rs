@@ -18,9 +18,9 @@ use std::time::Duration;
 
 /// Shortest rest after a step.
 const REST_MIN: Duration = Duration::from_micros(200);
-/// How long it waits for a long read to end, or for something to become durable.
+/// How long the thread sleeps while it waits for a long read to finish or for a sync.
 const WAITING: Duration = Duration::from_millis(100);
-/// How often it looks whether there is something to do.
+/// How often an idle thread checks for work.
 const IDLE: Duration = Duration::from_millis(500);
 /// A response may delay pruning for one or two of these periods.
 const RESPONSE_GRACE_NS: u64 = 60_000_000_000;
@@ -67,7 +67,7 @@ pub fn start(
             Ok(Pruned::Waiting) => WAITING,
             Ok(Pruned::Idle) => IDLE,
             Err(error) if error.is_fatal() => {
-                // The member has gone when it is torn down.
+                // The push fails only if the member is already shutting down.
                 let _ = shared
                     .turns
                     .inbox

@@ -8,7 +8,7 @@ use quorate_kv::{Fatal, OpKind};
 use std::time::Duration;
 
 impl Driver {
-    /// Applies what is committed, and times each command; returns whether more waits.
+    /// Applies committed entries and times each command. Returns whether more can be applied.
     pub fn apply(&mut self) -> Result<bool, Ended> {
         if !self.core.has_committed() {
             return Ok(false);
@@ -40,9 +40,9 @@ impl Driver {
         Ok(more)
     }
 
-    /// How a member ends that cannot apply an entry. When it needed what is damaged, the next start
-    /// may do without, and the damage be mended then. An entry that stood in the log at this start
-    /// would be applied at every start, and end each of them.
+    /// Returns the exit reason for a member that cannot apply an entry. If the entry needs damaged
+    /// data, the next start may not need that data, and can then repair it. But an entry that was
+    /// already in the log at this start would be replayed, and fail, at every start.
     fn cannot_apply(&self, fatal: &Fatal) -> Ended {
         let is_damage = matches!(fatal, Fatal::Log(error) if error.is_damage());
         let comes_again = self.core.applied().index <= self.history.log_found;
@@ -53,7 +53,7 @@ impl Driver {
         }
     }
 
-    /// What one turn has done, for the metrics.
+    /// Records the metrics of one turn.
     pub(super) fn count(&mut self, began_ns: u64) {
         let member = &self.metrics.member;
         let turn_ns = self.shared.clock.monotonic_ns().saturating_sub(began_ns);
@@ -106,7 +106,7 @@ fn seconds(ns: u64) -> f64 {
     Duration::from_nanos(ns).as_secs_f64()
 }
 
-/// What the time of a command is counted under, if it is one that somebody asked for.
+/// Returns the label for a command's apply time, or `None` for an internal command.
 const fn counted_as(kind: OpKind) -> Option<ApplyOp> {
     match kind {
         OpKind::Put => Some(ApplyOp::Put),

@@ -20,51 +20,51 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How long an idle disk thread sleeps before it looks whether it was told to end.
+/// How long an idle disk thread sleeps before it checks its queue again.
 const IDLE_WAIT: Duration = Duration::from_secs(3600);
 
-/// How long nothing may be queued before it is noted on disk what is synced. A mark costs two
-/// writes and a block of its own; between requests that follow each other it would be worth
-/// nothing, because the next record says the same.
+/// How long the queue must be empty before a marker records on disk how far the log is synced. A
+/// marker costs two writes and a separate block. It is useless between back-to-back requests,
+/// because the next record carries the same information.
 const MARK_DELAY: Duration = Duration::from_millis(20);
 
-/// How long an append without room waits before it is tried again.
+/// The delay before an append that failed for lack of space is retried.
 const NO_SPACE_WAIT: Duration = Duration::from_millis(200);
 
-/// How long the end of the process waits for a disk that hangs. Nothing more is promised by then.
+/// How long shutdown waits for a hung disk. The pending writes were never acknowledged.
 const STOP_WAIT: Duration = Duration::from_secs(3);
 
 /// Something for the disk thread to do.
 ///
-/// What is written is written in this order. `Release` and `Commit` are carried out ahead of the
-/// `Persist`s that wait with them: they may speak only of what is durable already.
+/// Writes happen in queue order. `Release` and `Commit` run before the `Persist` jobs of the same
+/// batch, so they must refer only to entries that are already durable.
 pub enum DiskJob {
     Persist(Vec<Persist>),
-    /// The log begins behind an installed snapshot.
+    /// Make the log start after an installed snapshot.
     SaveBase(Box<SnapshotMeta>, Reply<()>),
-    /// The log is whole again ([`Wal::repaired`]).
+    /// Record that the log is complete again ([`Wal::repaired`]).
     Repaired(Reply<()>),
-    /// Tell when everything before is durable.
+    /// Reply when all earlier jobs are durable.
     Barrier(Reply<()>),
-    /// Entries up to here are needed no more.
+    /// The entries up to this index are no longer needed.
     Release(LogIndex),
-    /// Known to be committed; a hint for the next start.
+    /// Record a committed entry, as a hint for the next start.
     Commit(EntryId),
     /// Record this level in the identity file, so that older versions reject the directory.
     FeatureLevel(FeatureLevelWriter, FeatureLevel),
     Stop,
 }
 
-/// The member's end of the disk thread.
+/// The member's handle to the disk thread.
 pub struct DiskThread {
     queue: Inbox<DiskJob>,
-    /// Whether the log waits for room on the disk.
+    /// Whether the log is waiting for free disk space.
     lacks_room: Arc<AtomicBool>,
-    /// `None` when its end was waited for, or there is none.
+    /// `None` after the thread has been joined, or if no thread was spawned.
     thread: Option<Thread>,
 }
 
-/// Tells whether a disk thread still holds its log: one that hangs outlives its member.
+/// Reports whether a disk thread still holds its log. A hung thread can outlive its member.
 #[derive(Default)]
 pub struct LogInUse(Weak<AtomicBool>);
 
@@ -90,7 +90,7 @@ impl DiskThread {
         Ok(disk)
     }
 
-    /// The member's end, and the owner of the log, who carries out what is asked for when told to.
+    /// Returns the handle and the log's owner, without spawning a thread. The caller runs the jobs.
     pub fn without_thread(
         wal: Wal,
         completions: Arc<Turns>,
@@ -115,7 +115,7 @@ impl DiskThread {
         (disk, owner)
     }
 
-    /// Hands over what is to be made durable.
+    /// Queues writes to be made durable.
     pub fn persist(&self, persist: Vec<Persist>) {
         if !persist.is_empty() {
             self.push(DiskJob::Persist(persist));
@@ -123,18 +123,18 @@ impl DiskThread {
     }
 
     pub fn push(&self, job: DiskJob) {
-        // The queue is bounded by what the core allows to be uncommitted. It is closed only by a
-        // failure that ends the process; who waits for the job then sees its sender dropped.
+        // The core's limit on uncommitted entries bounds the queue. Only a fatal failure closes it.
+        // A caller that waits for the job then sees that its sender was dropped.
         let _ = self.queue.push_always(job);
     }
 
-    /// Whether the log waits for room on the disk: it hangs, and nothing is wrong with it.
+    /// Returns whether the log is waiting for free disk space, which stalls a healthy disk.
     pub fn lacks_room(&self) -> bool {
         self.lacks_room.load(Ordering::Relaxed)
     }
 
-    /// Waits until everything handed over is durable and the thread has ended; for a disk that
-    /// hangs, or has no room, only so long: the process must be able to end (F12).
+    /// Waits until all queued writes are durable and the thread has exited. It gives up after
+    /// `STOP_WAIT`, so that the process can exit even if the disk is hung or full (F12).
     pub fn stop(&mut self) {
         self.push(DiskJob::Stop);
         if let Some(thread) = self.thread.take()
@@ -164,30 +164,30 @@ pub struct Owner {
     metrics: Arc<Metrics>,
 }
 
-/// Whatever ends the thread, a panic included: nobody waits for a job that nobody takes.
+/// Closes the queue however the thread exits, even by a panic, so that no caller waits forever.
 impl Drop for Owner {
     fn drop(&mut self) {
         drop(self.queue.close());
         if std::thread::panicking() {
             let reason = "the disk thread panicked; restart the member".to_owned();
-            // The member has gone when it is torn down.
+            // The push fails only if the member is already shutting down.
             let _ = self.completions.inbox.push_always(Event::Failed(reason));
         }
     }
 }
 
-/// What has been done since the queue was empty.
+/// The idle work that has been done since the queue became empty.
 enum Idle {
-    /// Nothing: it may be empty or not.
+    /// No idle work has been done yet. The queue may still have jobs.
     Busy,
-    /// The next segment is there.
+    /// The next segment has been prepared.
     Prepared,
-    /// The disk says what is synced; there is nothing left to do.
+    /// The disk records how far the log is synced. No idle work is left.
     Noted,
 }
 
 impl Idle {
-    /// How long to wait for jobs before going on to the next thing.
+    /// Returns how long to wait for jobs before the next step of idle work.
     const fn wait(&self) -> Duration {
         match self {
             Self::Busy => Duration::ZERO,
@@ -213,7 +213,7 @@ impl Owner {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => {
-                    // The member has gone when it is torn down.
+                    // The push fails only if the member is already shutting down.
                     let reason = format!("write-ahead log: {error}");
                     let _ = self.completions.inbox.push_always(Event::Failed(reason));
                     return;
@@ -222,7 +222,7 @@ impl Owner {
         }
     }
 
-    /// Nothing is queued: prepares the next segment, and after a while says what is synced.
+    /// Does one step of idle work: prepares the next segment, and later writes the sync marker.
     fn idle(&mut self, idle: &mut Idle) -> Result<(), Error> {
         match idle {
             Idle::Busy => match self.wal.prepare_piece() {
@@ -241,7 +241,7 @@ impl Owner {
         }
     }
 
-    /// Returns whether the thread goes on.
+    /// Runs the jobs, and returns whether the thread should continue.
     pub fn carry_out(&mut self, jobs: &mut Vec<DiskJob>) -> Result<bool, Error> {
         let mut batch: Vec<Persist> = Vec::new();
         let mut on = true;
@@ -288,8 +288,8 @@ impl Owner {
         let written_ns = self.clock.monotonic_ns();
         self.wal.sync()?;
         let synced_ns = self.clock.monotonic_ns();
-        // Answers wait for this; the bookkeeping does not. The member has gone when it is torn
-        // down; what is durable stays so.
+        // Report completion before the metrics, because responses wait for it. This fails only if
+        // the member is shutting down, and the writes stay durable.
         let _ = self.completions.bring(Event::Persisted(last), usize::MAX);
         let seconds = |from: u64, to: u64| Duration::from_nanos(to - from).as_secs_f64();
         let storage = &self.metrics.storage;
@@ -309,10 +309,9 @@ impl Owner {
         Ok(())
     }
 
-    /// No room for a segment is no reason to lose what was promised: nothing was written, and the
-    /// same is tried again until there is room. Meanwhile nothing is acknowledged, and the
-    /// watchdog of the member sees the stall, hands leadership over, and lets the member be: one
-    /// that ended would find as little room at its next start.
+    /// Retries `write` until there is disk space. That is safe, because a failed attempt has
+    /// written nothing. In the meantime nothing is acknowledged. The member's watchdog sees the
+    /// stall and transfers leadership, but does not exit, because a restart would not free space.
     fn with_room(
         &mut self,
         mut write: impl FnMut(&mut Wal) -> Result<(), Error>,
@@ -346,7 +345,7 @@ mod tests {
     use quorate_base::env::threads::wait;
     use quorate_storage::WalOptions;
 
-    /// A disk thread that is given an index that skips others, and ends by it.
+    /// Starts a disk thread and makes it fail, by appending an entry that leaves a gap in the log.
     fn failed(root: &std::path::Path) -> (DiskThread, Arc<Turns>) {
         let disk = Arc::new(RealDisk::new(root));
         let options = WalOptions::new([1; 16], 1);

@@ -2,15 +2,15 @@
 
 use crate::driver::addresses::SwappedDirectory;
 
-/// How the life of a running member ended.
+/// The reason why a running member has exited.
 #[derive(Debug)]
 pub enum Ended {
-    /// Asked to stop; everything is handed over.
+    /// It was asked to stop, and has shut down gracefully.
     Stopped,
     Removed,
-    /// Its peers know a later life of this member, or another directory: it must not take part.
+    /// Peers know a later incarnation or another directory of this member. It must not participate.
     Stale,
-    /// The state machine needs what is damaged, again and again: it is to be rebuilt.
+    /// The state machine repeatedly needs damaged data, so it must be rebuilt.
     HistoryLost(String),
     /// The data directory turns out to be another member's.
     Swapped(SwappedDirectory),

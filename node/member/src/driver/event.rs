@@ -12,42 +12,42 @@ use quorate_raft::{LogIndex, PersistId, SnapshotMeta, Term};
 use quorate_storage::revision_log::SnapshotReceiver;
 
 pub enum Event {
-    /// The core alone is concerned.
+    /// An input that is passed directly to the core.
     Input(Input),
     /// Messages of one peer, in order.
     Messages {
         from: u64,
         messages: Vec<PeerMessage>,
-        /// Room that they take until they are handled.
+        /// The memory budget that the messages hold until they are handled.
         held: Held,
     },
-    /// A peer has connected to us and says where it is reached.
+    /// A peer has connected to this member and reported its peer URLs.
     PeerConnected { peer: u64, peer_urls: Vec<String> },
-    /// Every persist up to here is durable.
+    /// Every write up to this one is durable.
     Persisted(PersistId),
-    /// A snapshot transfer to a peer has ended; the last index it contained, if it got there.
+    /// A snapshot transfer to a peer has ended. On success, `outcome` is the snapshot's last index.
     SnapshotSent {
         to: u64,
         outcome: Result<LogIndex, ()>,
     },
-    /// A whole snapshot has arrived and waits to be installed.
+    /// A complete snapshot has arrived and waits to be installed.
     SnapshotReceived(Box<ReceivedSnapshot>),
-    /// The state of a snapshot is on disk and opened, or the one that was there before.
+    /// A state has been opened: either the snapshot's, which is now on disk, or the previous one.
     StateOpened(Box<Result<kv::Store, kv::Fatal>>),
-    /// Something in the background failed for good: the process must stop.
+    /// A background task has failed permanently, so the process must stop.
     Failed(String),
-    /// Stop in good order; `done` is told when everything has been handed over.
+    /// Shut down gracefully. `done` is notified when the shutdown is complete.
     Stop { done: Reply<()> },
 }
 
 impl Event {
-    /// Whether what follows from it waits for other threads.
+    /// Returns whether handling this event blocks on other threads.
     pub const fn waits_for_others(&self) -> bool {
         matches!(self, Self::SnapshotReceived(_) | Self::StateOpened(_))
     }
 }
 
-/// A whole snapshot, verified and durable, that waits to be installed.
+/// A complete snapshot, verified and durable, that waits to be installed.
 pub struct ReceivedSnapshot {
     pub from: u64,
     pub term: Term,
@@ -55,6 +55,6 @@ pub struct ReceivedSnapshot {
     pub receiver: SnapshotReceiver,
     /// Held until the snapshot is installed, so that no other one touches its files.
     pub turn: SnapshotTurn,
-    /// Told the last index installed, or 0.
+    /// Receives the last index of the installed snapshot, or 0 if it was not installed.
     pub done: Reply<LogIndex>,
 }

@@ -15,10 +15,10 @@ use std::sync::Arc;
 pub const HISTORY_DIR: &str = "history";
 /// Where an unjoined node keeps a restored revision log until it bootstraps its cluster.
 pub const RESTORE_DIR: &str = "restore";
-/// Where a damaged history is kept until the member is whole again.
+/// Where a damaged revision log is kept until the member has an intact one again.
 pub const DAMAGED_HISTORY_DIR: &str = "history.damaged";
 
-/// Where the state machine's history lives, and who we are to a peer that is sent a part of it.
+/// The location of the revision log, and this member's identity for sending snapshots of it.
 pub struct History {
     pub disk: Arc<dyn Disk>,
     pub options: Options,
@@ -28,7 +28,7 @@ pub struct History {
     pub level_writer: storage::FeatureLevelWriter,
 }
 
-/// Gives the history up, durably: the next start finds none, and rebuilds it.
+/// Durably moves the revision log aside, so that the next start finds none and rebuilds it.
 pub fn set_history_aside(disk: &dyn Disk) -> Result<(), storage::Error> {
     set_aside(disk).map_err(|source| storage::Error::Io {
         action: "set aside",
@@ -37,8 +37,8 @@ pub fn set_history_aside(disk: &dyn Disk) -> Result<(), storage::Error> {
     })
 }
 
-/// Gives the damaged history another name. A crash in between leaves a member without one, which
-/// comes to the same; what was set aside first is the one that is worth keeping.
+/// Renames the damaged revision log. If an earlier copy exists, that one is more valuable, so this
+/// one is deleted. A crash partway leaves no revision log, which has the same effect.
 fn set_aside(disk: &dyn Disk) -> io::Result<()> {
     if disk.exists(DAMAGED_HISTORY_DIR)? {
         remove_tree(disk, HISTORY_DIR)?;
@@ -48,7 +48,7 @@ fn set_aside(disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir("")
 }
 
-/// Removes a history that was set aside, once there is a good one. It only takes room.
+/// Deletes the revision log that was moved aside. Call this once an intact one exists.
 pub fn forget_damaged(disk: &dyn Disk) {
     if let Err(error) = remove_tree(disk, DAMAGED_HISTORY_DIR) {
         tracing::warn!(%error, "cannot delete the damaged revision log that was moved aside");
@@ -62,7 +62,7 @@ pub fn remove_tree(disk: &dyn Disk, dir: &str) -> io::Result<()> {
     }
     for name in disk.list(dir)? {
         let path = format!("{dir}/{name}");
-        // What is no file is a directory: of a snapshot that was coming or going.
+        // An entry that is not a file is the directory of an incoming or outgoing snapshot.
         if disk.remove(&path).is_err() {
             for name in disk.list(&path)? {
                 disk.remove(&format!("{path}/{name}"))?;

@@ -8,23 +8,23 @@ use quorate_base::env::locks::{Condvar, Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Requests of clients that wait for a turn. When full the caller gets `TooManyRequests` and
-/// nothing was proposed.
+/// The maximum number of client requests that wait for a turn. Further ones get `TooManyRequests`
+/// and are not proposed.
 pub const INBOX_REQUESTS_MAX: usize = 16_384;
 
-/// Everything that waits for a turn, completions and peer messages included. Peer messages
-/// beyond are dropped (Raft repeats them); completions are few and always find room.
+/// The maximum number of queued events, including completions and peer messages. Further peer
+/// messages are dropped, and Raft resends them. Completions are few and are always accepted.
 pub const INBOX_MAX: usize = 2 * INBOX_REQUESTS_MAX;
 
-/// What is worth a turn.
+/// Which inputs wake the owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WakeOn {
     Anything,
-    /// Only what cannot wait: nothing can be done yet for the rest.
+    /// Only urgent inputs, because the others cannot be processed yet.
     Urgent,
 }
 
-/// Whether an input can wait until something else is worth a turn.
+/// Whether an input can wait until another input wakes the owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
     Now,
@@ -36,11 +36,11 @@ struct State<T> {
     /// Some of `items` cannot wait.
     urgent: bool,
     wake_on: WakeOn,
-    /// The owner sleeps and was not woken yet.
+    /// The owner is sleeping and has not been notified yet.
     asleep: bool,
-    /// The owner is wanted, whatever has arrived.
+    /// The owner must wake up, even if no input has arrived.
     called: bool,
-    /// No more requests are taken.
+    /// No more inputs are accepted.
     closed: bool,
 }
 
@@ -58,14 +58,14 @@ struct Shared<T> {
     wake: Condvar,
 }
 
-/// Why an input was not taken; the input is dropped.
+/// Why an input was rejected. The input is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
     Full,
     Closed,
 }
 
-/// The producers' end, and the owner's. Cloning shares the queue.
+/// A handle to the queue, for both the producers and the owner. Clones share the queue.
 pub struct Inbox<T>(Arc<Shared<T>>);
 
 impl<T> Clone for Inbox<T> {
@@ -91,7 +91,7 @@ impl<T> Default for Inbox<T> {
 }
 
 impl<T> Inbox<T> {
-    /// Adds an input of which at most `len_max` may wait, and wakes the owner.
+    /// Adds an input unless `len_max` inputs are already queued, and wakes the owner.
     pub fn push(&self, item: T, len_max: usize) -> Result<(), Refused> {
         self.leave(item, len_max, Urgency::Now)?;
         self.wake();
@@ -103,7 +103,7 @@ impl<T> Inbox<T> {
         self.push(item, usize::MAX)
     }
 
-    /// Adds an input of which at most `len_max` may wait, and wakes nobody.
+    /// Adds an input unless `len_max` inputs are already queued, without waking the owner.
     pub fn leave(&self, item: T, len_max: usize, urgency: Urgency) -> Result<(), Refused> {
         let mut state = self.0.state.lock();
         if state.closed {
@@ -117,17 +117,17 @@ impl<T> Inbox<T> {
         Ok(())
     }
 
-    /// Whether something has arrived that is worth a turn.
+    /// Returns whether a queued input should wake the owner.
     pub fn has_news(&self) -> bool {
         self.0.state.lock().has_news()
     }
 
-    /// Says what is worth a turn from now on.
+    /// Sets which inputs wake the owner.
     pub fn wake_on(&self, wake_on: WakeOn) {
         self.0.state.lock().wake_on = wake_on;
     }
 
-    /// Wakes the owner if there is news and he sleeps.
+    /// Wakes the owner if it is sleeping and a queued input should wake it.
     pub fn wake(&self) {
         let state = self.0.state.lock();
         if state.has_news() {
@@ -135,7 +135,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Wakes the owner, or keeps him from sleeping, whatever has arrived.
+    /// Wakes the owner or cancels its next sleep, even if no input has arrived.
     pub fn call(&self) {
         let mut state = self.0.state.lock();
         state.called = true;
@@ -150,7 +150,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Sleeps up to `timeout` until there is news or the owner is called.
+    /// Sleeps up to `timeout`, until an input or [`Inbox::call`] wakes the owner.
     pub fn wait(&self, timeout: Duration) {
         let mut state = self.0.state.lock();
         if !state.called && !state.has_news() && !timeout.is_zero() {
@@ -161,7 +161,7 @@ impl<T> Inbox<T> {
         state.called = false;
     }
 
-    /// Takes all that waits, behind what `batch` holds; an empty one becomes the next buffer.
+    /// Appends all queued inputs to `batch`. An empty `batch` is swapped in as the next buffer.
     pub fn drain(&self, batch: &mut Vec<T>) {
         let mut state = self.0.state.lock();
         state.urgent = false;
@@ -172,13 +172,13 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Takes all that waits, or sleeps up to `timeout` for something to arrive.
+    /// Waits up to `timeout` for an input, and then appends all queued inputs to `batch`.
     pub fn wait_and_drain(&self, batch: &mut Vec<T>, timeout: Duration) {
         self.wait(timeout);
         self.drain(batch);
     }
 
-    /// Refuses everything from now on and returns what was still waiting.
+    /// Closes the queue, so that it rejects all inputs, and returns the ones that were queued.
     pub fn close(&self) -> Vec<T> {
         let mut state = self.0.state.lock();
         state.closed = true;

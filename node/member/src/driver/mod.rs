@@ -68,16 +68,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Rounds of applying within a turn before the inbox is looked at again.
+/// The maximum number of apply rounds in a turn before the inbox is checked again.
 const APPLY_ROUNDS_MAX: usize = 4;
-/// Ticks made up for after a pause; more would only start needless elections.
+/// The most missed ticks that are replayed after a pause. More would start needless elections.
 const TICKS_LATE_MAX: u64 = 3;
-/// A leader that wakes so much later than it meant to has sent a heartbeat too late, as etcd counts
-/// them.
+/// A leader that wakes this many ticks late counts a failed heartbeat, as in etcd.
 const HEARTBEAT_LATE_TICKS: u64 = TICKS_PER_HEARTBEAT;
-/// Longest graceful stop, as etcd's.
+/// The longest graceful shutdown, in ms, as in etcd.
 const STOP_MS_MAX: u64 = 6500;
-/// How long a removed member goes on, so that others learn of it from the log.
+/// How long a removed member keeps running, so that others learn of its removal from the log.
 const REMOVED_MS: u64 = 300;
 
 struct Stopping {
@@ -98,28 +97,28 @@ pub struct Driver {
     /// A snapshot that is being installed.
     exchange: Option<Exchange>,
     pub transfers: Transfers,
-    /// The snapshot that was sent last, for whoever needs one next.
+    /// The snapshot that was sent last, cached for the next transfer.
     pub kept: Kept,
     pub apply_times: ApplyTimes,
-    /// Addresses that peers told us, for those whose addition is not applied here yet.
+    /// The URLs that peers have reported. They are needed until a peer's addition is applied here.
     hints: BTreeMap<u64, Vec<String>>,
-    /// Members that were removed, and whom nothing is kept of.
+    /// The removed members whose connections, hints and metrics have been cleaned up.
     gone: BTreeSet<u64>,
     peers_changed: bool,
-    /// All that this member waits for is measured in it.
+    /// The clock for all of this member's timeouts. It excludes pauses of the process.
     time: OwnTime,
     next_ping_ms: u64,
     /// Whether the wall clock was ignored in the last turn.
     is_skewed: bool,
     next_tick_ns: u64,
     tick_ns: u64,
-    /// When the member's own thread wakes by itself.
+    /// When the member's own thread next wakes without being notified.
     owner_due_ns: u64,
     removed_since_ms: Option<u64>,
     stopping: Option<Stopping>,
     published: Option<MemberStatus>,
     runner: Runner,
-    /// Empty between two turns, unless an inline turn has left something in it to the owner.
+    /// Empty between turns, unless an inline turn has left events for the owner.
     batch: Vec<Event>,
     /// An inline turn has left the end of the repair to the owner.
     repair_ends: bool,
@@ -136,7 +135,7 @@ impl Driver {
     ) -> Self {
         let tick_ns = core.config().tick_ms * 1_000_000;
         let now_ns = shared.clock.monotonic_ns();
-        // Below the shortest time that is given to anybody.
+        // This is shorter than any timeout, so a pause alone cannot trigger one.
         let gap_ns_max = core.config().election_ms * 1_000_000 / 2;
         let apply_times = metrics.member.apply_times();
         Self {
@@ -169,10 +168,10 @@ impl Driver {
         }
     }
 
-    /// Lets readers see the state machine, and the background work on it.
+    /// Publishes the state machine to readers, and starts its background threads.
     pub fn serve_state(&mut self) -> Result<(), Ended> {
         let store = self.core.store();
-        // Under repair nothing is served: what is here may be behind what was acknowledged.
+        // Nothing is served during a repair, because the state may lack acknowledged writes.
         let reader = (!self.core.is_repairing()).then(|| Arc::new(store.reader()));
         self.shared.reader.store(reader);
         let (shared, metrics) = (Arc::clone(&self.shared), Arc::clone(&self.metrics));
@@ -201,8 +200,8 @@ impl Driver {
         Ok(())
     }
 
-    /// While a round of reads is in flight, further ones can only join the next, which the end of
-    /// this one begins.
+    /// Returns which inputs should start a turn. While a read round is in flight, new reads can
+    /// only join the next round, which starts when this one completes.
     fn wake_on(&self) -> WakeOn {
         if self.core.has_room_for_reads() {
             WakeOn::Anything
@@ -211,8 +210,8 @@ impl Driver {
         }
     }
 
-    /// How long until the next tick, or what the core awaits before it. Zero also when the
-    /// member's own thread would sleep past that.
+    /// Returns the time until the next tick, or until an earlier deadline of the core. An inline
+    /// turn returns zero if the owner would sleep past that time.
     fn rest(&mut self) -> Duration {
         let core_ns = self.core.due_us().map_or(u64::MAX, |us| us * 1000);
         let due_ns = core_ns.min(self.next_tick_ns);
@@ -225,8 +224,8 @@ impl Driver {
         Duration::from_nanos(due_ns.saturating_sub(now_ns))
     }
 
-    /// Takes what has arrived, and carries out what follows from it. Returns whether there is more
-    /// to do at once.
+    /// Handles the events in `batch`, and carries out the resulting effects. Returns whether more
+    /// work is ready immediately.
     pub fn turn(&mut self, batch: &mut Vec<Event>) -> Result<bool, Ended> {
         let clock_ns = self.shared.clock.monotonic_ns();
         let (now_ns, stood_ns) = self.time.look(clock_ns);
@@ -294,7 +293,7 @@ impl Driver {
             return Ok(());
         }
         let late = (now_ns - self.next_tick_ns) / self.tick_ns;
-        // Heartbeats leave with ticks.
+        // Heartbeats are sent on ticks, so a late tick means a late heartbeat.
         if late >= HEARTBEAT_LATE_TICKS && self.core.leads() {
             self.metrics.member.heartbeat_send_failures.inc();
         }
@@ -335,7 +334,7 @@ impl Driver {
         )))
     }
 
-    /// Carries out effects in the order of their contract.
+    /// Carries out the core's effects in the order that [`Effects`] specifies.
     pub fn carry_out(&mut self) -> Result<(), Ended> {
         let Effects {
             persist,
@@ -363,7 +362,7 @@ impl Driver {
             self.send_snapshot(wanted);
         }
         for wanted in histories {
-            // One at a time: whoever exchanges its state answers nobody meanwhile.
+            // Send one at a time, because a member is unavailable while it replaces its state.
             if self.transfers.running() == 0 {
                 self.send_snapshot(wanted);
             }
@@ -382,7 +381,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Makes this member one like any other again: first on disk, then in what it says.
+    /// Ends a repair. The end is recorded on disk before the member votes or serves again.
     fn end_repair(&mut self) -> Result<(), Ended> {
         self.on_disk(DiskJob::Repaired)?;
         self.core.repair_ended();
@@ -472,7 +471,7 @@ impl Turning for Driver {
     fn end(&mut self, ended: &Ended) {
         let error = match ended {
             Ended::Removed => RequestError::Removed,
-            // What was accepted may have happened, also when this member turns out to be stale.
+            // Accepted requests have an unknown outcome, even if this member turns out to be stale.
             Ended::Stopped
             | Ended::Stale
             | Ended::HistoryLost(_)
@@ -481,7 +480,7 @@ impl Turning for Driver {
         };
         self.core.fail_all(&error);
         self.background.clear();
-        // Before the directory is anybody else's.
+        // Join the snapshot thread before another member can use the directory.
         self.exchange = None;
         self.transport.identify(None);
         if !matches!(ended, Ended::Failed(_)) {

@@ -7,19 +7,19 @@
 //!
 //! The clock does not know what the member waits for.
 
-/// A clock that stands still while the process does.
+/// A clock that stops while the process is paused.
 #[derive(Clone, Copy, Debug)]
 pub struct OwnTime {
-    /// The machine's clock when it was last looked at.
+    /// The last reading of the machine's clock.
     looked_ns: u64,
-    /// Our own time then.
+    /// This clock's time at that reading.
     now_ns: u64,
-    /// Between two looks, more than this is a pause.
+    /// Any time beyond this between two readings counts as a pause.
     gap_ns_max: u64,
 }
 
 impl OwnTime {
-    /// Begins with the machine's clock. For an owner who looks more often than every `gap_ns_max`.
+    /// Starts at the machine's time. The caller must read it more often than every `gap_ns_max`.
     pub const fn new(clock_ns: u64, gap_ns_max: u64) -> Self {
         Self {
             looked_ns: clock_ns,
@@ -28,13 +28,13 @@ impl OwnTime {
         }
     }
 
-    /// Our own time when the machine's clock shows `clock_ns`.
+    /// Returns this clock's time when the machine's clock shows `clock_ns`.
     pub const fn at(&self, clock_ns: u64) -> u64 {
         let gap_ns = clock_ns.saturating_sub(self.looked_ns);
         self.now_ns + ran_ns(gap_ns, self.gap_ns_max)
     }
 
-    /// The same, remembered as the last look. Returns also how long the process has stood still.
+    /// Like [`OwnTime::at`], but records the reading. Also returns how long the process was paused.
     pub const fn look(&mut self, clock_ns: u64) -> (u64, u64) {
         let now_ns = self.at(clock_ns);
         let stood_ns = clock_ns.saturating_sub(self.looked_ns) - (now_ns - self.now_ns);
@@ -43,8 +43,8 @@ impl OwnTime {
     }
 }
 
-/// How much of a gap between two looks at the clock the process has run. It cannot know; but who
-/// looks all the time, and then does not for long, was not there to look.
+/// Estimates how long the process ran between two readings. A running process reads the clock
+/// frequently, so the rest of a long gap must have been a pause.
 const fn ran_ns(gap_ns: u64, gap_ns_max: u64) -> u64 {
     if gap_ns < gap_ns_max {
         gap_ns
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn a_pause_counts_as_one_long_look_however_long_it_was() {
         let mut time = OwnTime::new(1000, 500);
-        // (the machine's clock) -> (our own time, stood still)
+        // (machine clock) -> (own time, paused time)
         let looks = [
             (1000, (1000, 0)),
             (1050, (1050, 0)),
@@ -68,7 +68,7 @@ mod tests {
             (2051, (2050, 1)),
             (62_050, (2550, 59_499)),
             (62_100, (2600, 0)),
-            // A clock that goes back is taken for one that stands still.
+            // A step back counts as no time passing.
             (62_000, (2600, 0)),
             (62_100, (2700, 0)),
         ];

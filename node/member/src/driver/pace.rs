@@ -17,7 +17,7 @@ const LEAD: f64 = 4.0;
 /// A longer rest could make the receiver of a snapshot give up.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// What the write-ahead log has done since the process started.
+/// The write-ahead log's sync count, sync time and written bytes since the process started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Syncs {
     pub count: u64,
@@ -67,7 +67,7 @@ impl Pace {
 
     /// Returns the rest after a step that has processed `bytes`. Without writes there is none.
     pub fn rest(&mut self, took: Duration, bytes: u64, now: Duration) -> Duration {
-        // The result is not a duration if nothing is written.
+        // The conversion fails if nothing was written, because of the division by zero.
         let allowed = Duration::try_from_secs_f64(bytes as f64 / (LEAD * self.bytes_per_s));
         let longest = allowed
             .unwrap_or_default()

@@ -11,8 +11,8 @@ use crate::types::Role;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-/// Bytes after which frames for a peer leave without waiting for what else is said to it: one that
-/// was away is told megabytes at once, and they would be held twice.
+/// The frames for a peer are sent once they reach this size, without waiting for the rest. A peer
+/// that was down is sent megabytes at once, which would otherwise be held in memory twice.
 const TOGETHER_BYTES: usize = 1 << 20;
 
 impl Driver {
@@ -33,9 +33,8 @@ impl Driver {
         self.core.set_capabilities(capabilities.into_iter());
     }
 
-    /// Says something to every peer now and then, so that both ends notice a connection that is
-    /// gone, also between members that have nothing to tell each other. A member that is stopping
-    /// wants to know at once who else has left.
+    /// Pings every peer periodically, so that both ends detect a broken connection even if it is
+    /// idle. A stopping member pings on every tick, to learn quickly which peers have also left.
     pub(super) fn ping(&mut self) {
         if self.core.now_ms() < self.next_ping_ms && self.stopping.is_none() {
             return;
@@ -103,11 +102,11 @@ impl Driver {
         }
     }
 
-    /// Dials whoever belongs to the cluster, as far as addresses are known.
+    /// Updates the transport's links to all cluster members whose addresses are known.
     pub(super) fn set_peers(&mut self) -> Result<(), Ended> {
         let members = self.core.store().reader().members();
-        // A member that was killed may have its membership in the log alone: what is known only
-        // now is judged as if it had been known at the start. Later changes are legitimate.
+        // After a crash, the membership may exist only in the log. So the startup check is repeated
+        // while that log is replayed. Later changes of address are legitimate.
         if self.core.applied().index <= self.history.log_found {
             let ours = &self.history.local.peer_urls;
             check_addresses(self.core.id(), ours, &members).map_err(Ended::Swapped)?;

@@ -17,7 +17,7 @@ use quorate_raft::{LogIndex, SnapshotMeta};
 use quorate_storage::revision_log::{AppliedMark, Error, SnapshotId, SnapshotReceiver};
 use std::sync::Arc;
 
-/// The position that a manifest carries along.
+/// Decodes the log position that is stored in a snapshot's manifest.
 pub fn decode_meta(bytes: &[u8]) -> Option<SnapshotMeta> {
     Reader::new(bytes, MEMBERSHIP_IDS_MAX).read_all().ok()
 }
@@ -29,12 +29,12 @@ pub struct Receiving {
     turn: SnapshotTurn,
     receiver: SnapshotReceiver,
     began_ns: u64,
-    /// Is told how long it took until all was here and verified.
+    /// Records the time until the snapshot was completely received and verified.
     save_seconds: Histogram,
 }
 
 impl Receiving {
-    /// Begins with what is left of earlier tries.
+    /// Starts receiving, and reuses the data that earlier attempts have left on disk.
     pub fn begin(
         shared: Arc<Shared>,
         disk: Arc<dyn Disk>,
@@ -76,7 +76,7 @@ impl IncomingSnapshot for Receiving {
             .write_chunk(SnapshotId(snapshot), number, bytes);
         match written {
             Ok(_) => Ok(()),
-            // It stays on the list of what is missing.
+            // The chunk stays on the list of missing chunks.
             Err(error @ Error::ChunkRefused { .. }) => {
                 tracing::warn!(%error, "rejected a snapshot chunk; requesting it again");
                 Ok(())
@@ -115,7 +115,7 @@ impl IncomingSnapshot for Receiving {
         }
         loop {
             match wait_for(&mut installed, BEAT) {
-                // Without an answer the member has ended.
+                // A dropped reply means that the member has stopped.
                 Some(last) => return Ok(last.unwrap_or(LogIndex(0))),
                 None => beat()?,
             }
@@ -123,8 +123,8 @@ impl IncomingSnapshot for Receiving {
     }
 }
 
-/// The offer, the position in the manifest and the mark of the state must say the same: whoever
-/// installs by one of them would else not be where the others say (D3).
+/// Checks that the offer, the manifest and the state's applied marker specify the same log
+/// position. Otherwise, the installed state and the log would disagree (D3).
 fn check_position(
     offered: &SnapshotMeta,
     in_manifest: &[u8],

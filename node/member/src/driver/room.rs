@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What a message costs beside the bytes it came in.
+/// The memory overhead of a message, in addition to its encoded size.
 const MESSAGE_BYTES: usize = 256;
 
-/// The messages of all peers together. Beyond the limit, messages are dropped: Raft repeats them,
-/// and a forwarded proposal times out.
+/// The memory budget for the messages of all peers. Messages over the limit are dropped. Raft
+/// resends its messages, and a forwarded proposal times out.
 #[derive(Clone, Default)]
 pub struct Room(Arc<AtomicUsize>, usize);
 
-/// Room taken by one batch of messages; dropping it gives the room back.
+/// The part of the budget that one batch of messages holds. Dropping it releases the bytes.
 #[derive(Default)]
 pub struct Held {
     bytes: usize,
@@ -26,7 +26,7 @@ impl Room {
         Self(Arc::default(), bytes_max)
     }
 
-    /// Takes room for `messages` that came in `bytes`; `None` when there is none.
+    /// Reserves memory for `messages` messages of `bytes` in total. Returns `None` if over budget.
     pub fn take(&self, messages: usize, bytes: usize) -> Option<Held> {
         let bytes = bytes + messages * MESSAGE_BYTES;
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);

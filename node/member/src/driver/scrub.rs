@@ -9,13 +9,13 @@ use quorate_storage::revision_log::{Scrubbed, Scrubber};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes read per second: a few hundredths of what a slow disk can do. 2 GiB take nine minutes.
+/// Bytes read per second, a few percent of a slow disk's throughput. 2 GiB take nine minutes.
 const BYTES_PER_S: u64 = 4 << 20;
-/// Bytes read at once.
+/// Bytes read per step.
 const STEP_BYTES: u64 = 1 << 20;
-/// A pass begins so long after the one before has ended: what is at rest rots slowly.
+/// The delay between the end of a pass and the next one. Stored data degrades slowly.
 const PASS_EVERY: Duration = Duration::from_secs(24 * 3600);
-/// How often it looks whether somebody could not read something, which begins a pass early.
+/// How often an idle scrubber checks for a reported read failure, which starts a pass early.
 const IDLE: Duration = Duration::from_secs(5);
 
 pub fn start(
@@ -42,7 +42,7 @@ pub fn start(
                 metrics.storage.history_scrub_last.set(now_s);
                 Some(IDLE)
             }
-            // The history is replaced as a whole: there is no use in reading on.
+            // The entire revision log will be replaced, so there is no need to read the rest.
             Err(error) if error.is_corrupt() => None,
             Err(error) => {
                 tracing::warn!(%error, "cannot read the revision log to verify it; will retry");

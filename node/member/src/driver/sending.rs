@@ -12,15 +12,15 @@ use quorate_storage::revision_log::{Snapshot, Snapshotter};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a sender waits until its own state is durable far enough.
+/// The interval at which a sender checks whether its state is durable up to the required index.
 const DURABLE_WAIT: Duration = Duration::from_millis(50);
-/// How often it looks.
+/// The maximum number of those checks.
 const DURABLE_LOOKS_MAX: usize = 100;
-/// A snapshot whose transfer has failed so often may be the cause itself.
+/// A snapshot is discarded after this many failed transfers, because it may be their cause.
 const FAILURES_MAX: u32 = 3;
 
-/// The snapshot taken last, with its position. It serves the next try, and whoever else needs one
-/// meanwhile: taking one costs links and a copy, and holds segments on the disk.
+/// The latest snapshot and its log position, cached for retries and for other peers. Creating a
+/// snapshot costs hard links and a copy, and keeps segments on disk.
 pub type Kept = Arc<Mutex<Option<Taken>>>;
 
 pub struct Taken {
@@ -36,14 +36,14 @@ pub struct Sending {
     pub urls: Vec<String>,
     pub term: Term,
     pub at_least: LogIndex,
-    /// Of the snapshot to be taken, but for its last entry.
+    /// The metadata of the snapshot to create. Its last entry is filled in later.
     pub meta: SnapshotMeta,
     pub snapshotter: Snapshotter,
     pub kept: Kept,
 }
 
 impl Sending {
-    /// Sends a snapshot; returns the last index in it when it is installed there.
+    /// Sends a snapshot, and returns its last index once the peer has installed it.
     pub fn run(&self) -> Result<LogIndex, TransferError> {
         let (snapshot, meta) = self.snapshot()?;
         let offer = SnapshotOffer {
@@ -65,8 +65,8 @@ impl Sending {
         sent.inspect_err(|error| self.note_failure(error))
     }
 
-    /// Gives up a snapshot that would fail again: the next try takes another one. Some damage shows
-    /// only when the receiver verifies the records, so the history is scrubbed as well.
+    /// Discards a snapshot that would fail again, so that the next attempt creates a new one. Some
+    /// damage shows only when the receiver verifies the records, so this also triggers a scrub.
     fn note_failure(&self, error: &TransferError) {
         if let TransferError::Connect(_) = error {
             return;
@@ -80,7 +80,7 @@ impl Sending {
         }
     }
 
-    /// A snapshot that reaches far enough: the one that is there, or a new one.
+    /// Returns a snapshot that includes `at_least`: the cached one, or else a new one.
     fn snapshot(&self) -> Result<(Snapshot, SnapshotMeta), TransferError> {
         let mut kept = self.kept.lock();
         if let Some(Taken { snapshot, meta, .. }) = &*kept

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The way in, and what is shown to everybody.
+/// The member's inbox, and the state that the member publishes to other threads.
 pub struct Shared {
     pub turns: Arc<Turns>,
     pub status: ArcSwap<MemberStatus>,
@@ -33,7 +33,7 @@ pub struct Shared {
     pub leader_lost_ms: AtomicU64,
     /// The feature level that peers must support.
     pub feature_level: AtomicU32,
-    /// Random, new at every start: tells our requests from those of an earlier life.
+    /// A random value for each start. It distinguishes our requests from an earlier incarnation's.
     pub boot_nonce: u64,
     pub next_request: AtomicU64,
     pub request_bytes_max: usize,

@@ -26,10 +26,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How often it is said that a peer sends what cannot be proposed.
+/// The minimum interval between log messages about a peer's invalid commands.
 const COMPLAINT_MS: u64 = 1000;
 
-/// The member, as transport sees it.
+/// The member's implementation of the transport's callbacks.
 pub struct PeerSink {
     shared: Arc<Shared>,
     metrics: Arc<Metrics>,
@@ -37,9 +37,9 @@ pub struct PeerSink {
     counters: Mutex<BTreeMap<u64, PeerMetrics>>,
     room: Room,
     seen: Arc<Mutex<PeersSeen>>,
-    /// The last life of each peer that was refused: reported once, not at every attempt.
+    /// The last rejected incarnation of each peer, so that a rejection is logged only once.
     reported: Mutex<BTreeMap<u64, PeerIncarnation>>,
-    /// When it was last said that a peer sends what cannot be proposed, ms.
+    /// When each peer's invalid commands were last logged, in ms.
     complained: Mutex<BTreeMap<u64, u64>>,
     disk: Arc<dyn Disk>,
 }
@@ -65,13 +65,13 @@ impl PeerSink {
     }
 
     fn push(&self, event: Event) {
-        // Raft repeats what is dropped here.
+        // Raft resends the messages that are dropped here.
         if self.shared.turns.inbox.push(event, INBOX_MAX).is_err() {
             self.metrics.member.messages_dropped.inc();
         }
     }
 
-    /// Takes out of a forward what may not be proposed, and has the sender told so.
+    /// Removes the forwarded commands that must not be proposed, and queues a rejection for them.
     fn check_forward(&self, from: u64, message: &mut PeerMessage) {
         let PeerMessage::Forward { term, commands } = message else {
             return;
@@ -123,10 +123,10 @@ impl PeerSink {
         }
     }
 
-    /// Notes how long a probe of ours took to come back.
+    /// Records the round-trip time of a ping.
     fn observe_round_trip(&self, from: u64, sent_ns: u64) {
         let now_ns = self.shared.clock.monotonic_ns();
-        // Later than now, or from before this process: not ours.
+        // A time in the future cannot come from a ping of this process.
         let Some(took_ns) = now_ns.checked_sub(sent_ns) else {
             return;
         };
@@ -136,8 +136,8 @@ impl PeerSink {
         }
     }
 
-    /// Remembers a life of a peer. When there is no room for another one, whoever is no member now
-    /// makes it.
+    /// Records a peer's incarnation. If the table is full, the peers that are no longer members are
+    /// evicted first.
     fn introduce(
         &self,
         seen: &mut PeersSeen,
@@ -216,8 +216,8 @@ impl Sink for PeerSink {
             return Err(HelloRefusal::Removed);
         }
         let mut seen = self.seen.lock();
-        // A handshake may outlast the member that began it, and a peer names its directory
-        // differently to the next member in this process.
+        // A handshake can outlive the member that started it, and a peer presents a different
+        // directory ID to the next member in this process.
         if self.shared.status.load().member_id != local {
             return Err(HelloRefusal::NotReady);
         }
@@ -231,8 +231,7 @@ impl Sink for PeerSink {
                 return Err(HelloRefusal::Busy);
             }
         };
-        // Only of peers that were seen something is known that they could contradict, so the map
-        // stays small.
+        // Only peers that were seen before can be rejected here, so the map stays small.
         if self.reported.lock().insert(peer, life) != Some(life) {
             tracing::error!(
                 peer = %MemberId(peer),

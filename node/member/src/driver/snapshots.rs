@@ -29,22 +29,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A snapshot whose state takes the place of ours. Dropping it waits for the thread that does so.
+/// A snapshot whose state is replacing this member's. Dropping it joins the installing thread.
 pub struct Exchange {
-    /// Applied when it began.
+    /// The last applied entry when the replacement started.
     before: EntryId,
     from: u64,
     term: Term,
     meta: SnapshotMeta,
-    /// Told the last index installed, or 0.
+    /// Receives the last index of the installed snapshot, or 0 if it was not installed.
     done: Reply<LogIndex>,
     _in_progress: InProgress,
-    /// Until the end no other snapshot arrives.
+    /// Prevents another snapshot from being received until this one is finished.
     _turn: SnapshotTurn,
     _thread: BackgroundThread,
 }
 
-/// Shows that a state is exchanged, until it is dropped.
+/// Keeps the gauge of snapshots being installed at 1 until it is dropped.
 struct InProgress(IntGauge);
 
 impl InProgress {
@@ -61,11 +61,11 @@ impl Drop for InProgress {
 }
 
 impl Driver {
-    /// Begins to send a snapshot on a thread of its own.
+    /// Starts sending a snapshot on a dedicated thread.
     pub fn send_snapshot(&mut self, wanted: SnapshotWanted) {
         let to = wanted.to.0;
         if self.transfers.is_under_way(to) {
-            // The core hears of it when that has ended, or may be tried again.
+            // The core is notified when that transfer succeeds, or when its backoff expires.
             return;
         }
         let may_send = self.transfers.has_room() && self.exchange.is_none();
@@ -95,7 +95,7 @@ impl Driver {
         }
     }
 
-    /// What a transfer needs; `None` when the log no longer tells the membership there.
+    /// Prepares a transfer. Returns `None` if the log no longer has the snapshot's membership.
     fn sending(&self, wanted: &SnapshotWanted) -> Option<Sending> {
         let snapshotter = self.core.store().log().snapshotter();
         let at = snapshotter.mark().applied.index.max(wanted.at_least);
@@ -116,8 +116,8 @@ impl Driver {
         })
     }
 
-    /// A transfer has ended. The core hears of a failure only when another try may begin: it asks
-    /// for that with the peer's next sign of life.
+    /// Handles the end of a transfer. A failure is reported to the core only after the backoff,
+    /// because the core requests another snapshot as soon as the peer responds.
     pub fn snapshot_sent(&mut self, to: u64, outcome: Result<LogIndex, ()>) {
         let counters = self.metrics.network.peer(self.core.id(), to);
         counters.snapshot_sends_inflight.set(0);
@@ -134,22 +134,22 @@ impl Driver {
         }
     }
 
-    /// Lets transfers begin again whose pause has ended.
+    /// Reports the failed transfers whose backoff has expired, so that the core can retry them.
     pub fn resume_transfers(&mut self) {
         for to in self.transfers.resume(self.core.now_ms()) {
             let outcome = Err(());
             self.core.snapshot_sent(to, outcome);
         }
         if self.transfers.is_empty() && self.kept.try_lock().is_some_and(|kept| kept.is_some()) {
-            // Removing its files may take a while. Without a thread it is done here.
+            // Deleting its files can be slow. If no thread can be spawned, it happens here.
             let kept = std::mem::take(&mut self.kept);
             let _ = spawn("snapshot", move || drop(kept));
         }
     }
 
-    /// Begins to install a snapshot, if it is news.
+    /// Starts installing a snapshot, unless the member does not need it or cannot accept it.
     pub fn install(&mut self, snapshot: ReceivedSnapshot) -> Result<(), Ended> {
-        // Whoever waited for the log here would serve nobody until there is room.
+        // Waiting for the log here would block all requests until the disk has free space.
         let full = self
             .disk
             .lacks_room()
@@ -159,8 +159,8 @@ impl Driver {
         if let Err(why) = full.map_or(judged, Err) {
             tracing::warn!(from = %MemberId(from), last = %meta.last, why, "rejected a snapshot");
             mark!("snapshot: refused on arrival");
-            // A leader that has missed the end of an earlier transfer must hear that all of it is
-            // here, or it sends the same snapshot for ever.
+            // A leader that missed the end of an earlier transfer must learn that this member has
+            // all of these entries. Otherwise, it would resend the same snapshot forever.
             let is_held = !self.core.follows_snapshot(meta);
             let held = if is_held {
                 meta.last.index
@@ -170,8 +170,8 @@ impl Driver {
             snapshot.done.send(held);
             return Ok(());
         }
-        // The term is durable before the state that names it, and what came before the snapshot
-        // reaches the log before the log's new beginning.
+        // The term must be durable before a state that refers to it. Earlier writes must also reach
+        // the log before its new base does.
         self.core.collect();
         self.carry_out()?;
         self.on_disk(DiskJob::Barrier)?;
@@ -179,12 +179,13 @@ impl Driver {
         Ok(())
     }
 
-    /// Has a thread put the received state in the place of ours, or leave ours when that fails.
+    /// Spawns a thread that installs the received state, or reopens the current one if that fails.
     fn exchange_state(&mut self, snapshot: ReceivedSnapshot) -> Result<Exchange, Ended> {
         let in_progress = InProgress::begin(&self.metrics.member.snapshot_apply_in_progress);
         let before = self.core.applied();
         self.background.clear();
-        // Its links go with the old state: who sends it fails, and nobody else begins to.
+        // The cached snapshot's links are deleted with the old state. Running transfers fail, and
+        // no new one may use it.
         self.kept = Kept::default();
         self.shared.reader.store(None);
         let ReceivedSnapshot {
@@ -199,7 +200,7 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         let mut keys = Some(self.core.begin_exchange());
         let thread = BackgroundThread::start("history", move || {
-            // They make room for those that come.
+            // Free the memory of the old keys before the new ones are loaded.
             drop(keys.take()?);
             match receiver.install(&options) {
                 Ok(_) => shared.installed.store(Arc::new(receiver.verified())),
@@ -229,8 +230,8 @@ impl Driver {
         })
     }
 
-    /// The state is there: log and core follow it. What was applied before stays applied: nobody
-    /// reads anything older than he has.
+    /// Updates the log and the core once the new state is open. Entries that were applied before
+    /// stay applied, so that reads never go back in time.
     pub fn state_opened(&mut self, opened: Result<kv::Store, kv::Fatal>) -> Result<(), Ended> {
         let Some(exchange) = self.exchange.take() else {
             return Ok(());

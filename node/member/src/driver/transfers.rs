@@ -9,11 +9,11 @@
 
 use std::collections::BTreeMap;
 
-/// Transfers at the same time; more wait for their turn.
+/// The maximum number of concurrent transfers. Further ones wait.
 const RUNNING_MAX: usize = 2;
 const PAUSE_MS_MIN: u64 = 250;
 const PAUSE_MS_MAX: u64 = 16_000;
-/// A peer that has not needed a transfer for so long begins with the shortest pause again, ms.
+/// The backoff is reset for a peer that has not needed a transfer for this long, in ms.
 const FORGET_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
@@ -35,14 +35,14 @@ enum State {
     Pausing {
         until_ms: u64,
     },
-    /// May begin again if it is still needed.
+    /// The backoff has expired. A new transfer may start if it is still needed.
     Over {
         since_ms: u64,
     },
 }
 
 impl Transfers {
-    /// Whether a transfer to `to` runs, or pauses after a failure.
+    /// Returns whether a transfer to `to` is running, or is backing off after a failure.
     pub fn is_under_way(&self, to: u64) -> bool {
         let transfer = self.peers.get(&to);
         transfer.is_some_and(|transfer| !matches!(transfer.state, State::Over { .. }))
@@ -57,7 +57,7 @@ impl Transfers {
         self.running() < RUNNING_MAX
     }
 
-    /// Whether nobody has needed one for a while.
+    /// Returns whether no transfer is running or has failed recently.
     pub fn is_empty(&self) -> bool {
         self.peers.is_empty()
     }
@@ -69,7 +69,7 @@ impl Transfers {
         self.peers.insert(to, Transfer { state, pause_ms });
     }
 
-    /// A transfer has ended; how long it took, ms.
+    /// Records the end of a transfer, and returns its duration in ms.
     pub fn end(&mut self, to: u64, success: bool, now_ms: u64) -> Option<u64> {
         let transfer = self.peers.get_mut(&to)?;
         let State::Running { since_ms } = transfer.state else {
@@ -85,7 +85,7 @@ impl Transfers {
         Some(now_ms.saturating_sub(since_ms))
     }
 
-    /// Peers whose pause has ended since this was last asked.
+    /// Returns the peers whose backoff has expired since the last call.
     pub fn resume(&mut self, now_ms: u64) -> Vec<u64> {
         let mut ready = Vec::new();
         self.peers.retain(|to, transfer| match transfer.state {

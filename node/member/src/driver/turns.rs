@@ -43,7 +43,7 @@ use tokio::sync::Notify;
 /// The most inline turns in a row. If more events have arrived, the owner continues.
 const INLINE_TURNS_MAX: usize = 4;
 
-/// Who runs a turn.
+/// The kind of thread that runs a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runner {
     Owner,
@@ -52,19 +52,19 @@ pub enum Runner {
     Inline,
 }
 
-/// What has turns.
+/// A member whose event loop can be run one turn at a time.
 pub trait Turning: Send {
-    /// Takes all that has arrived, and does what follows from it. Returns for how long nothing is
-    /// to be done unless more arrives. Zero: there is more to do, perhaps only for the owner.
+    /// Handles all queued events. Returns how long the member can sleep if no more arrive. Zero
+    /// means that there is more work, which perhaps only the owner can do.
     fn run_turn(&mut self, runner: Runner) -> Result<Duration, Ended>;
 
-    /// Lets go of all who wait. Runs on the member's own thread.
+    /// Fails all pending requests. Runs on the member's own thread.
     fn end(&mut self, ended: &Ended);
 }
 
 struct Running {
     member: Box<dyn Turning>,
-    /// A turn has begun. Seen by the next one, it was never finished: its thread has panicked.
+    /// Set during a turn. If the next turn finds it set, the previous turn's thread has panicked.
     in_turn: bool,
     /// Why an inline turn ended the member. The owner reports it.
     ended: Option<Ended>,
@@ -86,12 +86,12 @@ impl Running {
     }
 }
 
-/// The way in to a member, and the right to run its turns.
+/// A member's inbox, and the lock that allows a thread to run its turns.
 #[derive(Default)]
 pub struct Turns {
     pub inbox: Inbox<Event>,
-    /// Whoever has locked it runs the turns. `None`: no member runs, and only its thread looks into
-    /// the inbox.
+    /// The thread that holds this lock runs the turns. It is `None` while no member is running, and
+    /// only the member's own thread then reads the inbox.
     running: Mutex<Option<Running>>,
 }
 
@@ -128,15 +128,15 @@ impl Turns {
         }
     }
 
-    /// Takes an event from a thread that can run a turn, and has it run what follows.
+    /// Queues an event, and runs the resulting turn on the calling thread if possible.
     pub fn bring(&self, event: Event, len_max: usize) -> Result<(), Refused> {
         self.inbox.leave(event, len_max, Urgency::Now)?;
         self.run_inline();
         Ok(())
     }
 
-    /// Takes a request. Where [`Turns::run_between_tasks`] runs on this thread, it sees to it; else
-    /// the member's own thread is woken.
+    /// Queues a request. If [`Turns::run_between_tasks`] runs on this thread, it runs the turn.
+    /// Otherwise, the member's own thread is woken.
     pub fn request(&self, event: Event, len_max: usize, urgency: Urgency) -> Result<(), Refused> {
         self.inbox.leave(event, len_max, urgency)?;
         let is_seen_to = HERE.with_borrow(|here| {
@@ -152,8 +152,8 @@ impl Turns {
         Ok(())
     }
 
-    /// Runs turns for the requests that tasks of this thread make, as soon as the tasks that are
-    /// ready have run: one turn serves them all. For a runtime with a single thread; never ends.
+    /// Runs turns for the requests of this thread's tasks, after all ready tasks have run, so that
+    /// one turn serves them all. It needs a single-threaded runtime, and never returns.
     pub async fn run_between_tasks(self: Arc<Self>) {
         let requested = Arc::new(Notify::new());
         let here = Here::begin(&self, &requested);
@@ -163,7 +163,7 @@ impl Turns {
         }
     }
 
-    /// Runs turns while there is news, unless somebody else does.
+    /// Runs turns while events are due, unless another thread is already running them.
     fn run_inline(&self) {
         for _ in 0..INLINE_TURNS_MAX {
             if !self.inbox.has_news() {
@@ -192,7 +192,7 @@ impl Turns {
     }
 }
 
-/// Takes the member away however its thread ends: it knows the way in, which would keep both.
+/// Drops the member however its thread exits. The member refers to [`Turns`], which forms a cycle.
 struct Leaving<'t>(&'t Turns);
 
 impl Drop for Leaving<'_> {
@@ -203,11 +203,11 @@ impl Drop for Leaving<'_> {
 }
 
 thread_local! {
-    /// Whose turns run between the tasks of this thread, and who is told of a request.
+    /// The member whose turns run between this thread's tasks, and the `Notify` for its requests.
     static HERE: RefCell<Option<(Arc<Turns>, Arc<Notify>)>> = const { RefCell::new(None) };
 }
 
-/// Takes back what [`HERE`] says, however the task ends.
+/// Clears [`HERE`] however the task exits.
 struct Here(Arc<Turns>);
 
 impl Here {
@@ -220,7 +220,7 @@ impl Here {
 impl Drop for Here {
     fn drop(&mut self) {
         HERE.set(None);
-        // For a request that was made since.
+        // The owner must handle any request that arrived after the last turn.
         self.0.inbox.call();
     }
 }
@@ -232,7 +232,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(3600);
 
-    /// Tells who runs its turns and with how many events, and does what the test says.
+    /// A fake member that reports each turn's runner and event count, and returns `answer`.
     struct Member {
         turns: Arc<Turns>,
         told: SyncSender<(Runner, usize)>,
@@ -243,7 +243,7 @@ mod tests {
         fn run_turn(&mut self, runner: Runner) -> Result<Duration, Ended> {
             let mut batch = Vec::new();
             self.turns.inbox.drain(&mut batch);
-            // The test may have seen enough.
+            // The test may have dropped the receiver already.
             let _ = self.told.send((runner, batch.len()));
             (self.answer)(runner, batch.len())
         }
@@ -253,7 +253,7 @@ mod tests {
 
     type Told = Receiver<(Runner, usize)>;
 
-    /// A member whose own thread has run its first turn, and sleeps or will.
+    /// Starts a member, and returns once its own thread has finished the first turn.
     fn running(
         answer: fn(Runner, usize) -> Result<Duration, Ended>,
     ) -> (Arc<Turns>, Told, std::thread::JoinHandle<Ended>) {
@@ -267,7 +267,7 @@ mod tests {
         let owner = Arc::clone(&turns);
         let thread = std::thread::spawn(move || owner.run(Box::new(member)));
         assert_eq!(hears.recv(), Ok((Runner::Owner, 0)));
-        // It has let go of the member once it can be locked.
+        // The owner has finished its turn once the lock can be acquired.
         while turns.running.lock().is_none() {}
         (turns, hears, thread)
     }

@@ -12,10 +12,10 @@ use quorate_storage::space;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// How old an answer may be: a fast disk takes a few megabytes meanwhile.
+/// The maximum age of the cached free space. A fast disk writes a few megabytes in this time.
 const LOOK_EVERY_NS: u64 = 10_000_000;
 
-/// The disk, as it was when it was last looked at.
+/// The volume's size and free space, as of the last poll.
 pub struct Volume {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
@@ -40,7 +40,7 @@ impl Volume {
     pub fn space(&self) -> Space {
         let now_ns = self.clock.monotonic_ns();
         let due_ns = self.next_look_ns.load(Ordering::Relaxed);
-        // One of those who ask looks, and nobody else until it is back: a disk may hang.
+        // Only one caller polls at a time, because a hung disk would block every caller that did.
         if now_ns >= due_ns && self.begin_to_look(due_ns) {
             self.look();
             let next_ns = now_ns + LOOK_EVERY_NS;
@@ -52,12 +52,12 @@ impl Volume {
         }
     }
 
-    /// Whether nothing may be taken in that adds data.
+    /// Returns whether the volume is so full that requests that add data must be rejected.
     pub fn is_short(&self) -> bool {
         space::is_short(self.space(), 0)
     }
 
-    /// Free bytes below which that is so.
+    /// Returns the free bytes below which the volume counts as full.
     pub fn reserve_bytes(&self) -> u64 {
         space::reserve_bytes(self.space().total_bytes)
     }
@@ -70,9 +70,9 @@ impl Volume {
         looking.is_ok()
     }
 
-    /// Looks at the disk, and says once when it becomes short of room, and when it has some again.
+    /// Polls the disk. Logs once when it becomes nearly full, and once when it recovers.
     fn look(&self) {
-        // A disk that does not answer this has other ways to say that it fails.
+        // If the disk is failing, other operations will report that.
         let Ok(space) = self.disk.space() else {
             return;
         };

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const TICK: Duration = Duration::from_millis(100);
-/// Where both logs end.
+/// The last index of both the deposed leader's log and its successor's.
 const LAST: u64 = 4;
 
 fn id(term: u64, index: u64) -> EntryId {
@@ -30,12 +30,12 @@ fn id(term: u64, index: u64) -> EntryId {
     }
 }
 
-/// What the leader of a term has appended behind the first entry.
+/// Returns the entries that the leader of `term` has appended after the first entry.
 fn appended(term: u64, value: &[u8]) -> impl Iterator<Item = Entry> {
     (2..=LAST).map(move |index| entry(term, index, &put(term, index, value)))
 }
 
-/// The disk of a member that led term 1 until it was cut off: nobody else has what it appended.
+/// Returns the disk of a member that led term 1 until a partition. No other member has its entries.
 fn deposed(new: &NewMember) -> SimDisk {
     let disk = SimDisk::new(0);
     let (mut wal, _) = wal(&disk, 1);
@@ -59,7 +59,7 @@ fn deposed(new: &NewMember) -> SimDisk {
     disk
 }
 
-/// The leader of term 2 replaces all that, and says that it is committed.
+/// Returns an append from the leader of term 2 that replaces those entries and commits its own.
 fn replaced(new: &NewMember) -> Event {
     replaced_by(new, b"x")
 }
@@ -83,7 +83,7 @@ fn replaced_by(new: &NewMember, value: &[u8]) -> Event {
     }
 }
 
-/// That member, started again.
+/// Restarts the member on `disk`, without a disk thread.
 fn started(disk: &SimDisk, new: &NewMember) -> (Driver, Owner, Arc<HandClock>) {
     let clock = Arc::new(HandClock::default());
     let begin = DiskThread::without_thread;
@@ -91,8 +91,8 @@ fn started(disk: &SimDisk, new: &NewMember) -> (Driver, Owner, Arc<HandClock>) {
     (driver, owner, clock)
 }
 
-/// Runs that member until `jobs_max` jobs of its disk are done, and starts it again. Returns the
-/// last entry that it applies then, and how many jobs there were.
+/// Runs the member until `jobs_max` disk jobs are done, and restarts it. Returns the last entry
+/// that it applies after the restart, and the number of jobs that were done.
 fn applied_after(base: &SimDisk, new: &NewMember, jobs_max: usize) -> (EntryId, usize) {
     let disk = base.fork(0);
     let (mut driver, mut owner, clock) = started(&disk, new);
@@ -107,7 +107,7 @@ fn applied_after(base: &SimDisk, new: &NewMember, jobs_max: usize) -> (EntryId, 
         let completions = &driver.shared.turns.inbox;
         completions.wait_and_drain(&mut batch, Duration::ZERO);
     }
-    // The last that is written is what the log knows to be synced and committed.
+    // Stopping writes a final record of how far the log is synced and committed.
     owner.carry_out(&mut vec![DiskJob::Stop]).unwrap();
     drop((driver, owner));
     let (_, mut core) = open(&disk, new, 3);
@@ -142,10 +142,10 @@ fn f12_a_pause_of_the_process_is_not_held_against_its_disk() {
     let new = member();
     let (mut driver, _owner, clock) = started(&deposed(&new), &new);
     driver.turn(&mut vec![replaced(&new)]).unwrap();
-    // Its sync was under way when the process was stopped for an hour.
+    // The process is paused for an hour during a sync.
     clock.advance(Duration::from_secs(3600));
     driver.turn(&mut Vec::new()).unwrap();
-    // A disk that does not answer while the process runs hangs.
+    // A disk that does not respond while the process is running counts as hung.
     let mut run = |ticks| {
         (0..ticks).find_map(|_| {
             clock.advance(TICK);
@@ -166,7 +166,7 @@ fn f12_a_member_whose_log_finds_no_room_waits_for_it_and_does_not_end() {
     let (disk, clock) = (deposed(&new), Arc::new(HandClock::default()));
     let mut driver = driver_with(&disk, &new, clock.clone(), Vec::new());
     disk.set_full(true);
-    // More than the file of the log has left.
+    // These entries do not fit in the rest of the current segment.
     let large = replaced_by(&new, &[b'x'; 60_000]);
     driver.turn(&mut vec![large]).unwrap();
     wait::until("a full disk", Duration::from_secs(60), || {

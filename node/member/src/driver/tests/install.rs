@@ -47,16 +47,16 @@ pub const TERM: u64 = 2;
 const OLD: u64 = 5;
 /// Where the log ends before the installation.
 const LOGGED: u64 = 10;
-/// Where the snapshot stands.
+/// The last index of the snapshot.
 pub const NEW: u64 = 40;
-/// Who leads.
+/// The leader's member ID.
 const LEADER: u64 = 9;
 
 pub fn member() -> NewMember {
     member_at([1, 2, 3], 0)
 }
 
-/// One of three members that are reached at these ports.
+/// Describes one of three members that listen on these ports.
 fn member_at(ports: [u16; 3], number: usize) -> NewMember {
     let list = ports.map(|port| InitialMember {
         name: format!("m{port}"),
@@ -66,7 +66,7 @@ fn member_at(ports: [u16; 3], number: usize) -> NewMember {
     genesis::from_static_list(&us.name, std::slice::from_ref(&us.peer_url), &list, "t").unwrap()
 }
 
-/// The same, as it is known here.
+/// The leader's incarnation, which the member under test has recorded.
 pub const LEADER_LIFE: OwnIncarnation = OwnIncarnation::new([9; 16], 1, 9);
 
 fn log(new: &NewMember, last: u64) -> Vec<Entry> {
@@ -90,7 +90,7 @@ pub fn wal(disk: &SimDisk, incarnation: u64) -> (Wal, quorate_storage::Recovered
     Wal::open(disk.door(), WAL_DIR, options).unwrap()
 }
 
-/// The state after `last` entries, durable. Returns its digest.
+/// Builds a durable state with `last` applied entries. Returns it with its digest.
 pub fn state(disk: &SimDisk, new: &NewMember, last: u64) -> (Store, u64) {
     disk.door().create_dir(HISTORY_DIR).unwrap();
     let (mut store, _) = Store::open(disk.door(), HISTORY_DIR, options()).unwrap();
@@ -115,7 +115,7 @@ pub fn state(disk: &SimDisk, new: &NewMember, last: u64) -> (Store, u64) {
     (store, digest)
 }
 
-/// A follower that has applied a part of its log, as it lies on its disk; and the digest.
+/// Returns the disk of a follower that has applied part of its log, and its state's digest.
 pub fn follower(new: &NewMember) -> (SimDisk, u64) {
     let disk = SimDisk::new(0);
     let (mut wal, _) = wal(&disk, 1);
@@ -133,7 +133,7 @@ pub fn follower(new: &NewMember) -> (SimDisk, u64) {
     drop(wal);
     let (store, digest) = state(&disk, new, OLD);
     drop(store);
-    // What was made so far survives whatever comes.
+    // Make the files created so far survive any crash.
     disk.door().sync_dir("").unwrap();
     (disk, digest)
 }
@@ -142,7 +142,7 @@ fn snapshot(new: &NewMember) -> (Snapshot, SnapshotMeta, u64) {
     snapshot_at(new, NEW)
 }
 
-/// What a leader that has applied so many entries sends.
+/// Returns the snapshot of a leader that has applied `last` entries, with its metadata and digest.
 pub fn snapshot_at(new: &NewMember, last: u64) -> (Snapshot, SnapshotMeta, u64) {
     let disk = SimDisk::new(0);
     let (store, digest) = state(&disk, new, last);
@@ -181,7 +181,7 @@ fn driver(disk: &SimDisk, new: &NewMember) -> Driver {
     driver_with(disk, new, Arc::new(SystemClock::new()), Vec::new())
 }
 
-/// The same with its own time, where peers may call.
+/// Like `driver`, but with the given clock, and with listeners for peer connections.
 pub fn driver_with(
     disk: &SimDisk,
     new: &NewMember,
@@ -202,7 +202,7 @@ fn level_writer() -> quorate_storage::FeatureLevelWriter {
     opened.unwrap().0.feature_level_writer()
 }
 
-/// The same by its parts; `begin` makes its disk thread, and whatever goes with it.
+/// Like `driver_with`, but `begin` creates the disk thread and an extra value for the caller.
 pub fn running<T>(
     disk: &SimDisk,
     new: &NewMember,
@@ -277,12 +277,12 @@ pub fn running<T>(
     (driver, other)
 }
 
-/// The leader of the present term says that it leads.
+/// Delivers a heartbeat from the leader of the current term.
 pub fn hear_leader(driver: &mut Driver) {
     hear_leader_of(driver, LEADER, TERM);
 }
 
-/// Somebody says that it leads in a term.
+/// Delivers a heartbeat from `leader` in `term`.
 pub fn hear_leader_of(driver: &mut Driver, leader: u64, term: u64) {
     let heartbeat = Envelope {
         from: MemberId(leader),
@@ -299,7 +299,7 @@ pub fn hear_leader_of(driver: &mut Driver, leader: u64, term: u64) {
     });
 }
 
-/// A whole snapshot, as it lies beside the state.
+/// Writes and verifies a complete snapshot next to the state, without installing it.
 pub fn received(disk: Arc<dyn Disk>, snapshot: &Snapshot) -> SnapshotReceiver {
     let manifest = snapshot.manifest();
     let mut receiver =
@@ -313,7 +313,8 @@ pub fn received(disk: Arc<dyn Disk>, snapshot: &Snapshot) -> SnapshotReceiver {
     receiver
 }
 
-/// A whole snapshot of `from`, to be installed, and who is told of it.
+/// Returns a complete snapshot from `from` that is ready to install, and the receiver of the
+/// result.
 fn arrived(
     disk: &SimDisk,
     (snapshot, meta): (&Snapshot, &SnapshotMeta),
@@ -331,7 +332,7 @@ fn arrived(
     (snapshot, told)
 }
 
-/// Installs a snapshot to the end, and nothing else.
+/// Installs a snapshot completely, without running a turn.
 pub fn install_whole(driver: &mut Driver, snapshot: ReceivedSnapshot) -> Result<(), Ended> {
     driver.install(snapshot)?;
     let mut batch = Vec::new();
@@ -343,8 +344,8 @@ pub fn install_whole(driver: &mut Driver, snapshot: ReceivedSnapshot) -> Result<
     Ok(())
 }
 
-/// Installs the snapshot on a copy of `base` whose power goes after `changes`. Returns the disk
-/// afterwards, and whether the installation was cut.
+/// Installs the snapshot on a copy of `base` that loses power after `changes` disk operations.
+/// Returns that disk, and whether the installation was interrupted.
 fn install(
     base: &SimDisk,
     new: &NewMember,
@@ -510,7 +511,8 @@ fn f10_a_history_that_applying_needs_at_every_start_is_given_up_for_a_whole_one(
         let op = kv::Op::Txn(txn);
         entry(TERM, index, &kv::Command::new(request, op).encode())
     };
-    // Until the next start it may be mended; what stands in the log then is applied before that.
+    // The revision log is abandoned only if the entry was already in the log at startup, because
+    // such an entry is replayed before any repair can happen.
     for (log_found, is_given_up) in [(OLD, false), (LOGGED, true)] {
         driver.history.log_found = LogIndex(log_found);
         let index = driver.core.applied().index.0 + 1;
@@ -562,7 +564,7 @@ fn a_peer_that_cannot_be_reached_costs_one_snapshot_and_is_tried_less_and_less_o
     }
     assert_eq!(tries, 7);
     assert_eq!(taken.len(), 1, "{taken:?}");
-    // Once nobody has needed it for a while, it holds nothing on the disk.
+    // The snapshot is deleted once no peer has needed it for a while.
     for now_ms in [100_000, 200_000] {
         driver.core.set_now_us(now_ms * 1000);
         driver.resume_transfers();
@@ -628,7 +630,7 @@ fn d05_a_snapshot_of_another_than_the_leader_is_refused_before_anything_is_touch
     let (disk, digest) = follower(&new);
     let (snapshot, meta, _) = snapshot(&new);
     let mut driver = driver(&disk, &new);
-    // The second one comes from a member that has led before, and follows this leader by now.
+    // The second snapshot comes from a former leader, after the current one is known.
     for from in [LEADER, LEADER + 1] {
         let (snapshot, mut told) = arrived(&disk, (&snapshot, &meta), from);
         driver.install(snapshot).unwrap();

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Two seconds pass between any two looks.
+/// A clock that advances by two seconds on every reading.
 struct JumpingClock(AtomicU64);
 
 impl Clock for JumpingClock {
@@ -36,7 +36,7 @@ impl Clock for JumpingClock {
     }
 }
 
-/// The leader, as far as it sends snapshots.
+/// A fake leader that only sends snapshots.
 struct Leader {
     local: Local,
     to: u64,
@@ -59,7 +59,7 @@ impl Leader {
         connect_snapshot(&self.local, self.to, std::slice::from_ref(&self.url))
     }
 
-    /// Connects as soon as the connection before has ended there.
+    /// Connects as soon as the receiver has released the previous connection.
     fn connect(&self) -> PeerStream {
         let mut result = self.try_connect();
         wait::until("the receiver to be free", Duration::from_secs(10), || {
@@ -80,7 +80,7 @@ fn say(mut stream: &PeerStream, message: &SnapshotMessage) {
     stream.write_all(&bytes).unwrap();
 }
 
-/// The next message that is more than a sign of life, and how many of those came before.
+/// Returns the number of keep-alives before the next other message, and that message.
 fn hear(reader: &mut FrameReader<&PeerStream>) -> (usize, SnapshotMessage) {
     let mut beats = 0;
     loop {
@@ -91,7 +91,7 @@ fn hear(reader: &mut FrameReader<&PeerStream>) -> (usize, SnapshotMessage) {
     }
 }
 
-/// Offers a snapshot; signs of life before the answer, and the chunks that are wanted.
+/// Offers a snapshot. Returns the number of keep-alives before the response, and the wanted chunks.
 fn offer(
     stream: &PeerStream,
     reader: &mut FrameReader<&PeerStream>,
@@ -199,7 +199,7 @@ fn d09_a_transfer_that_was_cut_goes_on_while_the_leader_does_and_nobody_else_int
         },
     );
 
-    // Until it is installed, its files belong to it.
+    // No other snapshot may use the files until this one is installed.
     let mut batch = Vec::new();
     let snapshot = loop {
         let patience = Duration::from_secs(60);
