@@ -19,21 +19,21 @@ use quorate_storage::{Examined, Identity, Recovered, Verdict, Wal, WalOptions};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Without it there is no history.
+/// The revision log's manifest. If it is missing, there is no revision log.
 const HISTORY_MANIFEST: &str = "history/MANIFEST";
 
-/// Voters, and the index of the entry that made them so.
+/// The index of a membership entry, and its voters.
 type Voters = (LogIndex, BTreeSet<MemberId>);
 
 pub(crate) struct Directory {
     pub disk: Arc<dyn Disk>,
     pub identity: Identity,
-    /// Whether it has ever seen a peer, or been told of one.
+    /// Whether this directory has ever recorded a peer or a seed.
     pub peers_seen: bool,
 }
 
 impl Directory {
-    /// How the log of this start is kept, with default sizes.
+    /// Returns the write-ahead log's options for this start, with default sizes.
     pub fn log_options(&self) -> WalOptions {
         let Identity {
             directory_id,
@@ -46,11 +46,11 @@ impl Directory {
         }
     }
 
-    /// How the state machine's history is kept in this start, with default sizes.
+    /// Returns the revision log's options for this start, with default sizes.
     pub fn history_options(&self) -> Options {
         let mut first = [0; 8];
         first.copy_from_slice(&self.identity.directory_id[..8]);
-        // Mixed into every segment: unlike for any other member and start.
+        // This is mixed into every segment, and differs for every member and every start.
         let identity = u64::from_le_bytes(first) ^ self.identity.incarnation.rotate_left(48);
         Options {
             identity,
@@ -58,8 +58,8 @@ impl Directory {
         }
     }
 
-    /// Opens the log, unless it is damaged and nobody could repair it: that is decided before
-    /// anything is changed.
+    /// Opens the write-ahead log. Fails before changing anything if the log is damaged and no other
+    /// voter could repair it.
     pub fn open_log(&self, options: WalOptions) -> Result<(Wal, Recovered), LifecycleError> {
         let examined = Wal::examine(Arc::clone(&self.disk), WAL_DIR, options)?;
         if examined.recovered().verdict == Verdict::Corrupt {
@@ -68,8 +68,8 @@ impl Directory {
         Ok(examined.recover()?)
     }
 
-    /// Opens the state machine through `disk`, ends an installation that was interrupted between it
-    /// and the log, begins an epoch where that is asked for, and says what the core starts with.
+    /// Opens the state machine through `disk`, and returns it with Raft's initial state. Also
+    /// completes an interrupted snapshot installation, and starts a new epoch if one was requested.
     pub fn open_state(
         &self,
         disk: &Arc<dyn Disk>,
@@ -88,8 +88,8 @@ impl Directory {
         Ok((store, restored))
     }
 
-    /// A log that is damaged where it had been synced can only be repaired with others: the only
-    /// voter halts before anything is changed (N6).
+    /// Checks that other voters exist to repair a log whose synced part is damaged. A sole voter
+    /// exits before anything is changed (N6).
     fn check_repairable(&self, examined: &Examined) -> Result<(), LifecycleError> {
         let damage = examined.damage().join("; ");
         if !self.has_other_voters(examined.recovered()) {
@@ -103,7 +103,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Who begins an epoch has lost all others, whatever its log says of them.
+    /// Returns whether other voters exist. A member that starts a new epoch has none, whatever its
+    /// log contains.
     fn has_other_voters(&self, recovered: &Recovered) -> bool {
         let others = || match newest_voters(&*self.disk, recovered) {
             Some(voters) => voters.iter().any(|voter| *voter != self.identity.member_id),
@@ -112,9 +113,9 @@ impl Directory {
         !self.identity.recovering && others()
     }
 
-    /// Opens the state machine. One that is damaged, or that ends before the log begins, is set
-    /// aside: the log gives all of it back when it reaches back to the beginning, else the leader
-    /// does. Returns whether a snapshot of the leader is needed.
+    /// Opens the state machine. If it is damaged or ends before the log starts, it is moved aside.
+    /// It is then rebuilt from the log if that still starts at the first entry, and otherwise from
+    /// the leader. Also returns whether a snapshot from the leader is needed.
     fn open_history(
         &self,
         disk: &Arc<dyn Disk>,
@@ -129,8 +130,8 @@ impl Directory {
             format!("{} is missing", disk.display(HISTORY_MANIFEST))
         } else {
             let opened = match open() {
-                // One read may fail that succeeds a moment later; giving the history up costs all
-                // of it.
+                // Retry once, because a read error may be transient and the alternative is to
+                // discard the entire revision log.
                 Err(kv::Fatal::Log(error)) if error.is_damage() => open(),
                 opened => opened,
             };
@@ -177,8 +178,8 @@ fn is_foreign(identity: &Identity, store: &kv::Store) -> bool {
     theirs != [0; 16] && theirs != identity.cluster_uuid
 }
 
-/// The voters by the newest membership that log and history tell. After an installation that was
-/// interrupted the history is ahead.
+/// Returns the voters of the latest membership in either log. The revision log is ahead after an
+/// interrupted snapshot installation.
 pub fn newest_voters(disk: &dyn Disk, recovered: &Recovered) -> Option<BTreeSet<MemberId>> {
     let in_log = voters_in_log(recovered);
     let in_history = kv::Store::peek_members(disk, HISTORY_DIR)
@@ -190,7 +191,7 @@ pub fn newest_voters(disk: &dyn Disk, recovered: &Recovered) -> Option<BTreeSet<
     newest.map(|(_, voters)| voters)
 }
 
-/// The newest membership that the log still tells, also from behind the damage.
+/// Returns the latest membership in the log, including entries salvaged from after the damage.
 fn voters_in_log(recovered: &Recovered) -> Option<Voters> {
     let of_entry = |entry: &Entry| match &entry.payload {
         Payload::Membership { membership, .. } => {
@@ -213,8 +214,8 @@ fn voters_of(members: &kv::Members) -> BTreeSet<MemberId> {
     voters.map(|member| MemberId(member.id)).collect()
 }
 
-/// Ends an installation that a crash has interrupted between the state and the log: the log begins
-/// behind the snapshot, unless it holds the snapshot's last entry (D3).
+/// Completes a snapshot installation that a crash interrupted after the state was replaced. The log
+/// is reset to start after the snapshot, unless it has the snapshot's last entry (D3).
 pub fn follow_snapshot(
     wal: &mut Wal,
     recovered: &mut Recovered,
@@ -240,7 +241,7 @@ pub fn follow_snapshot(
     Ok(())
 }
 
-/// What the core starts with: the log, and a state machine that has `applied` as its last entry.
+/// Returns Raft's initial state, given the log and a state machine whose last entry is `applied`.
 pub fn restored(recovered: Recovered, applied: EntryId, state_is_lost: bool) -> Restored {
     let Recovered {
         hard_state,
@@ -263,9 +264,9 @@ pub fn restored(recovered: Recovered, applied: EntryId, state_is_lost: bool) -> 
         applied_index = base.index;
         Some(Repair::State)
     } else if verdict == Verdict::Corrupt {
-        // What stands ahead of the damage may be older than what the state machine has applied, and
-        // was replaced by what is lost. It is right as far as it is known to be committed: by the
-        // log itself, or by the state machine when the log has its very last entry.
+        // The entries before the damage may be outdated, because the lost records may have replaced
+        // them. They are valid only as far as they are known to be committed. The log's own commit
+        // index shows that, and so does the state machine if the log has its last entry.
         let confirmed = applied == base || entries.iter().any(|entry| entry.id == applied);
         if confirmed {
             mark!("repair: the state confirms the log");
@@ -322,10 +323,10 @@ mod tests {
         let cases = [
             ((2, id(1, 2)), (2, 2)),
             ((1, id(1, 3)), (3, 3)),
-            // Applied, but not by the log that is left: entry 3 may have been replaced.
+            // The applied entry is not in the remaining log, so entry 3 may have been replaced.
             ((1, id(2, 3)), (1, 1)),
             ((2, id(2, 9)), (2, 2)),
-            // The state machine's own end was lost in a crash: it is applied again.
+            // The state machine lost its last entries in a crash, so they are applied again.
             ((3, id(1, 1)), (3, 1)),
         ];
         for ((commit, applied), expected) in cases {

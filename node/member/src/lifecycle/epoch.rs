@@ -10,17 +10,16 @@ use quorate_raft::{
 use quorate_storage::{self as storage, Identity, Recovered, Wal};
 use std::sync::Arc;
 
-/// Whether data of this identity stays out of the epoch that a node is told to take part in.
+/// Returns whether this identity is from an earlier epoch than the configured one, `told`.
 pub fn is_fenced(identity: &Identity, told: u64) -> bool {
     identity.epoch < told
 }
 
-/// Puts the membership that begins the epoch at the end of the log, unless it stands there; durable
-/// on return. The identity says until then that this is to be done, so a start that was interrupted
-/// does it again.
+/// Durably appends the membership that starts the epoch, unless it is already the latest one. The
+/// identity keeps its `recovering` flag until then, so an interrupted start repeats this.
 ///
-/// Only for a log whose beginning is final: one that has yet to restart behind an installed
-/// snapshot would forget it again.
+/// The log's base must be final. Resetting the log to an installed snapshot afterward would discard
+/// the entry.
 pub fn begin_epoch(
     identity: &Identity,
     wal: &mut Wal,
@@ -53,7 +52,7 @@ fn in_force(recovered: &Recovered) -> Option<&Membership> {
     }
 }
 
-/// The entry behind all others that makes `membership` the one in force, in a term of its own.
+/// Builds the write that appends `membership` after all other entries, in a new term.
 fn epoch_entry(recovered: &Recovered, membership: Membership) -> Persist {
     let base = recovered.base.as_ref().map(|base| base.last);
     let last = recovered.entries.last().map(|entry| entry.id).or(base);

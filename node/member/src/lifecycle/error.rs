@@ -12,7 +12,7 @@ use std::io;
 /// The reason why a member failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum LifecycleError {
-    /// The data directory refused or failed; nothing was changed when it is a refusal.
+    /// The data directory was rejected, or an operation on it failed. A rejection changes nothing.
     #[error(transparent)]
     Storage(#[from] storage::Error),
     /// An empty data directory could not be initialized for a new member.
@@ -27,7 +27,7 @@ pub enum LifecycleError {
          from the cluster, and add a new one with an empty data directory"
     )]
     Contradiction(StartError),
-    /// A single voter with a damaged log has nobody to repair it from.
+    /// The log of a sole voter is damaged, and no other member can repair it.
     #[error(
         "the write-ahead log is damaged ({damage}), and this member is the only voter, so it \
          cannot be repaired. The log was not changed. Run `quorate snapshot restore` with this \
@@ -37,7 +37,7 @@ pub enum LifecycleError {
         /// A description of the damage to the write-ahead log.
         damage: String,
     },
-    /// A single voter whose state machine is damaged, with a log that no longer has all of it.
+    /// The state machine of a sole voter is damaged, and its log is too short to rebuild it.
     #[error(
         "the revision log is damaged ({damage}), and this member is the only voter, so it cannot \
          fetch a copy. The write-ahead log no longer has the entries to rebuild it. The revision \

@@ -48,16 +48,16 @@ pub enum GenesisError {
 pub struct NewMember {
     pub cluster: ClusterInfo,
     pub member_id: u64,
-    /// Which life of the cluster, from 1.
+    /// The cluster's epoch, starting at 1.
     pub epoch: u64,
     /// The first entry of a new cluster; `None` to join a running one.
     pub(crate) first_entry: Option<Entry>,
-    /// Where members of a running cluster are reached: who may say whom this one is to believe,
-    /// until it has a membership of its own, or after damage has taken it.
+    /// Peer URLs of the running cluster. They are asked to verify callers until this member has its
+    /// own membership, or after damage has destroyed it.
     pub seeds: Vec<String>,
 }
 
-/// The only member of a new cluster.
+/// Describes the only member of a new cluster.
 pub fn bootstrap(
     cluster_uuid: [u8; 16],
     epoch: u64,
@@ -83,7 +83,7 @@ pub fn bootstrap(
     }
 }
 
-/// A member of a new cluster that is described by a list, as etcd's static start does it.
+/// Describes a member of a new cluster from a static member list, like etcd's `--initial-cluster`.
 pub fn from_static_list(
     name: &str,
     our_peer_urls: &[String],
@@ -167,8 +167,8 @@ fn first_entry(cluster: ClusterInfo, members: Vec<Member>) -> Entry {
     }
 }
 
-/// Makes the directory that member's; durable on return. The log stays open: it is opened once in
-/// each start of the directory.
+/// Durably initializes the directory for `new`. Returns the open log, because it is opened only
+/// once per start of the directory.
 pub fn create_member(
     disk: &Arc<dyn Disk>,
     dir: &mut DataDir,
@@ -199,13 +199,14 @@ pub fn create_member(
     Ok((wal, recovered))
 }
 
-/// The last step, once the log is durable.
+/// Writes the identity. This is the last step, and the log must already be durable.
 pub(super) fn write_identity(
     dir: &mut DataDir,
     seen: &mut PeersSeen,
     new: &NewMember,
 ) -> Result<(), storage::Error> {
-    // A member without its list is refused: it may have forgotten whom it must not trust.
+    // A member without a peer list cannot start, because it may have forgotten which peers are
+    // stale.
     seen.begin(&new.seeds)?;
     dir.become_member(
         new.cluster.uuid,

@@ -22,9 +22,9 @@ use std::time::Duration;
 const FIND_CLUSTER_WAIT: Duration = Duration::from_millis(500);
 
 impl Lifecycle {
-    /// `Join`: the seeds are asked who they are, so that a wrong address is an error now and not a
-    /// silence later. One that agrees is enough; none that answers is no reason to refuse, since
-    /// the leader dials us.
+    /// Handles `Join`. The seeds are queried first, so that a wrong address fails now instead of
+    /// hanging later. One matching seed is enough. If none responds, the join proceeds anyway,
+    /// because the leader dials this member.
     pub fn join(&mut self, join: &Join, is_log_closed: bool) -> Result<(), AdminError> {
         let (cluster_uuid, member_id) = (join.cluster_uuid, join.member_id);
         self.check_displaced(join)?;
@@ -94,8 +94,8 @@ impl Lifecycle {
         self.become_member(&new, Origin::Empty)
     }
 
-    /// etcd's `--initial-cluster-state existing`: asks the listed members for the membership and
-    /// takes the identity that was added with our peer URLs.
+    /// Implements etcd's `--initial-cluster-state existing`. Fetches the membership from the listed
+    /// members, and adopts the ID of the member that was added with this node's peer URLs.
     pub(super) fn find_cluster(&mut self, urls: &[String]) -> Result<Idle, LifecycleError> {
         let mut ours = self.config.advertise_peer_urls.clone();
         ours.sort();
@@ -108,7 +108,7 @@ impl Lifecycle {
                 if let Err(error @ ConnectError::TooOld(_)) = asked {
                     return Err(LifecycleError::Failed(error.to_string()));
                 }
-                // Whoever is of an epoch that has ended knows nothing of the members of today.
+                // A member of an earlier epoch does not know the current membership.
                 let Some((found, epoch)) =
                     asked.ok().filter(|(_, epoch)| *epoch >= self.config.epoch)
                 else {
@@ -119,7 +119,8 @@ impl Lifecycle {
                     theirs.sort();
                     theirs == ours
                 });
-                // This directory is another one, and does not know what that member has promised.
+                // That member ran with another directory, so this one lacks its votes and
+                // acknowledgments.
                 if let Some(us) = us.filter(|us| us.has_started()) {
                     if !std::mem::replace(&mut complained, true) {
                         tracing::error!(
@@ -170,14 +171,14 @@ impl Lifecycle {
         }
     }
 
-    /// The member of an ended epoch whose directory this is.
+    /// Returns the ID of this directory's member, if it belongs to an earlier epoch.
     fn fenced_member(&self) -> Option<u64> {
         let identity = self.dir.identity()?;
         is_fenced(&identity, self.config.epoch).then_some(identity.member_id.0)
     }
 
-    /// A directory that is not empty may be displaced only when it is that of the removed member
-    /// the caller names, of the same cluster.
+    /// Checks that a non-empty directory may be displaced. It must belong to the same cluster, and
+    /// to the removed or fenced member that the caller specifies.
     fn check_displaced(&self, join: &Join) -> Result<(), AdminError> {
         let Some(old) = self.dir.identity() else {
             return Ok(());

@@ -52,7 +52,7 @@ use quorate_storage::{DataDir, Identity, PeersSeen, Recovered, Wal};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a node without a cluster sleeps before it looks at its inbox again.
+/// How long a node without a cluster sleeps before it checks its inbox again.
 const IDLE_WAIT: Duration = Duration::from_secs(1);
 
 pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
@@ -92,7 +92,7 @@ pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
     }
 }
 
-/// What the owning thread holds through all phases.
+/// The state that the member's thread keeps through all phases.
 pub struct Lifecycle {
     pub config: NodeConfig,
     pub limits: crate::Limits,
@@ -102,17 +102,17 @@ pub struct Lifecycle {
     pub dialer: Dialer,
     pub shared: Arc<Shared>,
     pub metrics: Arc<Metrics>,
-    /// The lives of peers that the directory has seen, and whom it was told to ask.
+    /// The peer incarnations that this directory has seen, and its seeds.
     pub seen: Arc<Mutex<PeersSeen>>,
-    /// The log of a member that this start has made.
+    /// The log, if this start has already opened it to create or recover a member.
     pub opened: Option<(Wal, Recovered)>,
-    /// By the member that ran last.
+    /// Whether the disk thread of the member that ran last still holds the log.
     pub log_in_use: LogInUse,
     /// Whether this process has bootstrapped its cluster, alone or with others.
     pub has_created_cluster: bool,
 }
 
-/// What ended a phase without a cluster.
+/// How a phase without a running member has ended.
 pub enum Idle {
     Stopped,
     /// The directory belongs to a member now.
@@ -135,7 +135,7 @@ impl Lifecycle {
                         state,
                         token,
                     } => match state {
-                        // The flags have been obeyed once, and a `Join` was interrupted since.
+                        // The flags were already used once, and a later `Join` was interrupted.
                         InitialState::New if self.dir.has_displaced()? => {
                             self.wait(&RequestError::Unjoined)?
                         }
@@ -190,7 +190,7 @@ impl Lifecycle {
         }
     }
 
-    /// Refuses whatever comes from now on.
+    /// Stops the transport, and rejects all queued and future requests.
     pub fn end(&mut self) {
         self.shared.reader.store(None);
         self.transport.stop();
@@ -207,7 +207,8 @@ impl Lifecycle {
             Origin::Empty => genesis::create_member(disk, dir, &mut seen, new)?,
             Origin::Restored(how) => restore::adopt_restored(disk, dir, &mut seen, new, &how)?,
         };
-        // Before a peer can be added to the new list. Requests wait until the member runs.
+        // Publish the new member ID before a peer can be added to the new list. Requests wait until
+        // the member runs.
         self.shared
             .status
             .store(Arc::new(idle_status(&self.dir, self.config.epoch)));
@@ -227,8 +228,8 @@ impl Lifecycle {
     pub fn wait(&mut self, refusal: &RequestError) -> Result<Idle, LifecycleError> {
         let mut batch = Vec::new();
         loop {
-            // Looked at first: then all that its thread has reported is in this batch, and no
-            // successor takes it for a sync of its own.
+            // Check this before draining, so that this batch has all of the old disk thread's
+            // completions. The next member then cannot mistake them for its own syncs.
             let is_log_closed = self.log_in_use.has_ended();
             self.shared
                 .turns
@@ -267,7 +268,7 @@ impl Lifecycle {
                             continue;
                         }
                         mark!("life: begins an epoch");
-                        // There is no way back from here: running the member completes it.
+                        // This step is irreversible. Running the member completes the recovery.
                         self.dir.begin_recovery(recover.epoch)?;
                         reply.send(Ok(()));
                         return Ok(Idle::Initialized);
@@ -312,8 +313,8 @@ impl Lifecycle {
         Ok(is_member)
     }
 
-    /// A peer has refused this directory (W7, C12): it may have voted or acknowledged what it has
-    /// forgotten, so nothing of it reaches a peer again. The process stays up and says so.
+    /// Keeps a stale directory out of the cluster (W7, C12). It may have lost votes or
+    /// acknowledgments, so it never contacts a peer again. The process stays up to report that.
     fn stay_out(&mut self, identity: Identity) -> Result<Idle, LifecycleError> {
         tracing::error!(
             member = %identity.member_id,
@@ -360,7 +361,7 @@ impl Lifecycle {
     }
 }
 
-/// Answers whoever has asked for what cannot be served in this phase.
+/// Rejects a request that cannot be served in this phase.
 fn refuse(event: Event, error: &RequestError) {
     match event {
         Event::Input(Input::Propose { reply, .. }) => reply.send(Err(error.clone())),

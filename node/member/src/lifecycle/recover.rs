@@ -27,7 +27,7 @@ use quorate_storage::{Identity, Verdict, Wal, WalOptions};
 use std::sync::Arc;
 
 impl Lifecycle {
-    /// Stays out, until `Recover` or `Join` gives the directory a part in the new epoch.
+    /// Waits until `Recover` or `Join` admits the fenced directory to the new epoch.
     pub(super) fn stay_fenced(&mut self, identity: Identity) -> Result<Idle, LifecycleError> {
         let (epoch, told) = (identity.epoch, self.config.epoch);
         tracing::warn!(
@@ -63,8 +63,8 @@ impl Lifecycle {
         Ok(self.dir.begin_recovery(epoch)?)
     }
 
-    /// Whether this directory can begin the epoch alone; its log is open afterwards. Nothing else
-    /// is changed.
+    /// Checks that this directory can start the epoch alone. It leaves the log open, and changes
+    /// nothing else.
     pub(super) fn check_recovery(&mut self, recover: Recover) -> Result<(), AdminError> {
         let invalid =
             |text: String| Err(AdminError::Invalid(format!("{text}. Nothing was changed")));
@@ -99,8 +99,8 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Opens the log of a directory that is whole; what is damaged would have to be sent again by
-    /// others, and there are none in a new epoch.
+    /// Opens the log if the directory is intact. A new epoch has no other members that could resend
+    /// damaged data.
     fn open_to_recover(&mut self, identity: &Identity) -> Result<(), String> {
         const REMEDY: &str = "recover from another member, or restore a backup";
         if self.opened.is_some() {

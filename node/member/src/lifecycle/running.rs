@@ -28,11 +28,11 @@ use std::sync::atomic::AtomicU64;
 use tokio::sync::Notify;
 use tokio::sync::oneshot;
 
-// A request that was taken can be logged, and handed to the leader: neither may fail later.
+// Every accepted request must fit in a log record and in a forwarded frame.
 const _: () = assert!(REQUEST_BYTES_MAX + 4096 <= storage::PAYLOAD_BYTES_MAX);
 const _: () = assert!(REQUEST_BYTES_MAX + 4096 <= crate::transport::FRAME_BYTES_MAX);
 
-/// What this node is in its cluster, with the thread that owns it.
+/// A handle to this node's member and to the thread that owns it.
 pub struct Running {
     handle: Handle,
     ended: oneshot::Receiver<Result<(), LifecycleError>>,
@@ -41,7 +41,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// Opens the data directory, listens for peers, and is a member as soon as somebody says which.
+    /// Opens the data directory, listens for peers, and runs the member once it has an identity.
     pub fn start(
         config: &NodeConfig,
         limits: Limits,
@@ -111,7 +111,7 @@ impl Running {
                 tracing::error!(%error, "the member has stopped");
             }
             life.end();
-            // Nobody may be left to hear it.
+            // The receiver may have been dropped.
             let _ = tell.send(result);
         });
         Ok(Self {
@@ -132,7 +132,7 @@ impl Running {
         self.handle.clone()
     }
 
-    /// Waits until the member has ended by itself or was stopped.
+    /// Waits until the member has exited on its own or was stopped.
     pub async fn ended(&mut self) -> Result<(), LifecycleError> {
         (&mut self.ended).await.unwrap_or_else(|_| {
             Err(LifecycleError::Failed(
@@ -141,7 +141,7 @@ impl Running {
         })
     }
 
-    /// Stops in good order: hands leadership over, finishes what was accepted, syncs.
+    /// Shuts down gracefully: transfers leadership, finishes accepted requests, and syncs.
     pub async fn stop(&self) {
         let (done, told) = Reply::channel();
         if self
@@ -152,14 +152,14 @@ impl Running {
             .push_always(Event::Stop { done })
             .is_ok()
         {
-            // An error means that it has ended before.
+            // An error means that the member has already exited.
             let _ = told.await;
         }
     }
 }
 
 impl Drop for Running {
-    /// Ends the thread as a crash would: nothing is handed over, what is durable stays.
+    /// Stops the thread as a crash would, without a leadership transfer. Durable data is kept.
     fn drop(&mut self) {
         let killed = Event::Failed("the member was dropped".to_owned());
         let _ = self.handle.shared.turns.inbox.push_always(killed);

@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering;
 
 const APPEND_BYTES_MAX: usize = 1 << 20;
 const INFLIGHT_APPENDS_MAX: usize = 256;
-/// Reads waiting for their floor in the core; each stands for a whole round.
+/// The maximum number of reads that wait for a read floor in Raft. Each represents a round.
 const CORE_READS_MAX: usize = 1024;
 
 impl Lifecycle {
@@ -78,7 +78,7 @@ impl Lifecycle {
         Ok(ended)
     }
 
-    /// The disk as the history sees it: its syncs are timed.
+    /// Returns the disk for the revision log, wrapped so that its syncs are timed.
     fn history_disk(&self) -> Arc<dyn Disk> {
         let (disk, clock) = (Arc::clone(&self.env.disk), Arc::clone(&self.shared.clock));
         let times = self.metrics.storage.history_sync_seconds.clone();
@@ -104,7 +104,7 @@ impl Lifecycle {
 
     fn core_config(&self, identity: &Identity) -> CoreConfig {
         let entries = self.config.snapshot_catchup_entries;
-        // Kept in memory, and in the log on disk.
+        // Catch-up entries are kept both in memory and in the log on disk, so both limits apply.
         let catchup_bytes = catchup_bytes_max(self.shared.volume.space().total_bytes);
         CoreConfig {
             boot_nonce: self.shared.boot_nonce,
