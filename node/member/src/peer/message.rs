@@ -16,13 +16,13 @@ pub enum HelloRefusal {
     OtherCluster,
     /// The connection reached the wrong member, or the caller's ID is 0 or the receiver's own.
     OtherMember,
-    /// The caller's data directory is an older copy, or a second one is in use (W7): here is the
-    /// start that was seen, with a seal that only that directory can have made.
+    /// The caller's data directory is an older copy, or a duplicate is in use (W7). The value is
+    /// the start that was seen, with a seal that only that directory can have created.
     Stale(PeerStart),
     /// Another data directory is known under the caller's member ID.
     OtherDirectory,
-    /// Nothing tells that the caller is the member that it says it is: it is not known here, or
-    /// the known address of that member has not confirmed the call. It may try again.
+    /// The caller's identity could not be verified. Either the member is unknown here, or its known
+    /// address has not confirmed the call. The caller may retry.
     Unconfirmed,
     /// The caller was removed from the cluster.
     Removed,
@@ -32,10 +32,10 @@ pub enum HelloRefusal {
     Version,
     /// The cluster is at this feature level, which the caller does not support.
     FeatureLevel(FeatureLevel),
-    /// Not now: another snapshot is arriving, or the disk does not take what must be remembered of
-    /// the caller.
+    /// A temporary rejection. Another snapshot is being received, or the caller's incarnation
+    /// cannot be written to disk.
     Busy,
-    /// The two belong to different lives of the cluster: a lost quorum was recovered by hand.
+    /// The two members are in different epochs, because of a manual recovery from quorum loss.
     OtherEpoch,
 }
 
@@ -62,19 +62,19 @@ impl fmt::Display for HelloRefusal {
 pub(crate) enum ForwardRefusal {
     /// The receiver does not lead, or leads in another term.
     NotLeader,
-    /// Leadership is being handed over, or too much waits to be committed.
+    /// The leader is overloaded, or its queue of forwarded proposals is full.
     Busy,
-    /// The receiver cannot read them, or a peer may not ask for them. Another try would end alike.
+    /// The receiver cannot decode them, or a peer may not propose them. A retry would fail too.
     Inadmissible,
     NoSpace,
 }
 
-/// A membership change that somebody wants.
+/// A request to change the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberRequest {
-    /// Who.
+    /// The client or node that requested the change.
     pub caller: Caller,
-    /// Which.
+    /// The requested change.
     pub change: MemberChange,
 }
 
@@ -89,7 +89,7 @@ pub enum MemberChange {
         peer_urls: Vec<String>,
         /// Whether the member is added as a learner, which does not vote.
         learner: bool,
-        /// Compare-and-set; with it, a change that is in force already counts as done.
+        /// The membership index for compare-and-set. If set, a change already in effect succeeds.
         expected: Option<u64>,
     },
     /// Promotes a learner to a voter, like etcd's `MemberPromote`.
@@ -115,11 +115,11 @@ pub enum MemberChange {
     },
 }
 
-/// Why a [`MemberChange`] was refused; mirrors the member's admin errors that a leader can give.
+/// Why a [`MemberChange`] was rejected. These mirror the admin errors that a leader can return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallRefusal {
     NotLeader,
-    /// Compare-and-set failed; the current index.
+    /// Compare-and-set failed. The value is the current membership index.
     ConfigChanged(u64),
     Pending,
     MemberNotFound,
@@ -131,7 +131,7 @@ pub(crate) enum CallRefusal {
     TooManyLearners,
     NotEnoughStarted,
     Unhealthy,
-    /// The change makes no sense (no voter would be left, URLs missing).
+    /// The change is invalid, for example because it leaves no voter or has no URLs.
     Invalid,
 }
 
@@ -156,11 +156,11 @@ impl CallRefusal {
     }
 }
 
-/// Asks the leader what remains of a lease.
+/// A request to the leader for a lease's remaining time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LeaseQuestion {
     pub id: i64,
-    /// After it has got its whole TTL again.
+    /// Whether the lease is first renewed to its full TTL.
     pub renews: bool,
 }
 
@@ -185,17 +185,18 @@ pub struct ResourceReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PeerMessage {
     Raft(Envelope),
-    /// A follower hands proposals to the leader of `term`; in another term they are refused, which
-    /// is what lets the follower know when one can never be applied any more.
+    /// A follower forwards proposals to the leader of `term`. They are rejected in any other term,
+    /// so the follower can tell when a proposal can no longer be applied.
     Forward {
         /// The leader's term as the follower knows it.
         term: Term,
-        /// Encoded commands, each with the follower's own counter, by which a refusal names it.
+        /// The encoded commands, each with the follower's counter, which identifies it in a
+        /// rejection.
         commands: Vec<(u64, Arc<[u8]>)>,
     },
     ForwardRefused {
-        /// From the forward that is refused: one that was sent again in a later term is another
-        /// matter, and may have been proposed.
+        /// The term of the rejected `Forward`. A command that was resent in a later term is not
+        /// affected, and may have been proposed.
         term: Term,
         why: ForwardRefusal,
         /// The receiver's own counters of the commands.
@@ -203,16 +204,16 @@ pub(crate) enum PeerMessage {
     },
     Call {
         call: u64,
-        /// What is asked.
+        /// The requested membership change.
         request: MemberRequest,
     },
     CallReply {
         call: u64,
-        /// The index of the entry that carried the change, or why not.
+        /// The index of the entry that made the change, or the reason for its rejection.
         outcome: Result<LogIndex, CallRefusal>,
     },
     Ping {
-        /// The sender's clock, ns; comes back unchanged.
+        /// The sender's clock, in ns. The `Pong` returns it unchanged.
         sent_ns: u64,
     },
     Pong {
@@ -220,21 +221,21 @@ pub(crate) enum PeerMessage {
     },
     /// A member has found its history damaged and asks the leader for a snapshot to replace it.
     HistoryWanted {
-        /// Where its log begins: what the snapshot does not contain is applied again from there.
+        /// The base of the sender's log. It reapplies the entries that the snapshot lacks.
         at_least: LogIndex,
     },
-    /// To the leader of `term`.
+    /// Lease requests for the leader of `term`.
     Leases {
         term: Term,
         call: u64,
         questions: Vec<LeaseQuestion>,
     },
-    /// The ms that remain of each.
+    /// The remaining ms of each lease, in the order of the requests.
     LeasesReply {
         call: u64,
         answers: Vec<Option<u64>>,
     },
-    /// Whether the receiver's state had this digest when it had applied `index`.
+    /// Asks whether the receiver's state had this digest after it applied `index`.
     Compare {
         index: LogIndex,
         digest: u64,
@@ -242,7 +243,7 @@ pub(crate) enum PeerMessage {
     Compared {
         is_equal: bool,
     },
-    /// To the leader, with each ping: clients watch here.
+    /// Sent to the leader with each ping while the sender has watchers.
     Watched,
     /// Asks the leader to raise the feature level without waiting for the rollback window. It
     /// needs protocol 5.
@@ -265,8 +266,9 @@ pub(crate) enum PeerMessage {
 }
 
 impl PeerMessage {
-    /// Whether this must arrive once or not at all: its receiver carries it out each time it comes.
-    /// It is never kept for a later connection, and who sends it is told when it has not left.
+    /// Returns whether this message must be delivered at most once, because the receiver executes
+    /// every copy. It is never kept for a later connection, and the sender learns if it was not
+    /// sent.
     pub const fn is_sent_once(&self) -> bool {
         match self {
             Self::Forward { .. }

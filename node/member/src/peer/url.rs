@@ -7,7 +7,7 @@ pub fn authority(url: &str) -> Result<&str, String> {
     split(url).map(|(_, authority)| authority)
 }
 
-/// Whether it asks for TLS, and its authority.
+/// Returns whether a peer URL uses TLS, and its `host:port`.
 pub fn split(url: &str) -> Result<(bool, &str), String> {
     let wrong =
         || format!("peer URL {url:?} is not of the form http://host:port or https://host:port");

@@ -22,8 +22,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What peers agree to speak, so that a certificate good for two ports cannot be used to make one
-/// believe it is the other.
+/// The ALPN protocol of peer connections. It prevents a certificate that is valid for two ports
+/// from being used to pass one port off as the other.
 const PEER_PROTOCOL: &[u8] = b"quorate-peer";
 
 /// Sessions kept so that clients without certificates may resume them.
@@ -32,13 +32,13 @@ const SESSIONS_MAX: usize = 4096;
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) server: Arc<ServerConfig>,
-    /// For dialling, when there is somebody to trust.
+    /// The configuration for outgoing connections. Only a peer port that can accept a peer has one.
     pub(super) client: Option<Arc<ClientConfig>>,
     pub(super) leaf: Certificate,
     pub(super) roots: Option<Arc<RootCertStore>>,
-    /// Digest of whom we trust; empty when there is nobody.
+    /// The digest of the trusted CA certificates, or empty if there are none.
     pub(super) bundle_hash: String,
-    /// What is wrong without making the files useless, for people.
+    /// Warnings for the user about problems that do not make the files unusable.
     pub(super) doubts: Vec<String>,
 }
 
@@ -109,7 +109,8 @@ pub(super) fn load(
 
     let verifier = caller_verifier(port, settings, trust.as_ref())?;
     if let (PortName::Peer, Some(verifier)) = (port, &verifier) {
-        // Peers trust whom we trust: a leaf that we would refuse, they will refuse.
+        // Peers trust the same CAs, so they will reject a certificate that this member would
+        // reject.
         if let Err(error) = verifier.verify_client_cert(&leaf_der, &pair.cert[1..], time.now()) {
             doubts.push(format!(
                 "{}: the other members will reject this certificate: {}",
@@ -223,8 +224,8 @@ fn trust(ca: &Path, settings: &PortTls) -> Result<Arc<Trust>, FileError> {
     Ok(Arc::new(trust))
 }
 
-/// A certificate out of its time is taken all the same: whoever renews it needs no restart then,
-/// and a node that does not run can be told nothing.
+/// Adds a warning if the certificate is expired or not yet valid. It is still used, because a
+/// running node can load a renewed one without a restart, and a stopped node cannot be managed.
 fn doubt_validity(leaf: &Certificate, path: &Path, clock: &dyn Clock, doubts: &mut Vec<String>) {
     let now_s = i64::try_from(clock.unix_ms() / 1000).unwrap_or(i64::MAX);
     let (path, now) = (path.display(), certificate::utc(now_s));
@@ -263,7 +264,7 @@ fn caller_verifier(
         hints: trust.roots().subjects(),
         is_required: !optional,
         allowed: settings.allowed.clone(),
-        // Members dial with the certificate that they answer with, unless they were given two.
+        // Members dial with their server certificate, unless they have a separate client one.
         must_serve: port == PortName::Peer && settings.dial_with.is_none(),
     })))
 }
@@ -291,7 +292,7 @@ fn server_config(
         PortName::Peer => vec![PEER_PROTOCOL.to_vec()],
     };
     if verified {
-        // A resumed session would not look at the caller's certificate again.
+        // A resumed session would not verify the client's certificate again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     } else {

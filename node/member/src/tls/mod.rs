@@ -97,7 +97,7 @@ impl Ports {
         Ok(ports)
     }
 
-    /// Where one authority signs for everybody, only names tell a client from an administrator.
+    /// Checks ports that share a CA, where only names distinguish clients from admins and peers.
     fn check_roles(&self) -> Result<(), TlsError> {
         let admits_clients = |port: &Option<Arc<Port>>| {
             let both = port.as_ref().zip(self.client.as_ref());

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Failures of one kind are logged once in so long, with a count of those that were not.
+/// Each kind of failure is logged at most once per interval, with a count of the suppressed ones.
 const COMPLAINT_PAUSE_MS: u64 = 10_000;
 
 /// This node's side of a TLS handshake.
@@ -52,7 +52,7 @@ pub struct PortReport {
 
 struct LastRead {
     stamps: Vec<Option<FileStamp>>,
-    /// Reading itself failed: to be tried again although nothing has changed.
+    /// The files could not be read, so the load is retried even if they have not changed.
     again: bool,
 }
 
@@ -78,8 +78,8 @@ impl Port {
     /// Reads the files.
     ///
     /// # Errors
-    /// [`TlsError`], when they cannot be used at all. A certificate out of its time can, with a
-    /// line in the log: its replacement needs no restart.
+    /// [`TlsError`] if the files are unusable. A certificate that is expired or not yet valid is
+    /// only logged, because it can be replaced without a restart.
     pub fn open(
         name: PortName,
         settings: PortTls,
@@ -114,7 +114,7 @@ impl Port {
         Arc::clone(&self.current.load().server)
     }
 
-    /// For one connection that we make; `None` where nothing is dialled from this port.
+    /// Returns the configuration for one outgoing connection, or `None` if this port cannot dial.
     pub fn client(&self) -> Option<Arc<ClientConfig>> {
         self.refresh();
         self.current.load().client.clone()
@@ -132,8 +132,8 @@ impl Port {
         }
     }
 
-    /// Whether whoever may call `other` may call this port as well, for all that is known: both
-    /// trust one authority, and this port asks for no name.
+    /// Returns whether this port appears to accept every client of `other`, because both trust the
+    /// same CA and this port does not restrict names.
     pub(super) fn admits_callers_of(&self, other: &Self) -> bool {
         let (ours, theirs) = (self.current.load(), other.current.load());
         let (Some(ours), Some(theirs)) = (&ours.roots, &theirs.roots) else {
@@ -150,11 +150,11 @@ impl Port {
 
     /// Reads the files again when they have changed.
     pub fn refresh(&self) {
-        // Somebody else is reading; what is in force is good enough for this handshake.
+        // Another thread is reloading. The current configuration is good enough for this handshake.
         let Some(mut read) = self.read.try_lock() else {
             return;
         };
-        // Taken before reading: what changes meanwhile is seen next time.
+        // Stat the files before reading them, so that a concurrent change is detected next time.
         let found = stamps(&self.settings);
         let changed = read.stamps != found;
         if !changed && !read.again {
@@ -177,7 +177,7 @@ impl Port {
                 self.metrics.reloaded.inc();
                 self.announce("certificate replaced");
             }
-            // Between two renames this is normal: the next handshake looks again.
+            // This is normal between two renames. The next handshake checks the files again.
             Err(error) => {
                 read.again = matches!(error, LoadError::File(FileError::Read { .. }));
                 self.metrics.reload_failed.inc();
@@ -200,12 +200,12 @@ impl Port {
         }
     }
 
-    /// Counts a handshake that failed, for a caller who tells the log himself.
+    /// Counts a failed handshake without logging it, for callers that log it themselves.
     pub fn count(&self, side: Side, reason: Reason) {
         self.metrics.failed(side.label(), reason).inc();
     }
 
-    /// Counts a handshake that failed, and says why in the log, though not too often.
+    /// Counts a failed handshake, and logs its reason with a rate limit.
     pub fn failed(&self, side: Side, other: &dyn fmt::Display, failure: &HandshakeFailure) {
         self.count(side, failure.reason);
         let now_ms = self.now_ms();
@@ -236,7 +236,8 @@ impl Port {
         );
     }
 
-    /// Whether the new certificate is out of its time while the one in force is not.
+    /// Returns whether the new certificate is expired or not yet valid, while the current one is
+    /// valid.
     fn is_worse(&self, loaded: &Loaded) -> bool {
         let now_s = i64::try_from(self.clock.unix_ms() / 1000).unwrap_or(i64::MAX);
         let valid =

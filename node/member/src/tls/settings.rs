@@ -49,9 +49,10 @@ pub enum Own {
         /// The private key.
         key: PathBuf,
     },
-    /// It is made at the start, and nobody can verify it. Such members believe any peer.
+    /// A certificate that is generated at startup and cannot be verified. Such members trust any
+    /// peer.
     SelfSigned {
-        /// How long it lasts.
+        /// The validity period, in years.
         years: u64,
     },
 }
@@ -61,26 +62,26 @@ pub enum Own {
 pub struct PortTls {
     /// Our certificate.
     pub own: Own,
-    /// Who may have signed the certificates of the other side.
+    /// The CAs that may have signed the other side's certificate.
     pub trusted_ca_file: Option<PathBuf>,
-    /// Certificates that are no longer good.
+    /// The certificate revocation list.
     pub crl_file: Option<PathBuf>,
-    /// What callers must show. Anything but `NotAsked` needs `trusted_ca_file`.
+    /// Whether clients must present a certificate. Anything but `NotAsked` needs `trusted_ca_file`.
     pub callers: Callers,
-    /// Which genuine certificates are accepted.
+    /// Which trusted certificates are accepted.
     pub allowed: Allowed,
-    /// Certificate and key shown when we dial; without it, those of the port.
+    /// The certificate and key for outgoing connections. They default to the port's own.
     pub dial_with: Option<(PathBuf, PathBuf)>,
-    /// Oldest version spoken.
+    /// The minimum TLS version.
     pub version_min: Version,
-    /// Newest version spoken.
+    /// The maximum TLS version.
     pub version_max: Version,
-    /// Suites of TLS 1.2; empty for all. Those of TLS 1.3 are not a choice.
+    /// The allowed TLS 1.2 cipher suites, or empty for all. TLS 1.3 suites are not configurable.
     pub cipher_suites: Vec<CipherSuite>,
 }
 
 impl PortTls {
-    /// A port with this certificate, of which callers are not asked for theirs.
+    /// Creates settings that present this certificate and do not request client certificates.
     pub fn new(cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> Self {
         let (cert, key) = (cert_file.into(), key_file.into());
         Self::showing(Own::Files { cert, key })
@@ -101,7 +102,7 @@ impl PortTls {
         }
     }
 
-    /// The same, with callers that must show a certificate signed by this authority.
+    /// Requires clients to present a certificate that is signed by this CA.
     #[must_use]
     pub fn mutual(self, trusted_ca_file: impl Into<PathBuf>) -> Self {
         Self {
@@ -117,20 +118,20 @@ impl PortTls {
 pub enum Callers {
     /// The port does not request a client certificate.
     NotAsked,
-    /// One that is shown is checked; none is accepted, too.
+    /// A certificate is verified if the client presents one, but none is required.
     Optional,
     /// The handshake fails unless the client presents a trusted certificate.
     Required,
 }
 
-/// Whose genuine certificate is accepted.
+/// Which certificates from a trusted CA are accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// Whoever has one.
+    /// Any trusted certificate.
     Anyone,
-    /// Those whose subject has this common name, or one of these with commas between them.
+    /// Certificates whose common name is in this comma-separated list.
     CommonName(String),
-    /// Those issued for one of these names or addresses.
+    /// Certificates issued for one of these host names or IP addresses.
     Names(Vec<String>),
 }
 

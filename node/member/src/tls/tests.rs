@@ -27,13 +27,13 @@ fn refusal(name: PortName, settings: &PortTls) -> String {
     error.expect("refused").to_string()
 }
 
-/// Files of a peer port in `dir`.
+/// Writes the files of a peer port to `dir`, and returns its settings.
 fn peer(dir: &Path, stem: &str, leaf: &TestLeaf, trusted: &str) -> PortTls {
     let (certificate, key) = put_leaf(dir, stem, leaf);
     PortTls::new(certificate, key).mutual(put(dir, &format!("{stem}-ca.crt"), trusted))
 }
 
-/// Moves bytes both ways until nothing moves; the first error of each side.
+/// Runs an in-memory handshake. Returns the first error of the server and of the client.
 fn shake(
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
@@ -67,7 +67,7 @@ fn carry(from: &mut Connection, to: &mut Connection, error: &mut Option<Reason>)
     }
 }
 
-/// What a callee with `settings` and a caller with `caller` say of each other.
+/// Connects `caller` to a port with `settings`. Returns the server's and the client's error.
 fn meet(settings: &PortTls, caller: &PortTls) -> (Option<Reason>, Option<Reason>) {
     let callee = open(PortName::Peer, settings);
     let caller = open(PortName::Peer, caller);
@@ -104,7 +104,7 @@ fn whoever_shows_a_certificate_that_is_no_good_is_refused_with_the_reason() {
             Some(Reason::UnknownAuthority),
             Reason::UnknownAuthority,
         ),
-        // A caller has no name to be compared with.
+        // A client's certificate is not checked against a host name.
         (&other_name, None, Reason::WrongName),
     ] {
         let bad = peer(dir.path(), "bad", leaf, &ca.pem);
@@ -148,7 +148,7 @@ fn a_clients_certificate_of_the_members_authority_opens_no_peer_port() {
     let mut member = peer(dir.path(), "member", &ca.leaf("member", LOCAL), &ca.pem);
     let refused = (Some(Reason::NotAllowed), Some(Reason::RefusedByOther));
     assert_eq!(meet(&member, &client), refused);
-    // Members that dial with a second certificate are known by no purpose.
+    // If members dial with a separate client certificate, server usage is not required.
     member.dial_with = Some(put_leaf(dir.path(), "dial", &ca.client("member")));
     assert_eq!(meet(&member, &client), (None, None));
 }
@@ -217,7 +217,7 @@ fn callers_show_certificates_as_the_port_demands() {
     assert_eq!(anonymous(&plain), None);
     assert_eq!(anonymous(&optional), None);
     assert_eq!(anonymous(&required), Some(Reason::NoCertificate));
-    // Optional is not "any": what is shown must be genuine.
+    // A certificate is optional, but one that is presented must be trusted.
     let stranger = peer(dir.path(), "s", &foreign.leaf("s", LOCAL), &ca.pem);
     let mut lenient = peer(dir.path(), "l", &ca.leaf("l", LOCAL), &ca.pem);
     lenient.callers = Callers::Optional;
@@ -301,7 +301,7 @@ fn changed_files_are_taken_without_a_restart() {
     let first = port.report();
     assert_eq!(port.report(), first);
 
-    // Half a change: the old pair stays in force.
+    // Only the certificate has changed, so the old pair stays in use until the key follows.
     let next = ca.leaf("a", LOCAL);
     put(dir.path(), "a.crt", &next.cert);
     assert_eq!(port.report(), first);
@@ -310,14 +310,14 @@ fn changed_files_are_taken_without_a_restart() {
     assert_ne!(second.serial, first.serial);
     assert_eq!(second.bundle_hash, first.bundle_hash);
 
-    // A second authority beside the first.
+    // Add a second CA to the bundle.
     let both = format!("{}{}", ca.pem, TestCa::new("next").pem);
     put(dir.path(), "a-ca.crt", &both);
     let third = port.report();
     assert_eq!(third.serial, second.serial);
     assert_ne!(third.bundle_hash, second.bundle_hash);
 
-    // Nonsense and absence change nothing; what follows is taken again.
+    // An invalid or missing file changes nothing, and a later valid one is loaded.
     put(dir.path(), "a-ca.crt", "nonsense");
     assert_eq!(port.report(), third);
     std::fs::remove_file(dir.path().join("a-ca.crt")).unwrap();
@@ -332,7 +332,7 @@ fn an_expired_certificate_never_replaces_a_valid_one() {
     let ca = TestCa::new("ca");
     let expired = ca.leaf_of_years("a", LOCAL, 2001..2020);
     let settings = peer(dir.path(), "a", &expired, &ca.pem);
-    // It starts all the same: its replacement needs no restart.
+    // The port opens anyway, because the certificate can be replaced without a restart.
     let port = open(PortName::Peer, &settings);
     let late = port.report();
     put_leaf(dir.path(), "a", &ca.leaf("a", LOCAL));

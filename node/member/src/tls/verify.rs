@@ -45,7 +45,7 @@ impl Allowed {
     }
 }
 
-/// Checks whoever dials us.
+/// Verifies the client certificates of incoming connections.
 #[derive(Debug)]
 pub(super) struct CallerVerifier {
     pub(super) trust: Arc<Trust>,
@@ -53,8 +53,8 @@ pub(super) struct CallerVerifier {
     pub(super) hints: Vec<DistinguishedName>,
     pub(super) is_required: bool,
     pub(super) allowed: Allowed,
-    /// Only certificates that are good for a server, too, are accepted: where one authority signs
-    /// for everybody, this keeps its clients out.
+    /// Whether a certificate must also be valid for servers. If clients and peers share a CA, this
+    /// keeps clients from posing as peers.
     pub(super) must_serve: bool,
 }
 
@@ -93,7 +93,7 @@ impl ClientCertVerifier for CallerVerifier {
     verify_handshake_signatures!();
 }
 
-/// Checks whomever we dial.
+/// Verifies the server certificates of outgoing connections.
 #[derive(Debug)]
 pub(super) struct CalleeVerifier {
     pub(super) trust: Arc<Trust>,

@@ -15,7 +15,7 @@ pub struct Place {
     pub secure: bool,
 }
 
-/// All places that the URLs stand for, in order; asks the resolver, so it may take a while.
+/// Resolves the URLs to socket addresses, in order. This may block on DNS.
 pub fn resolve(network: &dyn Network, urls: &[String]) -> io::Result<Vec<Place>> {
     let mut found = Vec::new();
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "no address is known");
@@ -32,7 +32,7 @@ pub fn resolve(network: &dyn Network, urls: &[String]) -> io::Result<Vec<Place>>
     }
 }
 
-/// The ports of the URLs at an address that is known; asks nobody.
+/// Combines a known IP address with the port and host name of each URL, without a DNS lookup.
 pub fn places_at(urls: &[String], address: IpAddr) -> Vec<Place> {
     let place = |url: &String| {
         let (secure, authority) = split(url).ok()?;

@@ -19,17 +19,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest wait for one address to accept: not long enough for a second SYN, for the next attempt
-/// is one, and it asks the resolver again where the peer is now.
+/// The connect timeout for one address. It is too short for a SYN retransmission, because the next
+/// attempt sends a new SYN anyway and also resolves the peer's name again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Unacknowledged for so long, a connection is given up.
+/// A connection is closed if its data stays unacknowledged for this long.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// A snapshot connection that is silent for so long is given up, on both sides: a disk may hold up
-/// the one that writes, and who works without a word says so.
+/// Both sides close a snapshot connection that is silent for this long. A slow disk can delay the
+/// writer, and a receiver that is busy for longer sends keep-alives.
 const SNAPSHOT_SILENCE_MAX: Duration = Duration::from_secs(30);
 const _: () = assert!(SNAPSHOT_SILENCE_MAX.as_secs() > HANDSHAKE_TIMEOUT.as_secs());
-/// Longest list of members that another one may tell.
+/// The maximum size of an encoded membership received from a peer.
 const MEMBERSHIP_BYTES_MAX: usize = 16 << 20;
 
 const NOBODY: PeerIncarnation = PeerIncarnation {
@@ -91,7 +91,7 @@ pub enum ConnectError {
          that supports it, and do not set --max-feature-level below it"
     )]
     TooOld(FeatureLevel),
-    /// We say no to the peer that answered.
+    /// This member rejected the peer that responded.
     #[error("this member rejected the peer: {0}")]
     RefusedHere(HelloRefusal),
 }
@@ -124,7 +124,7 @@ impl From<HelloRefusal> for ConnectError {
 }
 
 impl From<FrameError> for ConnectError {
-    /// With TLS 1.3 a caller hears only after the handshake that he was refused.
+    /// With TLS 1.3, a client learns only after the handshake that its certificate was rejected.
     fn from(error: FrameError) -> Self {
         match &error {
             FrameError::Io(io) => failure_within(io).map(Self::Tls),
@@ -138,7 +138,7 @@ impl From<FrameError> for ConnectError {
 }
 
 impl Dialer {
-    /// Dials by the operating system's network.
+    /// Creates a dialer that uses the operating system's network.
     pub fn real(tls: Option<Arc<Port>>) -> Self {
         Self {
             network: Arc::new(RealNetwork),
@@ -202,8 +202,8 @@ impl Dialer {
         Err(ConnectError::Refused(HelloRefusal::Version))
     }
 
-    /// Dials the first place that answers, and begins TLS for an `https://` URL. `caller`:
-    /// where the peer was seen last, which is tried before the resolver is asked.
+    /// Connects to the first address that accepts, and starts TLS for an `https://` URL. `caller`
+    /// is the peer's last seen IP address, which is tried before a DNS lookup.
     pub(super) fn dial(
         &self,
         urls: &[String],
@@ -220,7 +220,8 @@ impl Dialer {
         for place in places {
             match self.connect(&place) {
                 Ok(stream) => return Ok(stream),
-                // A refusal says more than the failure of an address that this host cannot use.
+                // A refused connection is more informative than an address that this host cannot
+                // use.
                 Err(ConnectError::Io(_)) if failure.is_port_closed() => {}
                 Err(error) => failure = error,
             }
@@ -325,8 +326,7 @@ fn query(
     }
 }
 
-/// From now on the connection carries a snapshot: it may be silent for longer than one that says
-/// hello.
+/// Sets the timeouts for a snapshot transfer, which may be silent for longer than a handshake.
 pub(super) fn expect_silence(socket: &dyn Socket) -> io::Result<()> {
     socket.set_read_timeout(SNAPSHOT_SILENCE_MAX)?;
     socket.set_write_timeout(SNAPSHOT_SILENCE_MAX)?;
@@ -344,8 +344,8 @@ fn handshake(stream: &PeerStream, hello: &Hello) -> Result<HelloReply, ConnectEr
         .map_err(ConnectError::Io)?;
     let mut writer = stream;
     let said = writer.write_all(&bytes);
-    // The reply is the only frame that comes back before we ask for more, so nothing is lost in
-    // the reader's buffer. A refusal by TLS may be waiting even when nothing could be said.
+    // The reply is the only frame that arrives before the next request, so nothing is lost in the
+    // reader's buffer. A TLS alert may be waiting even if the write failed.
     let mut reader = FrameReader::new(stream);
     reader.limit(HELLO_BYTES_MAX);
     let answer = match (reader.next_frame(), said) {

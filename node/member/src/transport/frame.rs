@@ -22,12 +22,12 @@ pub const HEADER_BYTES: usize = 8;
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// List items accepted in one message: more than there are commands in a batch of proposals.
 pub(super) const FRAME_ITEMS_MAX: usize = 1 << 20;
-/// Bytes asked from the socket at once; all that is held before the caller has said who it is.
+/// The size of one socket read. It also limits the memory held for an unidentified caller.
 const READ_BYTES: usize = 64 << 10;
 /// Bytes that a connection keeps while nothing arrives: enough for ordinary appends.
 const IDLE_BYTES_MAX: usize = 2 << 20;
 
-/// Why a stream of frames cannot go on; the connection is closed.
+/// The reason why no more frames can be read. The connection is then closed.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The peer closed the connection between two frames.
@@ -47,7 +47,7 @@ pub enum FrameError {
     Length {
         /// The message length from the header, in bytes.
         claimed: usize,
-        /// The bound in force: lower until the other side has said who it is.
+        /// The current limit, which is lower until the other side has identified itself.
         max: usize,
     },
     /// The frame does not match its CRC-32C checksum.
@@ -60,7 +60,7 @@ pub enum FrameError {
     },
 }
 
-/// Appends a frame to `out`; `message` appends what is in it.
+/// Appends a frame to `out`. `message` writes the frame's contents.
 ///
 /// # Panics
 /// When the message is longer than [`FRAME_BYTES_MAX`]: senders bound what they put into a frame.
@@ -108,13 +108,13 @@ impl<R: Read> FrameReader<R> {
         }
     }
 
-    /// From now on refuses frames longer than this: a caller who has not said who it is may not
-    /// make us hold much.
+    /// Rejects frames longer than this from now on, so that an unidentified caller cannot make this
+    /// member allocate much memory.
     pub fn limit(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max.min(FRAME_BYTES_MAX);
     }
 
-    /// The message in the next frame, never empty; waits for bytes as the stream does.
+    /// Returns the message in the next frame, which is never empty. Blocks as the stream does.
     pub fn next_frame(&mut self) -> Result<&[u8], FrameError> {
         loop {
             if let Some(len) = self.complete()? {
@@ -126,8 +126,8 @@ impl<R: Read> FrameReader<R> {
         }
     }
 
-    /// Reads once, unless a whole frame has arrived; returns whether one has then. The stream stays
-    /// usable when the read has only timed out.
+    /// Reads once, unless a complete frame is buffered. Returns whether one is buffered afterward.
+    /// The stream stays usable after a read timeout.
     pub(super) fn advance(&mut self) -> Result<bool, FrameError> {
         if self.arrived()?.is_none() {
             self.fill()?;
@@ -135,7 +135,7 @@ impl<R: Read> FrameReader<R> {
         Ok(self.arrived()?.is_some())
     }
 
-    /// Bytes held for a frame that has begun and not ended; 0 between two frames.
+    /// Returns the bytes held for a partly received frame, or 0 between frames.
     pub(super) fn unfinished_bytes(&self) -> usize {
         if self.start == self.end {
             0
@@ -144,12 +144,13 @@ impl<R: Read> FrameReader<R> {
         }
     }
 
-    /// Whether a whole frame has arrived already: the caller may go on without waiting.
+    /// Returns whether a complete frame is buffered, so that the next read does not block.
     pub(crate) fn has_frame(&self) -> bool {
         self.complete().is_ok_and(|len| len.is_some())
     }
 
-    /// Header and bytes of the frame at `start` once they have arrived, whole or damaged.
+    /// Returns the header and message of the frame at `start` once it has arrived, without
+    /// verifying it.
     fn arrived(&self) -> Result<Option<Arrived<'_>>, FrameError> {
         let bytes = &self.buffer[self.start..self.end];
         let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
@@ -166,7 +167,7 @@ impl<R: Read> FrameReader<R> {
         Ok(rest.get(..len).map(|frame| (*header, frame)))
     }
 
-    /// Length of the frame at `start` when it is complete and whole.
+    /// Returns the length of the frame at `start` once it has arrived and its checksum matches.
     fn complete(&self) -> Result<Option<usize>, FrameError> {
         let Some(([l0, l1, l2, l3, c0, c1, c2, c3], frame)) = self.arrived()? else {
             return Ok(None);
@@ -186,7 +187,7 @@ impl<R: Read> FrameReader<R> {
             self.start = 0;
         }
         if self.end == self.buffer.len() {
-            // Doubles with what has arrived: a hostile length alone allocates nothing.
+            // The buffer doubles only when it is full, so a hostile length alone allocates nothing.
             let frame = self
                 .buffer
                 .first_chunk()

@@ -13,10 +13,10 @@ use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 /// The longest version string that a peer may send.
 const VERSION_BYTES_MAX: usize = 64;
 
-/// Longest hello: as many URLs as there may be, each as long as it may be, and the rest.
+/// The maximum size of a hello: the most URLs at their maximum length, plus the other fields.
 pub(super) const HELLO_BYTES_MAX: usize = (URLS_MAX + 1) * (URL_BYTES_MAX + 4);
 
-/// First bytes of a hello: tells our peers from anything else that dials the port.
+/// The first bytes of a hello, which distinguish peers from other clients of the port.
 const MAGIC: [u8; 8] = *b"quorate\n";
 
 /// What the caller wants to use a peer connection for.
@@ -26,16 +26,15 @@ pub enum Purpose {
     Messages,
     /// One snapshot, so that it delays no message.
     Snapshot,
-    /// One question for the membership, asked by a node that has no identity yet, or that does not
-    /// know a caller.
+    /// One membership query, from a node that has no identity yet or does not know a caller.
     Query,
-    /// One question: is it you who has just called me, in this life? It is asked at the address
-    /// where that member is known to be, and answered yes or no.
+    /// One request to confirm that the receiver, in the given incarnation, has just called the
+    /// sender. It is sent to that member's known address, and is either accepted or rejected.
     Confirm,
 }
 
 impl Purpose {
-    /// Whether only a member of the cluster may ask for it.
+    /// Returns whether only a cluster member may open a connection for this purpose.
     pub(super) const fn is_a_members(self) -> bool {
         match self {
             Self::Messages | Self::Snapshot => true,
@@ -44,27 +43,27 @@ impl Purpose {
     }
 }
 
-/// Who dials, and whom he believes to have reached.
+/// The first frame of a connection, which identifies the caller and the member that it expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// UUID of the caller's cluster; all zero for a query.
     pub cluster_uuid: [u8; 16],
-    /// Which life of that cluster the caller belongs to; 0 for a query.
+    /// The caller's cluster epoch, or 0 for a query.
     pub epoch: u64,
     /// The caller; 0 for a query.
     pub from: u64,
-    /// Whom he wants; 0 for a query.
+    /// The member that the caller expects to reach, or 0 for a query.
     pub to: u64,
-    /// Which life of which data directory calls (W7), in the words that only the two know. With
-    /// [`Purpose::Confirm`]: the life that has called here under the name of `to`.
+    /// The caller's data directory and incarnation (W7), in a form that only these two members
+    /// know. With [`Purpose::Confirm`], it is the incarnation that has called the sender as `to`.
     pub life: PeerIncarnation,
-    /// The last start of `to` that the caller has seen: an older copy learns from it what it is,
-    /// even if it knows nobody whom it could ask.
+    /// The last start of `to` that the caller has seen. An older copy of that directory learns from
+    /// this that it is stale, even if it knows no peer to ask.
     pub seen: Option<PeerStart>,
     /// What the caller wants to use this connection for.
     pub purpose: Purpose,
-    /// Where the caller is reached: a member that has not yet applied the caller's addition can
-    /// answer it all the same (C15).
+    /// The caller's peer URLs, so that a member can respond even before it has applied the caller's
+    /// addition (C15).
     pub peer_urls: Vec<String>,
     /// The caller's capabilities, with the protocol that it proposes for this connection.
     pub capabilities: Capabilities,
@@ -73,13 +72,13 @@ pub struct Hello {
 /// The response to a [`Hello`], which accepts or rejects the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HelloReply {
-    /// Whether frames may follow.
+    /// The reason for the rejection, or `None` if the connection is accepted.
     pub refusal: Option<HelloRefusal>,
     /// The answering member; 0 while unjoined.
     pub member: u64,
-    /// Which life of its cluster it belongs to; 0 while unjoined.
+    /// The receiver's cluster epoch, or 0 while it is unjoined.
     pub epoch: u64,
-    /// Which life of which data directory answers; told to nobody who is refused.
+    /// The receiver's data directory and incarnation. It is never sent to a rejected caller.
     pub life: Option<PeerIncarnation>,
     /// The receiver's capabilities, with the protocol that the caller has proposed.
     pub capabilities: Capabilities,
@@ -195,7 +194,7 @@ const fn malformed(what: &'static str) -> DecodeError {
     }
 }
 
-/// Whoever sends them may be anybody: no more URLs, and no longer ones, than a member may have.
+/// Checks the number and length of URLs against a member's limits, because the sender is untrusted.
 pub(super) fn check_urls(urls: &[String]) -> Result<(), DecodeError> {
     if urls.len() > URLS_MAX || urls.iter().any(|url| url.len() > URL_BYTES_MAX) {
         return Err(DecodeError::TooLarge {

@@ -12,7 +12,7 @@ use super::dialer::query_membership;
 use super::hello::{Hello, Purpose};
 use super::{Links, Local, Sink};
 
-/// Whether the caller is the member that it says it is. Takes as long as others take to answer.
+/// Returns whether the caller is the member that it claims to be. Blocks while peers respond.
 pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello: &Hello) -> bool {
     let Some(urls) = known_urls(local, links, sink, hello.from) else {
         return false;
@@ -21,13 +21,13 @@ pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello:
         life: hello.life,
         ..local.hello(hello.from, Purpose::Confirm)
     };
-    // Only where the member is known to be, never where the call came from.
+    // Dial only the member's known address, never the address that the call came from.
     let dialer = local.dialer.toward(&urls, &hello.peer_urls);
     let answer = dialer.open(&urls, None, &question);
     answer.is_ok_and(|(_, answer)| answer.member == hello.from)
 }
 
-/// Where `member` is reached, as far as this member or those that it knows can tell.
+/// Returns the peer URLs of `member`, from this member's links or else from its peers or seeds.
 fn known_urls(local: &Local, links: &Links, sink: &dyn Sink, member: u64) -> Option<Vec<String>> {
     let known: Vec<(u64, Vec<String>)> = {
         let links = links.lock();
@@ -44,7 +44,7 @@ fn known_urls(local: &Local, links: &Links, sink: &dyn Sink, member: u64) -> Opt
         (epoch == local.epoch).then_some(membership)
     };
     let mut answers = known.iter().filter_map(|(_, urls)| ask(urls)).peekable();
-    // Only when nobody that it knows answers does it need those that it was told of when it joined.
+    // The seeds from the join are queried only if no known member responds.
     let needs_seeds = answers.peek().is_none();
     let seeds = local.seeds.iter().filter(|_| needs_seeds);
     let seeds = seeds.map(std::slice::from_ref).filter_map(ask);
@@ -53,7 +53,7 @@ fn known_urls(local: &Local, links: &Links, sink: &dyn Sink, member: u64) -> Opt
         .find_map(|membership| sink.urls_in(&membership, member))
 }
 
-/// Whether `question` is about a call that this very life of this member has made.
+/// Returns whether `question` refers to a call from this member's current incarnation.
 pub(super) fn is_ours(local: &Local, question: &Hello) -> bool {
     question.life == local.life.told_to(question.from)
 }

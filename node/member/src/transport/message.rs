@@ -10,8 +10,8 @@ use crate::peer::{
 };
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 
-/// First bytes of the frames that are in no table. 3 to 9 and 16 to 26 are in [`PeerMessage`]'s,
-/// 11 to 15 in those of `SnapshotMessage`.
+/// The first bytes of the frames that have no codec table. [`PeerMessage`] uses 3 to 9 and 16 to
+/// 26, and `SnapshotMessage` uses 11 to 15.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
     pub const HELLO_REPLY: u8 = 2;
@@ -92,7 +92,7 @@ impl PeerMessage {
     }
 }
 
-/// What a member answers to a query: the replicated membership in the state machine's encoding.
+/// Appends the response to a query: the replicated membership in the state machine's encoding.
 pub fn put_membership(encoded: &[u8], out: &mut Vec<u8>) {
     put_frame(out, |to| {
         to.push(number::MEMBERSHIP);

@@ -59,12 +59,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// Who we are among peers; fixed while the process lives.
+/// This member's identity toward its peers. It does not change while the member runs.
 #[derive(Clone)]
 pub struct Local {
     /// The UUID of this member's cluster. Peers with a different UUID are rejected.
     pub cluster_uuid: [u8; 16],
-    /// Which life of it: members of another one are strangers.
+    /// The cluster's epoch. Peers in a different epoch are rejected.
     pub epoch: u64,
     /// The member ID of this node.
     pub member: u64,
@@ -72,7 +72,7 @@ pub struct Local {
     pub life: OwnIncarnation,
     /// The URLs that this member advertises to its peers.
     pub peer_urls: Vec<String>,
-    /// Where members were reached when this one joined: whom to ask while none is known.
+    /// The peer URLs from when this member joined. They are queried if no known member responds.
     pub seeds: Vec<String>,
     /// Opens this member's outgoing peer connections.
     pub dialer: Dialer,
@@ -84,11 +84,11 @@ pub struct PeerPort {
     pub listeners: Vec<Box<dyn Listener>>,
     /// Further sockets, which accept connections without TLS.
     pub plaintext: Vec<Box<dyn Listener>>,
-    /// Callers at `listeners` must use its TLS too.
+    /// Opens outgoing connections. Its TLS settings also apply to callers on `listeners`.
     pub dialer: Dialer,
 }
 
-/// The way to a peer that has worked last, or else its stored URLs.
+/// The route to a peer that last worked, or else its stored URLs.
 #[derive(Clone)]
 pub(crate) struct Route {
     pub dialer: Dialer,
@@ -112,17 +112,17 @@ impl Local {
     }
 }
 
-/// Where messages and facts about connections go. Called from transport's threads; must not block.
+/// Receives messages and connection events. Called on the transport's threads, and must not block.
 pub(crate) trait Sink: Send + Sync {
-    /// Messages of one peer, in order, and the bytes they came in. May drop them when it has no
-    /// room.
+    /// Delivers one peer's messages in order, with their encoded size in `bytes`. They may be
+    /// dropped if the queue is full.
     fn deliver(&self, from: u64, messages: Vec<PeerMessage>, bytes: usize);
     fn counters(&self, local: u64, peer: u64) -> PeerMetrics;
-    /// Whether this life of a peer may talk to us; remembers the newest one durably. `known`: it is
-    /// certain that this is the peer, because it was asked at its known address.
+    /// Decides whether this incarnation of a peer may connect, and durably records the latest one.
+    /// `known` means that the peer's identity was verified at its known address.
     ///
     /// # Errors
-    /// Why not; [`HelloRefusal::Unconfirmed`] for a peer that was never seen and is not known.
+    /// The reason for the rejection. A new, unverified peer gets [`HelloRefusal::Unconfirmed`].
     fn admit(
         &self,
         local: u64,
@@ -135,17 +135,18 @@ pub(crate) trait Sink: Send + Sync {
     fn seen(&self, peer: u64) -> Option<PeerStart>;
     /// Whether a peer leads, as far as is known here.
     fn leads(&self, peer: u64) -> bool;
-    /// Where `peer` is reached according to a membership that another member has told.
+    /// Returns the URLs of `peer` in an encoded membership that another member has sent.
     fn urls_in(&self, membership: &[u8], peer: u64) -> Option<Vec<String>>;
-    /// A peer refused us, when we were `member`, or has called and proved us an older copy.
+    /// Reports that `by` has rejected this node as `member`, or has called with proof that it is
+    /// stale.
     fn refused(&self, member: u64, by: u64, why: HelloRefusal);
     fn connected(&self, peer: u64, peer_urls: &[String]);
     /// The leader's process has exited: it refuses connections, or has called in a new incarnation.
     fn leader_down(&self, peer: u64);
     /// The replicated membership, encoded, for a node that asks; `None` while there is none.
     fn membership(&self) -> Option<Vec<u8>>;
-    /// A peer offers a snapshot. No other one arrives before `turn` is dropped. Called, as all that
-    /// follows, from the connection's own thread, which may block.
+    /// Starts receiving a snapshot that a peer offers. No other one is accepted until `turn` is
+    /// dropped. This and the rest of the transfer run on the connection's thread, and may block.
     fn begin_snapshot(
         &self,
         from: u64,
@@ -163,7 +164,7 @@ pub(crate) struct Transport {
     links: Arc<Links>,
 }
 
-/// Outgoing connections by member; the acceptor tells them who has called.
+/// The outgoing links by member ID. The acceptor notifies a link when its peer calls.
 type Links = Mutex<BTreeMap<u64, Arc<sender::Link>>>;
 
 impl Transport {
@@ -181,7 +182,7 @@ impl Transport {
         })
     }
 
-    /// From now on we are somebody. `None`: nobody again (removed, stopping).
+    /// Sets this node's member identity. `None` clears it, when the member is removed or stopping.
     pub fn identify(&self, local: Option<Local>) {
         let is_leaving = local.is_none();
         // This comes first, because a follower probes this port as soon as its link is closed.
@@ -243,7 +244,7 @@ impl Transport {
         Some(link?.route())
     }
 
-    /// Closes what a peer has opened here: it was removed.
+    /// Closes the incoming connections of a peer that was removed.
     pub fn disconnect(&self, peer: u64) {
         self.acceptor.disconnect(peer);
     }

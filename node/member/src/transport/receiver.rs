@@ -28,25 +28,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Connections at any time, all peers and purposes together.
+/// The maximum number of incoming connections, across all peers and purposes.
 pub const CONNECTIONS_MAX: usize = 128;
-/// Messages handed on at once; more wait in the socket.
+/// The maximum number of messages delivered in one batch. The rest stay in the socket.
 const BATCH_MAX: usize = 1024;
-/// Bytes handed on at once, or one frame.
+/// A batch is delivered once it reaches this many bytes. A single frame can exceed it.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 /// How long a stop tries to wake an accepting thread.
 const WAKE_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long a caller may take to say who it is, in all.
+/// The total time that a caller has to send its hello.
 const HELLO_MS_MAX: u64 = 5_000;
-/// How long a frame may take from its first byte to its last: for the longest one, a megabyte in a
-/// second.
+/// The time limit from a frame's first byte to its last. The largest frame needs about 1 MB/s.
 const FRAME_MS_MAX: u64 = 60_000;
-/// How often a connection that waits for a frame looks at the time.
+/// How often a connection that waits for a frame checks that time limit.
 const FRAME_LOOK: Duration = Duration::from_secs(5);
-/// Bytes of frames that have begun and not ended, all connections together.
+/// The memory limit for partly received frames, across all connections.
 const UNFINISHED_BYTES_MAX: usize = 256 << 20;
 
-/// Who we are, once we are somebody; shared with the acceptor, which runs before.
+/// This node's member identity, once it has one. It is shared with the acceptor, which starts
+/// earlier.
 pub(super) type Who = ArcSwapOption<Local>;
 
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +85,7 @@ struct Shared {
     sink: Arc<dyn Sink>,
     dialer: Dialer,
     stopping: AtomicBool,
-    /// Bytes of frames that have begun and not ended.
+    /// The bytes held for partly received frames.
     unfinished: AtomicUsize,
     next: AtomicU64,
     /// Open connections by number, the oldest first.
@@ -98,11 +98,11 @@ struct Shared {
 /// An open connection, kept so that it can be closed.
 struct Open {
     stream: Arc<dyn Socket>,
-    /// Who sends messages on it; 0 for nobody.
+    /// The peer that sends messages on this connection, or 0.
     peer: u64,
-    /// Who sends a snapshot on it; 0 for nobody.
+    /// The peer that sends a snapshot on this connection, or 0.
     snapshot_from: u64,
-    /// The caller has said who it is, and may stay.
+    /// Whether the caller was accepted as a member, which protects the connection from eviction.
     admitted: bool,
 }
 
@@ -263,8 +263,8 @@ fn report(shared: &Shared, from: SocketAddr, reason: &Closed) {
     }
 }
 
-/// Closes the oldest connection whose caller has not said who it is; returns whether there was
-/// one. Whoever only holds connections open cannot keep a peer out.
+/// Closes the oldest connection of an unidentified caller, and returns whether there was one. This
+/// keeps idle connections from locking out a peer.
 fn make_room(open: &mut BTreeMap<u64, Open>) -> bool {
     let stranger = open.iter().find(|(_, open)| !open.admitted);
     let Some(number) = stranger.map(|(number, _)| *number) else {
@@ -370,14 +370,14 @@ fn reply(
     }
 }
 
-/// Room taken by a frame that has not ended; dropping it gives the room back.
+/// The memory reserved for a partly received frame. Dropping it releases the reservation.
 struct Unfinished<'a> {
     all: &'a AtomicUsize,
     bytes: usize,
 }
 
 impl Unfinished<'_> {
-    /// Takes room for so many bytes in all; returns whether there is any.
+    /// Grows the reservation to `bytes`. Returns whether all connections are within the limit.
     fn grow_to(&mut self, bytes: usize) -> bool {
         let more = bytes.saturating_sub(self.bytes);
         self.bytes += more;
@@ -391,8 +391,8 @@ impl Drop for Unfinished<'_> {
     }
 }
 
-/// Waits until a whole frame is there. Between two frames a connection may be silent for as long as
-/// it likes; a frame that has begun must end in time. `began_ms`: when the caller was due to begin.
+/// Waits until a complete frame has arrived. A connection may be idle between frames, but a frame
+/// must complete within `ms_max` of its start. If `began_ms` is set, the limit counts from then.
 fn await_frame(
     shared: &Shared,
     reader: &mut FrameReader<&PeerStream>,
@@ -407,7 +407,7 @@ fn await_frame(
         match reader.advance() {
             Ok(true) => return Ok(()),
             Ok(false) => {}
-            // The time to look at the clock.
+            // The read timeout only serves to check the time limit below.
             Err(FrameError::Io(error)) if is_timeout(&error) => {}
             Err(other) => return Err(other.into()),
         }
@@ -432,7 +432,7 @@ fn is_timeout(error: &io::Error) -> bool {
     )
 }
 
-/// A member has one stream of messages to us: a newer one ends the older.
+/// Makes this the peer's only message connection, and closes any older one.
 fn replace(shared: &Shared, number: u64, peer: u64) {
     let mut open = shared.open.lock();
     for (other, open) in open.iter_mut() {
@@ -444,8 +444,8 @@ fn replace(shared: &Shared, number: u64, peer: u64) {
     }
 }
 
-/// Another snapshot is arriving when a caller brings one. If the caller leads, the other one ends,
-/// and the caller tries again: whoever led before may hang in the midst of it (D5).
+/// Aborts another member's snapshot transfer if `caller` is the leader, which then retries. A
+/// former leader may hang in the middle of its transfer (D5).
 fn make_way(shared: &Shared, caller: u64) {
     if !shared.sink.leads(caller) {
         return;
@@ -457,7 +457,7 @@ fn make_way(shared: &Shared, caller: u64) {
     }
 }
 
-/// Whether a caller may stay; one that brings a snapshot needs a turn.
+/// Decides whether to accept a caller. One that sends a snapshot must also acquire the turn.
 fn admit(
     shared: &Shared,
     local: Option<&Local>,
@@ -514,7 +514,7 @@ fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Opt
     if let Some(seen) = hello.seen
         && local.life.is_outlived_by(hello.from, &seen)
     {
-        // Whoever says so: only this directory can have made the seal.
+        // The sender need not be trusted, because only this directory can have created the seal.
         let why = HelloRefusal::Stale(seen);
         shared.sink.refused(local.member, hello.from, why);
         return Some(HelloRefusal::NotReady);

@@ -26,12 +26,12 @@ use std::net::{IpAddr, Shutdown};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes that wait for a slow connection.
+/// The maximum bytes queued for a slow connection.
 pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
-/// Bytes kept for a peer while there is no connection. It is what was said last and nothing before:
-/// a peer that is back would answer every heartbeat of its absence.
+/// The maximum bytes kept for a disconnected peer. Only the latest frames are kept, because a
+/// returning peer would otherwise respond to every heartbeat that it missed.
 pub const BACKLOG_DISCONNECTED_BYTES_MAX: usize = 256 << 10;
-/// Bytes of the backlog that are put together for one write.
+/// The maximum bytes of the backlog that are combined into one write.
 const PIECE_BYTES_MAX: usize = 256 << 10;
 /// Longest time a blocking write may take before the connection is given up.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,13 +52,13 @@ struct State {
     life: Option<PeerIncarnation>,
     /// When `stream` was established, in ms, and the capabilities of the process at its other end.
     connection: Option<(u64, Capabilities)>,
-    /// Where the peer has called from and in which life, until that has been tried.
+    /// The IP address and incarnation of the peer's last call, until that address has been dialed.
     caller: Option<(IpAddr, PeerIncarnation)>,
     /// Bytes must be encrypted, which the link's thread does.
     secure: bool,
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
-    /// The link's thread is writing: nobody else may.
+    /// The link's thread is writing, so no other thread may write.
     writing: bool,
     closed: bool,
 }
@@ -77,7 +77,8 @@ pub(super) struct Link {
 pub enum Sent {
     /// Written, or waiting for a live connection.
     Accepted,
-    /// There is no connection. Not a byte has left; bytes that need not connect may leave later.
+    /// There is no connection, and nothing was sent. Without `must_connect`, the frames may go
+    /// later.
     Disconnected,
 }
 
@@ -142,9 +143,9 @@ impl Link {
         }
     }
 
-    /// The peer has called us from `from`, in this life. A connection to an earlier life leads to a
-    /// process that is gone, even if the network never says so; and where the peer is now, it
-    /// knows before the resolver does.
+    /// Handles a call from the peer at `from`. A connection to an earlier incarnation is closed,
+    /// because that process has exited even if the network never reports it. `from` is dialed next,
+    /// because it shows the peer's new address before DNS does.
     pub(super) fn called(&self, from: IpAddr, hello: &Hello) {
         let (mut state, life) = (self.state.lock(), hello.life);
         state.advertised.clone_from(&hello.peer_urls);
@@ -157,8 +158,8 @@ impl Link {
         }
     }
 
-    /// Sends whole frames without ever blocking. `must_connect`: without a connection they are
-    /// not kept, so that the caller knows they did not leave.
+    /// Sends complete frames without blocking. With `must_connect`, they are dropped if there is no
+    /// connection, so that the caller knows that they were not sent.
     pub(super) fn send(&self, mut frames: Vec<u8>, must_connect: bool) -> Sent {
         let mut state = self.state.lock();
         let Some(stream) = state.stream.clone() else {
@@ -170,8 +171,8 @@ impl Link {
         };
         if state.secure || state.writing || !state.backlog.is_empty() {
             if state.backlog_bytes + frames.len() > BACKLOG_BYTES_MAX {
-                // The oldest chunk may begin within a frame, so nothing can be left out of the
-                // stream. A peer this far behind starts afresh.
+                // The oldest chunk may start within a frame, so no part of the stream can be
+                // skipped. A peer this far behind gets a new connection.
                 self.counters.sent_failures.inc();
                 self.drop_stream(&mut state);
                 return Sent::Disconnected;
@@ -249,7 +250,7 @@ impl Link {
                     {
                         port.count(Side::Dial, failure.reason);
                     }
-                    // Once per kind of failure: a peer may be away for days.
+                    // Log each kind of failure once, because a peer may be down for days.
                     let text = failure.to_string();
                     if complained.as_ref() != Some(&text) {
                         let peer = format_args!("{:x}", self.peer);
@@ -290,7 +291,7 @@ impl Link {
         Some(())
     }
 
-    /// What to dial next; `None` when the link is closed.
+    /// Returns the URLs and the last caller address to dial, or `None` if the link is closed.
     fn target(&self) -> Option<(Vec<String>, Option<IpAddr>)> {
         let mut state = self.state.lock();
         let caller = state.caller.take().map(|(from, _)| from);
@@ -365,7 +366,8 @@ impl Link {
         let mut state = self.state.lock();
         let called_since = state.caller.is_some_and(|(_, called)| called != life);
         if state.closed || called_since {
-            // Another life called while we shook hands with this one: dial where it is.
+            // The link is closed, or another incarnation called during the handshake and is dialed
+            // next.
             return;
         }
         state.stream = Some(stream.shared_socket());
@@ -407,7 +409,7 @@ impl Drop for Link {
     }
 }
 
-/// What to write next. Small chunks go together: that makes few writes, and few records of TLS.
+/// Returns the next bytes to write. Small chunks are combined, to save writes and TLS records.
 fn next_piece(state: &mut State) -> Vec<u8> {
     let mut piece = state.backlog.pop_front().unwrap_or_default();
     while let Some(next) = state.backlog.front()
@@ -420,7 +422,7 @@ fn next_piece(state: &mut State) -> Vec<u8> {
     piece
 }
 
-/// Keeps whole frames for the next connection, in place of earlier ones.
+/// Keeps complete frames for the next connection, replacing any earlier ones.
 fn keep(state: &mut State, frames: Vec<u8>) {
     state.backlog.clear();
     state.backlog_bytes = 0;

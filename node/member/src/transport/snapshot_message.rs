@@ -21,20 +21,20 @@ pub enum SnapshotMessage {
         /// Ranges of chunk numbers, ascending.
         ranges: Vec<(u32, u32)>,
     },
-    /// The receiver reads what it has, or installs: its answer comes later. Said again and again,
-    /// for a silent connection is given up.
+    /// A keep-alive from a receiver that is reading its existing data or installing. It is sent
+    /// repeatedly, because a silent connection is closed.
     Wait,
     Chunk {
         snapshot: u64,
         number: u32,
         bytes: Arc<[u8]>,
     },
-    /// From the sender: all that was wanted has been sent. From the receiver: installed up to
-    /// `last`; 0 when it was refused.
+    /// From the sender: all requested chunks were sent. From the receiver: the snapshot is
+    /// installed up to `last`, or was rejected if `last` is 0.
     End { last: LogIndex },
 }
 
-/// Most ranges in one [`SnapshotMessage::Wanted`]; the rest is wanted next time.
+/// The most ranges in one [`SnapshotMessage::Wanted`]. The rest are requested in the next round.
 pub const WANTED_RANGES_MAX: usize = 4096;
 
 codec! {

@@ -18,11 +18,11 @@ use std::time::Duration;
 
 /// Longest time for a whole handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
-/// How long a refused caller may take to hear why.
+/// The timeout of each read while a rejected caller gets time to receive the TLS alert.
 const FAREWELL: Duration = Duration::from_millis(200);
-/// Reads of what a refused caller still sends, so that he can hear why.
+/// The maximum number of reads that drain a rejected caller's data, so that it receives the alert.
 const FAREWELL_READS_MAX: usize = 8;
-/// Encrypted bytes asked from the socket at once: some records.
+/// The size of one socket read, which holds several TLS records.
 const READ_BYTES: usize = 64 << 10;
 /// Bytes encrypted before they are written.
 const WRITE_BYTES: usize = 256 << 10;
@@ -56,10 +56,11 @@ impl PeerStream {
         }
     }
 
-    /// The answering side of a handshake. Ends within some seconds whatever the caller does.
+    /// Runs the server side of a TLS handshake. It times out within seconds, whatever the client
+    /// does.
     ///
     /// # Errors
-    /// Why it failed; the caller has been told, and the failure is counted.
+    /// The reason for the failure. The client has been sent an alert, and the acceptor counts it.
     pub(super) fn accept(socket: Arc<dyn Socket>, port: &Port) -> Result<Self, HandshakeFailure> {
         let tls = ServerConnection::new(port.server()).map_err(|error| explain(&error))?;
         Self::shake_hands(socket, Connection::Server(tls), port).inspect(|_| {
@@ -67,7 +68,7 @@ impl PeerStream {
         })
     }
 
-    /// The calling side of a handshake with `host`, which the certificate must be issued for.
+    /// Runs the client side of a TLS handshake. The server's certificate must be issued for `host`.
     ///
     /// # Errors
     /// Why it failed.
@@ -100,7 +101,7 @@ impl PeerStream {
         };
         let until_ms = port.now_ms() + HANDSHAKE_MS_MAX;
         while session.tls.is_handshaking() {
-            // Every byte that drips in shortens the time for the next.
+            // The deadline covers the entire handshake, so sending slowly cannot extend it.
             let left = Duration::from_millis(until_ms.saturating_sub(port.now_ms()));
             let step = if left.is_zero() {
                 Err(io::ErrorKind::TimedOut.into())
@@ -134,14 +135,15 @@ impl PeerStream {
         Arc::clone(&self.socket)
     }
 
-    /// Whether bytes must go through this stream: written into the socket they would be garbage.
+    /// Returns whether the stream uses TLS, in which case nothing may be written directly to the
+    /// socket.
     pub(super) fn is_secure(&self) -> bool {
         self.session.is_some()
     }
 }
 
 impl Session {
-    /// Writes what is due, then reads once.
+    /// Writes pending TLS data, then reads once if the handshake is incomplete.
     fn step(&mut self, socket: &dyn Socket) -> io::Result<()> {
         self.flush(socket)?;
         if self.tls.is_handshaking() {
@@ -160,7 +162,7 @@ impl Session {
             }
         }
         if let Err(error) = self.tls.process_new_packets() {
-            // The alert says why; whether it arrives is another matter.
+            // Try to send the alert that explains the failure.
             let _ = self.flush(socket);
             return Err(io::Error::new(io::ErrorKind::InvalidData, error));
         }
@@ -200,10 +202,10 @@ impl Session {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 other => return other,
             }
-            // Answers to key updates and the like.
+            // Send pending responses, such as to key updates.
             self.flush(socket)?;
             if self.inbound.buffer().is_empty() && self.inbound.fill_buf()?.is_empty() {
-                // Frames carry their length: an end that was forged is found there.
+                // Frames carry their length, so the frame reader detects a forged end of stream.
                 return Ok(0);
             }
             self.receive(socket)?;
@@ -242,7 +244,7 @@ impl Write for &PeerStream {
     }
 }
 
-/// What an error of the connection tells about TLS, when it tells anything.
+/// Returns the TLS failure that caused an I/O error, if there is one.
 pub(super) fn failure_within(error: &io::Error) -> Option<HandshakeFailure> {
     tls_error(error).map(explain)
 }

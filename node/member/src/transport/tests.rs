@@ -23,7 +23,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Records what arrives; admits everybody but the refused, or only whom it has met.
+/// A sink that records its events. It admits every peer except `stale`, unless `met` is set.
 #[derive(Default)]
 struct Recorder {
     metrics: Metrics,
@@ -41,9 +41,9 @@ struct Recorded {
     down: Vec<u64>,
     feature_level: FeatureLevel,
     arriving: Option<(u64, SnapshotTurn)>,
-    /// Set: the life of each peer that was met.
+    /// If set, only verified peers are admitted, and this records the incarnation of each.
     met: Option<BTreeMap<u64, PeerIncarnation>>,
-    /// Whom this node vouches for.
+    /// The peer URLs that this node finds in any membership that it receives.
     members: BTreeMap<u64, Vec<String>>,
 }
 
@@ -154,7 +154,7 @@ impl Sink for Recorder {
     }
 }
 
-/// Asks whoever is there for the membership.
+/// Queries the node at `url` for the membership.
 fn ask(url: &str, tls: Option<&Arc<Port>>) -> Result<(Vec<u8>, u64), ConnectError> {
     query_membership(&Dialer::real(tls.cloned()), &[url.to_owned()])
 }
@@ -274,7 +274,7 @@ fn what_must_arrive_once_or_not_at_all_is_not_kept_for_a_later_connection() {
         .filter(PeerMessage::is_sent_once)
         .collect();
     for message in &once {
-        // Whoever hears this may send it again, to another leader as well.
+        // After this result, the caller may resend the message, even to another leader.
         assert_eq!(a.send(2, message), Sent::Disconnected);
     }
     let ping = PeerMessage::Ping { sent_ns: 1 };
@@ -387,7 +387,7 @@ fn an_impostor_on_a_good_connection_is_cut_off() {
     b.recorder
         .wait_for("connection", |seen| !seen.delivered.is_empty());
     a.send(2, &forged);
-    // The connection is closed by b, dialled again by a, and good again.
+    // `b` closes the connection, and `a` then opens a new one that works.
     let mut tries = 0u64;
     while b.recorder.state.lock().delivered.len() == 1 {
         a.send(2, &PeerMessage::Ping { sent_ns: tries });
@@ -455,7 +455,7 @@ fn one_snapshot_arrives_at_a_time_and_its_sender_is_waited_for() {
     (&stream).write_all(&bytes).unwrap();
     b.recorder
         .wait_for("the turn", |seen| seen.arriving.is_some());
-    // The connection is gone, and what it brought may still be used.
+    // The connection is closed, but the snapshot's files may still be in use.
     drop(stream);
     let refused = connect().err();
     assert!(

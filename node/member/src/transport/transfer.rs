@@ -25,11 +25,12 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a chunk that arrived damaged is asked for again.
+/// The maximum number of rounds in which missing or damaged chunks are requested.
 const ROUNDS_MAX: usize = 5;
-/// How often a receiver that reads or installs says that it is alive.
+/// The interval between the keep-alives of a receiver that is reading or installing.
 pub(crate) const BEAT: Duration = Duration::from_secs(1);
-/// How often a sender hears that before it gives up: an hour, in which a slow disk reads 400 GB.
+/// The most keep-alives that a sender waits for. They last an hour, in which a slow disk reads 400
+/// GB.
 const BEATS_MAX: u32 = 3600;
 
 /// The description of a snapshot, which the sender transmits before any chunk.
@@ -46,18 +47,20 @@ pub struct SnapshotOffer {
 pub(crate) trait IncomingSnapshot {
     /// Numbers of the chunks that are missing, ascending.
     fn missing(&self) -> Box<dyn Iterator<Item = u32> + '_>;
-    /// Takes a chunk of `snapshot`. One that is damaged stays missing.
+    /// Stores a chunk of `snapshot`. A damaged chunk stays on the missing list.
     fn write_chunk(
         &mut self,
         snapshot: u64,
         number: u32,
         bytes: &[u8],
     ) -> Result<(), TransferError>;
-    /// Everything has arrived: returns the last index that is installed, or 0.
+    /// Installs the snapshot after all chunks have arrived. Returns its last index, or 0 if
+    /// rejected.
     fn install(self: Box<Self>, beat: Beat<'_>) -> Result<LogIndex, TransferError>;
 }
 
-/// Called now and then by whoever keeps the sender waiting. An error ends the transfer.
+/// Sends a keep-alive. Slow work on the receiver calls it periodically. An error aborts the
+/// transfer.
 pub(crate) type Beat<'b> = &'b mut dyn FnMut() -> io::Result<()>;
 
 /// The reason why sending or receiving a snapshot failed.
@@ -75,10 +78,10 @@ pub enum TransferError {
     /// An I/O operation, such as a write to the connection, failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The snapshot itself: chunks that cannot be read, written or installed.
+    /// The snapshot's data could not be read, written or installed.
     #[error("{0}")]
     Snapshot(Box<dyn std::error::Error + Send + Sync>),
-    /// One side does not keep to what was agreed, or has nothing to give or take.
+    /// One side violated the protocol, or could not provide or accept a snapshot.
     #[error("{0}")]
     Protocol(&'static str),
 }
@@ -90,8 +93,8 @@ impl TransferError {
     }
 }
 
-/// Sends a snapshot to `peer`, whose chunks are got from `chunk`; returns when it is installed
-/// there.
+/// Sends a snapshot to `peer`, reading its chunks with `chunk`. Returns once the peer has installed
+/// it.
 pub fn send_snapshot(
     local: &Local,
     peer: u64,
@@ -153,7 +156,7 @@ pub fn send_snapshot(
     }
 }
 
-/// Takes a snapshot that `from` sends to member `local`, on the connection's own thread.
+/// Receives a snapshot that `from` sends to member `local`, on the connection's thread.
 pub(super) fn receive(
     sink: &dyn Sink,
     (local, from): (u64, u64),

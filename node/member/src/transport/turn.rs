@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The right to receive a snapshot, until it is dropped. It goes wherever the files of the snapshot
-/// are still used, also beyond the connection.
+/// The exclusive right to receive a snapshot, until it is dropped. It is held as long as the
+/// snapshot's files are in use, which can be longer than the connection lasts.
 #[derive(Debug)]
 pub(crate) struct SnapshotTurn(Arc<AtomicBool>);
 

@@ -9,7 +9,7 @@ fn a_peer_whose_name_leads_nowhere_is_found_where_it_calls_from() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     b.identify(2, 7);
-    // Nobody listens there: the resolver has not heard that the peer moved.
+    // Nothing listens at this address, as if DNS still had the peer's old one.
     let stale = format!("http://127.0.0.9:{}", b.address.port());
     let peers = BTreeMap::from([(2, vec![stale])]);
     a.transport.set_peers(&peers).unwrap();
@@ -28,7 +28,7 @@ fn a_call_of_a_new_life_ends_the_connection_to_the_old_one() {
     a.send(2, &PeerMessage::Ping { sent_ns: 1 });
     old.recorder
         .wait_for("delivery", |seen| !seen.delivered.is_empty());
-    // The old process hangs: its connection stands, and what is written there nobody reads.
+    // The old process hangs. Its connection stays open, but nothing reads from it.
     let peers = BTreeMap::from([(2, vec![new.url()])]);
     a.transport.set_peers(&peers).unwrap();
     assert!(a.transport.connection(2).is_some());
@@ -59,7 +59,7 @@ fn a_new_life_that_calls_while_the_old_one_still_answers_is_the_one_dialled() {
     new.identify_as(2, 7, 21);
     new.dial(&a, 1);
     new.send(1, &PeerMessage::Ping { sent_ns: 1 });
-    // Heard after the call was noted.
+    // The message is delivered only after the call has been recorded.
     a.recorder
         .wait_for("the call", |seen| !seen.delivered.is_empty());
     let mut reply = Vec::new();

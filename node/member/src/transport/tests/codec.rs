@@ -154,7 +154,7 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
     all
 }
 
-/// What is in the frame of a message.
+/// Returns a message's encoding, without the frame header.
 fn bytes_of(message: &PeerMessage) -> Vec<u8> {
     let mut frame = Vec::new();
     message.put(&mut frame);
@@ -316,7 +316,7 @@ fn hello(peer_urls: Vec<String>) -> Hello {
     }
 }
 
-/// What arrives of a hello.
+/// Encodes a hello and decodes it again.
 fn heard(hello: &Hello) -> Result<Option<Hello>, DecodeError> {
     let mut bytes = Vec::new();
     hello.put(&mut bytes);

@@ -5,15 +5,14 @@ use crate::peer::PeerMessage;
 use crate::transport::hello::HELLO_BYTES_MAX;
 use crate::transport::receiver::CONNECTIONS_MAX;
 
-/// A connection that never says who it is.
+/// Opens a connection that never sends a hello.
 fn silent(peer: &Peer) -> TcpStream {
     let stream = TcpStream::connect(peer.address).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();
     stream
 }
 
-/// Shorter than the time that a stranger has for its first words: what happens within it is not
-/// the end of that time.
+/// Shorter than the hello timeout, so that timeout cannot cause a close within this time.
 const SOON: Duration = Duration::from_secs(3);
 
 fn is_timeout(read: &io::Result<usize>) -> bool {
@@ -24,7 +23,7 @@ fn is_timeout(read: &io::Result<usize>) -> bool {
 fn f14_strangers_that_say_nothing_do_not_keep_a_peer_out() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     b.identify(2, 7);
-    // More than there is room for: the first ones make room for the last.
+    // These exceed the connection limit, so the oldest are evicted for the latest.
     let strangers: Vec<TcpStream> = (0..CONNECTIONS_MAX + 10).map(|_| silent(&b)).collect();
     let mut first = &strangers[0];
     let closed = std::io::Read::read(&mut first, &mut [0; 1]);
@@ -61,7 +60,7 @@ fn f14_a_frame_that_drips_in_for_ever_closes_its_connection() {
     let mut said = Vec::new();
     hello.put(&mut said);
     let announced = (1_u32 << 20).to_le_bytes();
-    // A member in the middle of a message, and somebody in the middle of the first words.
+    // One caller stalls in the middle of a message, and the other in the middle of its hello.
     for begun in [[&said[..], &announced].concat(), said[..20].to_vec()] {
         let mut stream = TcpStream::connect(b.address).unwrap();
         let pace = Duration::from_millis(20);
@@ -99,7 +98,7 @@ fn traffic_and_connections_are_counted_per_peer() {
     a.send(2, &PeerMessage::Ping { sent_ns: 1 });
     b.recorder
         .wait_for("delivery", |seen| !seen.delivered.is_empty());
-    // The peer may have it before it is counted here.
+    // The peer may receive the message before the sender has counted it.
     b.recorder.wait_for("what was sent to be counted", |_| {
         out.sent_bytes.get() == bytes
     });

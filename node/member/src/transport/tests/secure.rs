@@ -12,7 +12,7 @@ use quorate_support::wait;
 use std::io::Read;
 use tempfile::TempDir;
 
-/// A peer port with this leaf. Its files go at once: what was read stays in force.
+/// Opens a peer port with this leaf. Its files are deleted on return, and it keeps what it loaded.
 fn port(leaf: &TestLeaf, trusted: &TestCa) -> (Arc<Port>, Arc<Metrics>) {
     let dir = TempDir::new().unwrap();
     let (certificate, key) = put_leaf(dir.path(), "peer", leaf);
@@ -32,7 +32,7 @@ fn member(ca: &TestCa, id: u64) -> Peer {
     peer
 }
 
-/// Waits until the port has refused so many callers for this reason: the caller is told first.
+/// Waits until the port has counted `count` rejections for `reason`. It alerts the caller first.
 fn await_refusals(metrics: &Metrics, reason: &str, count: usize) {
     let counted = wait::until(reason, Duration::from_secs(10), || {
         refusals(metrics, reason) >= count
@@ -40,7 +40,7 @@ fn await_refusals(metrics: &Metrics, reason: &str, count: usize) {
     assert!(counted.is_ok(), "{reason}:\n{}", metrics.render());
 }
 
-/// How often the port refused a caller for this reason, as the metrics tell.
+/// Returns how many callers the port has rejected for `reason`, according to its metrics.
 fn refusals(metrics: &Metrics, reason: &str) -> usize {
     let wanted = "side=\"accept\"} ";
     let text = metrics.render();
@@ -83,14 +83,14 @@ fn a_peer_without_tls_and_one_with_it_refuse_each_other() {
     let secure = member(&ca, 2);
     let mut plain = Peer::start();
     plain.identify(1, 7);
-    // Each by the URL it believes in: no connection is made at all.
+    // Each uses the other's real URL, whose scheme it rejects before it connects.
     let text = ask(&secure.url(), None).unwrap_err().to_string();
     assert!(text.contains("has no usable --peer-cert-file"), "{text}");
     let text = ask(&plain.url(), secure.tls.as_ref())
         .unwrap_err()
         .to_string();
     assert!(text.contains("requires TLS for peers"), "{text}");
-    // Each by a URL with the wrong scheme: what arrives is not understood.
+    // Each uses a URL with the wrong scheme, so the other side cannot parse what it receives.
     let wrong = plain.url().replace("http:", "https:");
     let text = ask(&wrong, secure.tls.as_ref()).unwrap_err().to_string();
     assert!(text.contains("TLS: "), "{text}");
@@ -145,12 +145,12 @@ fn both_ends_say_why_a_certificate_was_refused() {
         ),
     ] {
         let (bad, _) = port(&leaf, &ca);
-        // As a caller it hears the verdict of the other side.
+        // As a client, the peer with the bad certificate receives the server's rejection.
         let heard = ask(&good_peer.url(), Some(&bad)).unwrap_err();
         assert!(matches!(heard, ConnectError::Tls(_)), "{heard}");
         assert!(heard.to_string().contains(caller_hears), "{heard}");
         await_refusals(&metrics, reason, 1);
-        // Called, it is refused by the caller.
+        // As a server, it is rejected by the client.
         let mut bad_peer = Peer::start_with(Some(bad));
         bad_peer.identify(3, 7);
         let said = ask(&bad_peer.url(), Some(&good)).unwrap_err();
@@ -176,7 +176,7 @@ fn garbage_at_the_handshake_closes_its_connection_and_nothing_else() {
     b.identify(2, 7);
     let mut hello = Vec::new();
     put_frame(&mut hello, |message| message.extend_from_slice(&[7; 100]));
-    // A record that claims more than any record holds, and one that begins well and goes on badly.
+    // TLS records with an oversized length, or with a valid start and an invalid rest.
     let huge = [&[0x16, 3, 3, 0xff, 0xff][..], &[1; 70_000]].concat();
     let torn = [&[0x16, 3, 1, 0, 200, 1, 0, 0, 196, 3, 3][..], &[0xaa; 300]].concat();
     let claims = [
@@ -193,7 +193,7 @@ fn garbage_at_the_handshake_closes_its_connection_and_nothing_else() {
         &claims,
     ] {
         let mut stream = TcpStream::connect(b.address).unwrap();
-        // The other side may have had enough before all is written.
+        // The server may close the connection before everything is written.
         let _ = stream.write_all(garbage);
         let _ = stream.shutdown(std::net::Shutdown::Write);
         stream

@@ -3,7 +3,7 @@
 use super::*;
 use crate::peer::{HelloRefusal, PeerMessage};
 
-/// A peer that believes only those it has met.
+/// Starts a peer that admits only callers that it has verified.
 fn wary(member: u64) -> Peer {
     let mut peer = Peer::start();
     peer.identify(member, 7);
@@ -16,7 +16,7 @@ fn met(peer: &Peer) -> Vec<u64> {
     state.met.iter().flatten().map(|(id, _)| *id).collect()
 }
 
-/// Calls as `hello` says, and returns the answer.
+/// Connects with `hello`, and returns the reply.
 fn call(peer: &Peer, hello: &Hello) -> HelloReply {
     let mut stream = TcpStream::connect(peer.address).unwrap();
     let mut bytes = Vec::new();
@@ -52,7 +52,7 @@ fn a_caller_under_the_name_of_a_member_leaves_no_trace_and_learns_nothing() {
     for purpose in [Purpose::Messages, Purpose::Snapshot] {
         let answer = call(&b, &forged.hello(2, purpose));
         let refusal = answer.refusal.unwrap();
-        // The member itself may have been met meanwhile.
+        // The real member may have connected in the meantime.
         assert!(
             matches!(
                 refusal,
@@ -72,7 +72,7 @@ fn a_caller_under_the_name_of_a_member_leaves_no_trace_and_learns_nothing() {
 #[test]
 fn c15_a_caller_that_is_not_known_yet_is_believed_when_a_known_member_vouches_for_it() {
     let (new, mut old, leader) = (wary(3), wary(2), wary(1));
-    // One has just joined and was told of a seed, the other knows one member.
+    // `new` has just joined and knows only a seed. `old` knows one member.
     let seeds = vec![leader.url()];
     let local = new.local(1, 3, 7, 3);
     new.transport.identify(Some(Local { seeds, ..local }));
