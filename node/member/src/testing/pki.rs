@@ -41,12 +41,12 @@ impl TestCa {
         Self { issuer, pem }
     }
 
-    /// A leaf that is good for a century.
+    /// Issues a server and client certificate that is valid for a century.
     pub fn leaf(&self, common_name: &str, names: &[&str]) -> TestLeaf {
         self.leaf_of_years(common_name, names, 2000..2100)
     }
 
-    /// A leaf of somebody who only makes calls.
+    /// Issues a certificate that is valid only for client authentication.
     pub fn client(&self, common_name: &str) -> TestLeaf {
         self.issue(
             common_name,
@@ -129,7 +129,7 @@ impl TestCa {
     }
 }
 
-/// A file that is replaced as a whole, as tools that renew certificates do.
+/// Replaces a file atomically, as certificate renewal tools do. Returns its path.
 pub fn put(dir: &Path, name: &str, text: &str) -> PathBuf {
     let path = dir.join(name);
     let fresh = dir.join(format!("{name}.new"));
@@ -138,7 +138,7 @@ pub fn put(dir: &Path, name: &str, text: &str) -> PathBuf {
     path
 }
 
-/// Both files of a leaf: `<stem>.crt` and `<stem>.key`.
+/// Writes a leaf's two files, `<stem>.crt` and `<stem>.key`, and returns their paths.
 pub fn put_leaf(dir: &Path, stem: &str, leaf: &TestLeaf) -> (PathBuf, PathBuf) {
     let certificate = put(dir, &format!("{stem}.crt"), &leaf.cert);
     (certificate, put(dir, &format!("{stem}.key"), &leaf.key))

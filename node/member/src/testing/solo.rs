@@ -32,9 +32,9 @@ pub const MEMBER_ID: u64 = 0xcafe;
 pub struct Solo {
     /// The handle to pass to the code under test.
     pub handle: Handle,
-    /// Set: reads wait, as they do without a quorum.
+    /// While this is set, reads block, as they do without a quorum.
     pub hold_reads: Arc<AtomicBool>,
-    /// What it takes for its disk when it looks how full that is.
+    /// The simulated disk whose free space the member reports.
     pub volume: SimDisk,
     /// Nothing is pruned unless the test runs this.
     pub compactor: Compactor,
@@ -54,14 +54,14 @@ impl Solo {
         Self::start(false)
     }
 
-    /// Changes what the node says about itself.
+    /// Changes the status that the node reports.
     pub fn change(&self, change: impl FnOnce(&mut MemberStatus)) {
         let mut status = MemberStatus::clone(&self.handle.status());
         change(&mut status);
         self.handle.shared.status.store(Arc::new(status));
     }
 
-    /// The state is gone, as while a snapshot is installed or when the member has ended.
+    /// Removes the state machine, as during a snapshot installation or after the member has exited.
     pub fn lose_state(&self) {
         self.handle.shared.reader.store(None);
     }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Three members, the settings of all, and a compactor for each.
+/// Three members with shared settings, and a compactor for each.
 struct Compacted {
     cluster: TestCluster,
     clock: Arc<HandClock>,
@@ -41,7 +41,8 @@ impl Compacted {
         compacted
     }
 
-    /// Moves time minute by minute; everybody looks each time, more often than is due.
+    /// Advances the clock by minutes. Every compactor checks each minute, which is more often than
+    /// due.
     fn advance(&mut self, by: Duration) {
         for _ in 0..by.as_secs() / 60 {
             self.clock.advance(MINUTE);
@@ -59,7 +60,7 @@ impl Compacted {
         self.cluster.block_on(self.compactors[slot].look())
     }
 
-    /// Writes, until every running member has it.
+    /// Writes `count` times, and waits until every member has applied the writes.
     fn put(&self, count: usize) {
         for _ in 0..count {
             self.cluster.put(0, "a", "1");
@@ -95,7 +96,7 @@ fn the_leader_forgets_all_but_the_newest_revisions_every_five_minutes() {
     world.advance(4 * MINUTE);
     world.await_compacted(&[0, 1, 2], -1);
     world.advance(MINUTE);
-    // Revision 31, without the ten behind it.
+    // The store is at revision 31, and keeps the ten revisions before it.
     world.await_compacted(&[0, 1, 2], 21);
     let leader = world.cluster.await_leader();
     let proposals = "etcd_server_proposals_applied_total";
@@ -121,7 +122,7 @@ fn a_new_leader_goes_on_where_the_last_one_was() {
     world.cluster.await_leader();
     world.await_compacted(&rest, -1);
     world.advance(30 * MINUTE);
-    // What the first half hour wrote is older than an hour by now, and the rest is not.
+    // Only the writes of the first half hour are more than an hour old by now.
     world.await_compacted(&rest, 21);
 }
 

@@ -7,7 +7,7 @@ use quorate_kv::Caller;
 /// A member to be added.
 #[derive(Clone)]
 pub(super) struct MemberAdd {
-    /// `None`: as etcd makes it.
+    /// The member ID, or `None` to derive it as etcd does.
     pub(super) id: Option<u64>,
     pub(super) peer_urls: Vec<String>,
     pub(super) learner: bool,

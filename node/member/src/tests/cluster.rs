@@ -21,7 +21,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// How long anything may take.
+/// The default timeout of every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(8);
 
 struct Slot {
@@ -57,12 +57,12 @@ pub(super) struct TestCluster {
 }
 
 impl TestCluster {
-    /// Nodes with empty directories that wait to be told.
+    /// Starts nodes with empty directories, which wait for `Bootstrap` or `Join`.
     pub(super) fn managed(len: usize) -> Self {
         Self::with(len, |_| Start::Managed)
     }
 
-    /// One member that leads.
+    /// Starts three managed nodes, and bootstraps the first one as the leader.
     pub(super) fn bootstrapped() -> Self {
         Self::managed(3).bootstrap()
     }
@@ -118,7 +118,7 @@ impl TestCluster {
         cluster
     }
 
-    /// A cluster formed from flags, and one more slot that is not started yet and is told to join.
+    /// Starts a static cluster, with one more slot that is configured to join but is not started.
     pub(super) fn with_late_joiner(len: usize) -> Self {
         let mut cluster = Self::of_static(len);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -155,7 +155,7 @@ impl TestCluster {
     }
 
     fn with(len: usize, start: impl Fn(&[String]) -> Start) -> Self {
-        // Shown with a failing test. The first test of the process sets it up for all.
+        // Logs are shown when a test fails. The first test in the process installs the subscriber.
         let _ = tracing_subscriber::fmt()
             .with_test_writer()
             .with_ansi(false)
@@ -243,7 +243,7 @@ impl TestCluster {
         self.launch(slot, listener).unwrap();
     }
 
-    /// Which epoch a member is told to take part in when it is next started.
+    /// Sets the epoch that a member is configured with at its next start.
     pub(super) fn tell_epoch(&mut self, slot: usize, epoch: u64) {
         self.slots[slot].config.epoch = epoch;
     }
@@ -260,12 +260,13 @@ impl TestCluster {
         self.slots[from].dialed.cut(self.slots[to].address)
     }
 
-    /// What a member counts.
+    /// Returns a member's metrics.
     pub(super) fn metrics(&self, slot: usize) -> &Metrics {
         &self.slots[slot].metrics
     }
 
-    /// The sum of a member's series whose line begins with `name`; labels may be part of it.
+    /// Returns the sum of a member's series whose lines start with `name`, which may include
+    /// labels.
     pub(super) fn series(&self, slot: usize, name: &str) -> f64 {
         let text = self.slots[slot].metrics.render();
         let lines = text.lines().filter(|line| line.starts_with(name));
@@ -273,7 +274,7 @@ impl TestCluster {
         values.sum()
     }
 
-    /// What holds the syncs of a member.
+    /// Returns the gate that can block a member's syncs.
     pub(super) fn gate(&self, slot: usize) -> &Gate {
         &self.slots[slot].gate
     }
@@ -283,7 +284,7 @@ impl TestCluster {
         &self.slots[slot].dir
     }
 
-    /// Waits until a member has ended by itself, and says why.
+    /// Waits until a member has exited on its own, and returns its error.
     pub(super) fn ended(&mut self, slot: usize) -> LifecycleError {
         let mut member = self.slots[slot].member.take().unwrap();
         self.block_on(member.ended()).unwrap_err()
@@ -311,12 +312,12 @@ impl TestCluster {
         }
     }
 
-    /// Ends a member without a word to anybody.
+    /// Stops a member abruptly, as a crash would.
     pub(super) fn kill(&mut self, slot: usize) {
         self.slots[slot].member = None;
     }
 
-    /// Stops a member in good order.
+    /// Shuts a member down gracefully.
     pub(super) fn stop(&mut self, slot: usize) {
         let member = self.slots[slot].member.take().unwrap();
         self.block_on(member.stop());
@@ -368,7 +369,7 @@ impl TestCluster {
         self.wait(what, PATIENCE, condition);
     }
 
-    /// Waits for what moves many bytes, or takes several elections.
+    /// Waits with a longer timeout, for large transfers or several elections.
     pub(super) fn wait_long_for(&self, what: &str, condition: impl Fn() -> bool) {
         self.wait(what, 8 * PATIENCE, condition);
     }
@@ -391,7 +392,7 @@ impl TestCluster {
         });
     }
 
-    /// Waits until somebody leads and everybody who runs as a member agrees; returns the slot.
+    /// Waits until all joined members agree on one leader, and returns its slot.
     pub(super) fn await_leader(&self) -> usize {
         let leader = || {
             let members: Vec<Arc<MemberStatus>> = self
@@ -430,7 +431,7 @@ impl TestCluster {
             .unwrap()
     }
 
-    /// Writes a key, whatever becomes of it.
+    /// Proposes a put without waiting for its result.
     pub(super) fn put_and_forget(&self, slot: usize, key: &str) {
         let (handle, key) = (self.handle(slot), key.to_owned());
         let put = Put {
@@ -444,7 +445,7 @@ impl TestCluster {
         );
     }
 
-    /// Writes `many-0` and so on, all at once.
+    /// Writes `count` keys concurrently, starting with `many-0`.
     pub(super) fn put_many(&self, slot: usize, count: usize) {
         let handle = self.handle(slot);
         let puts: Vec<_> = (0..count)
@@ -491,7 +492,7 @@ impl TestCluster {
         self.slots[slot].dir.clone()
     }
 
-    /// Waits until a member takes part, whole, and knows a leader.
+    /// Waits until a member is in the joined phase, rather than repairing, and knows a leader.
     pub(super) fn await_whole(&self, slot: usize) {
         self.wait_long_for(&format!("member {slot} to be whole"), || {
             let status = self.handle(slot).status();
@@ -515,7 +516,7 @@ impl TestCluster {
         self.block_on(self.handle(slot).read_barrier()).is_ok()
     }
 
-    /// What a member holds.
+    /// Reads a key from a member's local state, without a read barrier.
     pub(super) fn get_serializable(&self, slot: usize, key: &str) -> Option<String> {
         let range = RangeRequest::new(Interval::Key(key.to_owned().into()));
         let found = self.handle(slot).reader().unwrap().range(&range).unwrap();
@@ -523,14 +524,14 @@ impl TestCluster {
         value.map(|value| String::from_utf8(value).unwrap())
     }
 
-    /// Hash of all keys and revisions, behind everything acknowledged.
+    /// Returns the hash of all keys and revisions, after a read barrier.
     pub(super) fn hash(&self, slot: usize) -> u32 {
         self.wait_long_for("a read", || self.is_up_to_date(slot));
         let reader = self.handle(slot).reader().unwrap();
         reader.hash_kv(kv::Revision(0)).unwrap().hash
     }
 
-    /// Writes one key after the other through a member until told to stop, or the member is gone.
+    /// Writes new keys through a member in sequence, until the writer or the member is stopped.
     pub(super) fn write_until_stopped(&self, slot: usize, round: usize) -> Writer {
         let handle = self.handle(slot);
         let (stop, count) = (
@@ -555,7 +556,7 @@ impl TestCluster {
                         counted.store(acknowledged.len(), Ordering::Relaxed);
                     }
                     Err(RequestError::Stopped) => break,
-                    // Unknown, or refused: the next key is another one.
+                    // The write was rejected or its outcome is unknown, so continue with a new key.
                     Err(_) => {}
                 }
             }
@@ -564,7 +565,7 @@ impl TestCluster {
         Writer { stop, count, task }
     }
 
-    /// What a writer was told to be written, with revisions.
+    /// Stops a writer, and returns its acknowledged keys with their revisions.
     pub(super) fn stop_writer(&self, writer: Writer) -> Vec<(String, i64)> {
         writer.stop.store(true, Ordering::Relaxed);
         self.block_on(writer.task).unwrap()
@@ -590,7 +591,7 @@ impl TestCluster {
         self.grow_as(slot, 100 + slot as u64);
     }
 
-    /// The same under an ID of the caller's choice.
+    /// Like `grow`, but with the given member ID.
     pub(super) fn grow_as(&mut self, slot: usize, id: u64) {
         let leader = self.await_leader();
         let handle = self.handle(leader);
@@ -622,7 +623,7 @@ impl TestCluster {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        // A member that hangs could not be ended.
+        // A member that is blocked in a sync could not be stopped.
         self.slots.iter().for_each(|slot| slot.gate.open());
     }
 }

@@ -10,7 +10,7 @@ fn fill(cluster: &TestCluster, members: impl IntoIterator<Item = usize>, is_full
     }
 }
 
-/// What becomes of a write that a member hands to its leader.
+/// Sends a write through a follower, and returns the outcome.
 fn forwarded_put(cluster: &TestCluster) -> Result<(), RequestError> {
     let follower = (cluster.await_leader() + 1) % 3;
     let put = Put {

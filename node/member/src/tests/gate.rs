@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Lets syncs pass, or holds those of some files.
+/// Controls a test disk. It can block the syncs of some files, or make the disk full.
 #[derive(Default)]
 pub(super) struct Gate {
     closed: Mutex<Option<&'static str>>,
@@ -20,18 +20,18 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    /// Holds every sync of a file whose path begins with `prefix`.
+    /// Blocks every sync of a file whose path starts with `prefix`.
     pub(super) fn close(&self, prefix: &'static str) {
         *self.closed.lock() = Some(prefix);
     }
 
-    /// Lets everything pass.
+    /// Unblocks all syncs.
     pub(super) fn open(&self) {
         *self.closed.lock() = None;
         self.opened.notify_all();
     }
 
-    /// From now on no file can grow, or can again.
+    /// Sets whether the disk is full. No file can grow while it is.
     pub(super) fn set_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::Relaxed);
     }

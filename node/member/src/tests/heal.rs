@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt;
 const REPLACED: &str = "quorate_history_replaced_total";
 const DAMAGED: &str = "quorate_history_damaged";
 
-/// Members in the first slots. All but the first have got their history as a snapshot, so that it
+/// Starts a cluster of `members`. All but the first receive their revision log as a snapshot, so it
 /// has sealed segments.
 fn with_sealed_histories(members: usize) -> TestCluster {
     let mut cluster = TestCluster::bootstrapped();
@@ -72,7 +72,7 @@ fn f10_a_bit_that_rots_in_a_sealed_history_is_found_and_mended_without_a_reader(
     assert!(cluster.series(2, DAMAGED) < 1.0);
     assert!(cluster.handle(2).reader().unwrap().damage().is_none());
     assert_eq!(cluster.hash(2), cluster.hash(0));
-    // What was written since is there, and what comes is taken.
+    // The repaired member accepts new writes, and keeps them across a restart.
     cluster.put(2, "after", "x");
     cluster.kill(2);
     cluster.start(2);

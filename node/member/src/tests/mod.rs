@@ -428,7 +428,8 @@ fn c12_a_rolled_back_directory_is_refused_by_its_peers() {
     for _ in 0..5 {
         cluster.put(leader, "c", "3");
     }
-    // However often it starts, its incarnation does not catch up with what its peers have seen.
+    // However often it restarts, its incarnation does not catch up with the one its peers have
+    // seen.
     for _ in 0..3 {
         cluster.await_phase(victim, Phase::Stale);
         assert_eq!(cluster.handle(victim).status().leader, 0);
@@ -526,7 +527,7 @@ fn d10_a_follower_behind_the_trimmed_log_catches_up_by_a_snapshot() {
     let lagging = (leader + 1) % 3;
     let id = cluster.id(lagging);
     cluster.kill(lagging);
-    // For one that it has heard of lately the leader keeps what it lacks.
+    // The leader keeps the entries that a recently active peer lacks, so wait until it is silent.
     cluster.wait_for("the leader to miss it", || {
         let peers = cluster.handle(leader).status().peers.clone();
         let silent = |peer: &PeerView| peer.last_contact > Some(Duration::from_secs(1));
@@ -536,7 +537,7 @@ fn d10_a_follower_behind_the_trimmed_log_catches_up_by_a_snapshot() {
     cluster.start(lagging);
     assert_eq!(cluster.get(lagging, "many-1199").as_deref(), Some("x"));
     assert_eq!(cluster.get(lagging, "before").as_deref(), Some("x"));
-    // The sender hears of it a moment after the receiver serves.
+    // The sender learns of the success shortly after the receiver starts serving.
     cluster.wait_long_for("the metrics of both ends", || {
         // Leadership may have moved meanwhile.
         let sent = "etcd_network_snapshot_send_total_duration_seconds_count";
@@ -628,7 +629,7 @@ fn a_follower_takes_membership_calls_and_a_leader_may_remove_itself() {
     let view = cluster.membership(follower);
     let urls = vec!["http://127.0.0.1:1".to_owned()];
     let taker = cluster.handle(follower);
-    // No member could ever be started with this one again.
+    // A member could never be restarted with this invalid URL.
     let nonsense = taker.member_update(cluster.id(follower), vec!["x".to_owned()]);
     let refused = cluster.block_on(nonsense).unwrap_err();
     assert!(
@@ -724,7 +725,7 @@ fn a_member_added_with_etcds_rules_starts_as_existing_and_finds_its_identity() {
     cluster.wait_for("it to know so", || cluster.handle(3).status().is_standby);
 }
 
-/// As etcd's own guide grows a cluster: no learner is asked for.
+/// Grows the cluster as etcd's guide does, by adding a voter rather than a learner.
 #[test]
 fn a_lone_voter_becomes_two_when_the_second_has_caught_up() {
     let mut cluster = TestCluster::with_late_joiner(1);

@@ -34,7 +34,7 @@ fn three() -> TestCluster {
     cluster
 }
 
-/// Every member is killed; slot `survivor` is started again in epoch 2, and stays out.
+/// Kills every member, and restarts `survivor` in epoch 2, where it is fenced.
 fn survive(cluster: &mut TestCluster, survivor: usize) {
     for slot in 0..3 {
         cluster.kill(slot);
@@ -51,7 +51,7 @@ fn p39_what_the_survivor_of_three_holds_is_there_in_the_new_epoch_and_the_cluste
     for slot in (0..3).filter(|slot| *slot != leader) {
         cluster.kill(slot);
     }
-    // Nobody can acknowledge it, and the leader's log has it.
+    // This write reaches the leader's log, but no follower can acknowledge it.
     let before = cluster.handle(leader).status().last;
     cluster.put_and_forget(leader, "unacknowledged");
     cluster.wait_for("the entry to be durable", || {
@@ -115,8 +115,8 @@ fn p39_the_old_majority_that_comes_back_serves_nobody() {
         assert!(cluster.handle(slot).reader().is_none());
         assert!(!cluster.try_put(slot, "old", "z"));
     }
-    // One that was not told of the new epoch takes part in the old one, and everybody in the new
-    // one is a stranger to it.
+    // A member that is not configured with the new epoch runs in the old one, and cannot connect to
+    // members of the new one.
     cluster.kill(1);
     cluster.tell_epoch(1, 0);
     cluster.start(1);
@@ -158,7 +158,7 @@ fn p39_recover_is_refused_with_the_reason_and_changes_nothing() {
         "{stranger}"
     );
     assert_eq!(cluster.handle(1).status().phase, Phase::Fenced);
-    // Everybody in the old epoch again: it is as if nobody had asked.
+    // All members restart in the old epoch, and the rejected calls have had no effect.
     cluster.kill(1);
     for slot in 0..3 {
         cluster.tell_epoch(slot, 0);
@@ -210,7 +210,7 @@ fn p39_g07_a_crash_between_identity_and_log_is_completed_by_the_next_start() {
         let (mut dir, _) = DataDir::open(disk, &mut rng, 4242).unwrap();
         dir.begin_recovery(2).unwrap();
     }
-    // Even a start that was told of the old epoch goes on, alone: there is no way back.
+    // Even a start with the old epoch completes the recovery, because it is irreversible.
     cluster.tell_epoch(2, 1);
     cluster.start(2);
     assert_eq!(cluster.await_leader(), 2);
@@ -222,8 +222,8 @@ fn p39_g07_a_crash_between_identity_and_log_is_completed_by_the_next_start() {
     assert_eq!(cluster.handle(2).status().epoch, 2);
 }
 
-/// Installs the state of one member at another as a snapshot. The log does not follow: the process
-/// was killed in between.
+/// Installs one member's state on another as a snapshot, but does not update the log. This
+/// simulates a crash between the two steps.
 fn install_half(cluster: &TestCluster, from: usize, to: usize) {
     let disk = |slot| -> Arc<dyn Disk> { Arc::new(RealDisk::new(cluster.path(slot))) };
     let options = Options {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 type Harm = fn(&Path);
 
-/// The segment that is being written; earlier damage is in earlier ones.
+/// Returns the path of the write-ahead log segment that is currently being written.
 fn newest(dir: &Path) -> PathBuf {
     segments(dir).pop().unwrap()
 }
@@ -44,7 +44,7 @@ fn flip(path: &Path, at: usize) {
     fs::write(path, bytes).unwrap();
 }
 
-/// Each loses entries that were synced and acknowledged.
+/// Kinds of damage that lose entries which were synced and acknowledged.
 const LOG_DAMAGE: &[(&str, Harm)] = &[
     ("a flipped bit", |dir| flip(&newest(dir), 4096 + 300)),
     ("a damaged header", |dir| flip(&newest(dir), 3)),
@@ -63,7 +63,7 @@ const LOG_DAMAGE: &[(&str, Harm)] = &[
     }),
 ];
 
-/// Each loses what was durable of the state machine.
+/// Kinds of damage that lose durable data of the state machine.
 const HISTORY_DAMAGE: &[(&str, Harm)] = &[
     ("manifest damaged", |dir| {
         flip(&dir.join("history/MANIFEST"), 20)
@@ -85,18 +85,18 @@ const HISTORY_DAMAGE: &[(&str, Harm)] = &[
     }),
 ];
 
-/// Writes, however long an election takes meanwhile.
+/// Writes a key, and retries through any election.
 fn put(cluster: &TestCluster, slot: usize, key: &str) {
     cluster.wait_long_for("a write", || cluster.try_put(slot, key, "x"));
 }
 
-/// Reads what is acknowledged, however long an election takes meanwhile.
+/// Does a linearizable read, and retries through any election.
 fn get(cluster: &TestCluster, slot: usize, key: &str) -> Option<String> {
     cluster.wait_long_for("a read", || cluster.is_up_to_date(slot));
     cluster.get_serializable(slot, key)
 }
 
-/// Waits until the beginning of a member's log is gone; files go with a later write.
+/// Waits until a member's first log segment is deleted. It keeps writing, which triggers that.
 fn await_release(cluster: &TestCluster, slot: usize) {
     let dir = cluster.dir(slot);
     cluster.wait_long_for("the log to be released", || {
@@ -107,8 +107,8 @@ fn await_release(cluster: &TestCluster, slot: usize) {
     });
 }
 
-/// Stops a follower in order, harms its directory, starts it, and takes another member away: what
-/// is acknowledged then rests on the one that was harmed.
+/// Stops a follower gracefully, damages its directory, restarts it, and kills another member. Later
+/// acknowledgments then depend on the repaired member.
 fn repairs_itself(cluster: &mut TestCluster, what: &str, harm: Harm, round: usize) {
     let leader = cluster.await_leader();
     let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -171,7 +171,7 @@ fn f10_a_member_with_a_damaged_history_and_a_trimmed_log_gets_a_snapshot() {
     let mut cluster = TestCluster::of_static(3);
     let some = [HISTORY_DAMAGE[2], LOG_DAMAGE[0], LOG_DAMAGE[6]];
     for (round, (what, harm)) in some.iter().enumerate() {
-        // Behind what is kept for followers that lag, and behind the log on disk.
+        // Write more than is kept for followers that lag, until the log on disk is released too.
         let leader = cluster.await_leader();
         let victim = (leader + 1) % 3;
         cluster.put_large(leader);
@@ -180,7 +180,8 @@ fn f10_a_member_with_a_damaged_history_and_a_trimmed_log_gets_a_snapshot() {
     }
 }
 
-/// Every file with its bytes, but for the lock and the count of starts.
+/// Returns every file with its contents, except the lock and identity files, which each start
+/// changes.
 fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir).unwrap() {

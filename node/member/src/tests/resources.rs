@@ -11,7 +11,8 @@ fn with_limits(limits: Limits) -> TestCluster {
     cluster
 }
 
-/// Closes the gate of every file whose path contains `part`, and writes until that is noticed.
+/// Blocks the syncs of files whose path starts with `part`, and writes until a peer reports the
+/// stall.
 fn stall(cluster: &TestCluster, slot: usize, part: &'static str) {
     cluster.gate(slot).close(part);
     cluster.put(slot, "during", "x");
@@ -35,7 +36,7 @@ fn f16_a_stalled_leader_hands_over_and_keeps_serving() {
     stall(&cluster, stalled, "wal/");
     await_handover(&cluster, stalled);
     let durable = cluster.handle(stalled).status().durable;
-    // Each is one append, and there are more than the leader's window holds.
+    // Each put is one append, and there are more than the leader's window holds.
     for number in 0..300 {
         cluster.put(stalled, "during", &number.to_string());
     }
