@@ -7,7 +7,7 @@
 use quorate_kv::CLOCK_TOLERANCE_MS;
 use std::collections::BTreeMap;
 
-/// A step that is in doubt is accepted after this long, and a peer's time is forgotten.
+/// An unconfirmed clock step is accepted after this long, and a peer's time expires.
 const HOLD_MS: u64 = 60_000;
 
 /// The time as a member knows it, in milliseconds.
@@ -23,8 +23,8 @@ pub struct Reading {
     /// Whether a peer agrees, or the time has been steady for a minute. Only such a time may
     /// overrule a later timestamp in the stored data.
     pub is_settled: bool,
-    /// The time that the peers are told. It has no influence of theirs, and includes any step
-    /// forward, so that they can confirm their own.
+    /// The time that is reported to peers. It does not depend on their times, and includes any step
+    /// forward, so that they can confirm their own step.
     pub(crate) own_ms: u64,
     pub(crate) monotonic_ms: u64,
 }

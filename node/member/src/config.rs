@@ -9,21 +9,21 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Largest value of [`NodeConfig::max_request_bytes`]: a request becomes one record of the log,
-/// and one frame on its way to the leader.
+/// The largest value of [`NodeConfig::max_request_bytes`]. A request must fit in one log record,
+/// and in one frame when it is forwarded to the leader.
 pub const REQUEST_BYTES_MAX: usize = (16 << 20) - (64 << 10);
 
-/// Most URLs of one kind that a member may have.
+/// The maximum number of URLs of one kind that a member may have.
 pub const URLS_MAX: usize = 16;
-/// Longest URL: a host name has 253 bytes at most.
+/// The maximum length of a URL, in bytes. A host name has at most 253 bytes.
 pub const URL_BYTES_MAX: usize = 1024;
 
-/// What `--initial-cluster-state` says about an empty data directory.
+/// The value of `--initial-cluster-state`, which applies to an empty data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialState {
     /// Every listed member starts now and together they form the cluster.
     New,
-    /// The cluster runs already and this member has been added to it.
+    /// The cluster is already running, and this member has been added to it.
     Existing,
 }
 
@@ -43,29 +43,29 @@ pub enum Start {
     Managed,
     /// etcd's static start: identities are derived from the list and the token.
     Static {
-        /// Every initial member, ourselves among them.
+        /// All initial members, including this one.
         initial_cluster: Vec<InitialMember>,
-        /// Whether the cluster is to be formed or runs already.
+        /// Whether the cluster is new or already running.
         state: InitialState,
-        /// `--initial-cluster-token`; enters the identities.
+        /// `--initial-cluster-token`, an input to the derived IDs.
         token: String,
     },
 }
 
-/// Which revisions the leader forgets by itself. May change while a node runs.
+/// Which revisions the leader compacts automatically. This can change while a node runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// None: whoever uses the store compacts it.
+    /// No automatic compaction. Clients must compact the store.
     #[default]
     Off,
-    /// Those that were replaced longer ago than this.
+    /// Compacts revisions that were superseded longer ago than the retention.
     Periodic {
         /// How far back the history reaches, ms; at least one second.
         retention_ms: u64,
     },
-    /// All but the newest.
+    /// Compacts all but the latest revisions.
     Revision {
-        /// How many revisions stay readable behind the newest; not 0.
+        /// How many revisions before the latest one stay readable. Never 0.
         keep: u64,
     },
 }
@@ -85,31 +85,31 @@ impl fmt::Display for AutoCompaction {
 /// etcd's quota when none is given, bytes.
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 
-/// What a node can be told while it runs.
+/// The settings that can change while a node runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HotSettings {
-    /// From which level on lines are logged: `debug`, `info`, `warn` or `error`.
+    /// The lowest level that is logged: `debug`, `info`, `warn` or `error`.
     pub log_level: &'static str,
     /// Largest size of the stored history, bytes; `None` for no limit.
     pub quota_backend_bytes: Option<u64>,
-    /// Which revisions are forgotten without anybody asking.
+    /// Which revisions are compacted automatically.
     pub auto_compaction: AutoCompaction,
-    /// Whether a client port with TLS serves clients without it as well; they show no certificate.
+    /// Whether a TLS client port also serves plaintext clients, which present no certificate.
     pub client_plaintext: bool,
     /// Whether a new cluster serves no client until auth is enabled through the admin service.
     pub await_auth: bool,
-    /// Whether there is a page at `/console/`, and what may be done through it.
+    /// Whether the web console at `/console/` is served, and whether it can make changes.
     pub console: Console,
 }
 
-/// What `--console` says.
+/// The value of `--console`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Console {
-    /// There is no page.
+    /// The console is not served.
     Off,
-    /// It changes nothing, whoever has logged in.
+    /// The console allows no changes, regardless of the user's permissions.
     ReadOnly,
-    /// It does what its user may do.
+    /// The console allows everything that the user's permissions allow.
     On,
 }
 
@@ -126,25 +126,25 @@ impl Default for HotSettings {
     }
 }
 
-/// What a user gets for a password.
+/// The kind of token that a user receives after password authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Tokens {
-    /// Nothing: users are known by their certificates only.
+    /// No tokens are issued. Users authenticate only with certificates.
     Off,
     /// A secret that all members keep in memory.
     Simple,
-    /// A signed JSON web token, which outlives restarts.
+    /// A signed JSON web token, which stays valid across restarts.
     Jwt(JwtSettings),
 }
 
 /// How JSON web tokens are signed; the same on all members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtSettings {
-    /// As JWT names it, such as `ES256`.
+    /// The JWT name of the signing algorithm, such as `ES256`.
     pub method: String,
-    /// Without it tokens are only verified. For `HS…`, the file is the secret.
+    /// The signing key. Without it, tokens are only verified. For `HS…`, the file is the secret.
     pub private_key: Option<PathBuf>,
-    /// A key or a certificate; not needed beside the private key.
+    /// A public key or a certificate. It is not needed if the private key is set.
     pub public_key: Option<PathBuf>,
     /// How long a token lasts, ms.
     pub ttl_ms: u64,
@@ -153,9 +153,9 @@ pub struct JwtSettings {
 /// When a member compares its state with that of the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Comparing {
-    /// Once, when it has started and caught up.
+    /// Whether to compare once, after the member has started and caught up.
     pub at_start: bool,
-    /// Then, and again after so many ms.
+    /// The interval between comparisons, in ms. If set, the first one also runs at startup.
     pub every_ms: Option<u64>,
 }
 
@@ -169,9 +169,9 @@ impl Comparing {
 /// Where the members of a new cluster are listed in the DNS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Discovery {
-    /// Of the SRV records.
+    /// The domain of the SRV records.
     pub domain: String,
-    /// Tells several clusters in one domain apart; may be empty.
+    /// Distinguishes several clusters in one domain. It may be empty.
     pub name: String,
 }
 
@@ -184,7 +184,7 @@ pub struct Tracing {
     pub service_name: String,
     /// `service.instance.id`; may be empty.
     pub instance_id: String,
-    /// Of a million calls that are part of no trace, so many begin one.
+    /// How many calls per million start a new trace, among the calls that are not part of one.
     pub per_million: u32,
 }
 
@@ -211,51 +211,52 @@ pub struct Backup {
     pub retention_ms: Option<u64>,
 }
 
-/// Everything that `run` needs. Each value has been checked by whoever built it.
+/// Everything that `run` needs. The code that builds it must have validated each value.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// Human-readable name, published through the replicated state.
     pub name: String,
     /// Directory of everything durable; created with mode 0700.
     pub data_dir: PathBuf,
-    /// If any: the write-ahead log lies in `wal` below it, usually on a device of its own.
+    /// If set, the write-ahead log is stored in its `wal` subdirectory, usually on a separate
+    /// device.
     pub wal_dir: Option<PathBuf>,
     /// Where clients are served.
     pub listen_client: Vec<SocketAddr>,
-    /// Those of `listen_client` at which clients need no TLS, although others do.
+    /// The addresses in `listen_client` that serve plaintext while the others require TLS.
     pub listen_plaintext: Vec<SocketAddr>,
     /// Whether other processes may listen on the same ports.
     pub reuses_ports: bool,
     /// How often a client of HTTP/2 is pinged, ms; 0: never.
     pub ping_interval_ms: u64,
-    /// How long it may take to answer before its connection is closed, ms.
+    /// How long a client has to respond to a ping before its connection is closed, in ms.
     pub ping_timeout_ms: u64,
     /// Unix sockets on which clients are served too.
     pub listen_unix: Vec<PathBuf>,
-    /// If any: plain HTTP and the gateway are served only here, and gRPC only elsewhere.
+    /// If not empty, plain HTTP and the gateway are served only here, and gRPC only elsewhere.
     pub listen_http: Vec<SocketAddr>,
-    /// Client URLs told to others (`http://host:port`, `https://` with TLS).
+    /// The advertised client URLs (`http://host:port`, or `https://` with TLS).
     pub advertise_client_urls: Vec<String>,
     /// Where peers are served.
     pub listen_peer: Vec<SocketAddr>,
-    /// Peer URLs told to others (`http://host:port`, `https://` with TLS).
+    /// The advertised peer URLs (`http://host:port`, or `https://` with TLS).
     pub advertise_peer_urls: Vec<String>,
     /// Where the admin service is served; `None` turns it off.
     pub listen_admin: Option<SocketAddr>,
-    /// Names by which this member may be asked over plain HTTP, besides those in its client URLs;
-    /// empty: programs may use any, and `*` lets browsers do so as well.
+    /// Host names accepted over plain HTTP, in addition to those in the client URLs. If it is
+    /// empty, clients other than browsers may use any name. `*` allows that for browsers too.
     pub host_whitelist: Vec<String>,
     /// Origins whose web pages may call this member, as browsers write them; `*` for all.
     pub cors: Vec<String>,
     /// Whether every gRPC call is timed, in a histogram for each method.
     pub extensive_metrics: bool,
-    /// Where health and metrics are served in the clear, beside the client port; usually nowhere.
+    /// Where health and metrics are served without TLS, besides the client port. Usually empty.
     pub listen_metrics: Vec<SocketAddr>,
-    /// The same with the TLS of the client port.
+    /// Where health and metrics are served with the client port's TLS settings.
     pub listen_metrics_tls: Vec<SocketAddr>,
     /// A request that takes longer is logged, ms.
     pub slow_request_ms: u64,
-    /// The same for a round of applying.
+    /// A batch of entries that takes longer than this to apply is logged, in ms.
     pub slow_apply_ms: u64,
     /// Whether calls are traced.
     pub tracing: Option<Tracing>,
@@ -263,33 +264,33 @@ pub struct NodeConfig {
     pub tls: TlsSettings,
     /// How an empty directory becomes a member.
     pub start: Start,
-    /// If any: it replaces the list of a static start.
+    /// If set, DNS discovery replaces the member list of a static start.
     pub discovery: Option<Discovery>,
     /// When the state is compared with that of the other members.
     pub comparison: Comparing,
-    /// Which life of the cluster this node is to take part in: a directory of an earlier one stays
-    /// out. 0: that of its directory.
+    /// The cluster epoch in which this node must run. A data directory from an earlier epoch does
+    /// not participate. 0 means the epoch of the data directory.
     pub epoch: u64,
-    /// Whether this member goes on alone with its data, in the next epoch.
+    /// Whether this member starts the next epoch as the only member, with its existing data.
     pub force_new_cluster: bool,
-    /// Whether a full quota raises NOSPACE, which stays until somebody disarms it. Without that,
-    /// writes go on as soon as there is room.
+    /// Whether exceeding the quota raises a `NOSPACE` alarm, which stays until it is disarmed.
+    /// Otherwise, writes resume as soon as usage is below the quota.
     pub quota_alarm: bool,
     /// Interval between heartbeats of a leader, ms.
     pub heartbeat_ms: u64,
     /// Base of the election timeout, ms; at least five heartbeats.
     pub election_ms: u64,
-    /// Entries kept behind the applied index for followers that lag.
+    /// How many entries before the applied index are kept for followers that lag.
     pub snapshot_catchup_entries: u64,
-    /// What may change while the node runs, as it is without a file.
+    /// The settings that can change at run time, before `settings_file` overrides them.
     pub hot: HotSettings,
-    /// File of such settings, which win over `hot` and are read again when they change.
+    /// A file of settings that override `hot`. It is reloaded when it changes.
     pub settings_file: Option<PathBuf>,
-    /// Largest encoded request, bytes; more than [`REQUEST_BYTES_MAX`] counts as that.
+    /// The largest encoded request, in bytes. The value is capped at [`REQUEST_BYTES_MAX`].
     pub max_request_bytes: usize,
     /// Most operations in one branch of a transaction.
     pub max_txn_ops: usize,
-    /// How often a quiet watcher that asks for it is told the revision, ms.
+    /// The interval between progress notifications to an idle watcher that requests them, in ms.
     pub watch_progress_ms: u64,
     /// Whether etcd's API is served as JSON under `/v3/`.
     pub gateway: bool,
@@ -297,13 +298,13 @@ pub struct NodeConfig {
     pub bcrypt_cost: u32,
     /// Whether the common name of a client certificate authenticates the user of that name.
     pub certificates_are_users: bool,
-    /// What a user gets for a password.
+    /// The kind of token that a user receives after password authentication.
     pub tokens: Tokens,
     /// How long a simple token lasts without being used, ms.
     pub token_ttl_ms: u64,
     /// Most concurrent HTTP/2 streams of one connection.
     pub max_concurrent_streams: u32,
-    /// Whether the history says by whom each revision was made that this member has taken in.
+    /// Whether the history records the author of each write that this member receives.
     pub history_authors: bool,
     /// Most learners at any time.
     pub max_learners: usize,
@@ -318,7 +319,8 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// A managed node with etcd's defaults on ephemeral loopback ports: for embedding and tests.
+    /// Returns a managed node's configuration with etcd's defaults and ephemeral loopback ports,
+    /// for embedding and tests.
     pub fn managed(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
         let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
         Self {

@@ -33,13 +33,13 @@ impl Handle {
     /// The value of [`Handle::ticks`] after the disk timeout has stopped the member.
     pub const DISK_HAS_HUNG: u64 = u64::MAX;
 
-    /// Proposes a change of this member's own; see [`Handle::propose_as`].
+    /// Proposes a change on behalf of the node itself. See [`Handle::propose_as`].
     pub async fn propose(&self, op: kv::Op) -> Result<kv::Applied, RequestError> {
         self.propose_as(&Caller::NODE, None, op).await
     }
 
-    /// Proposes a change of the state and waits until this member has applied it. Any member
-    /// takes proposals; a follower hands them to its leader.
+    /// Proposes a change to the state, and waits until this member has applied it. Any member
+    /// accepts proposals, and a follower forwards them to the leader.
     ///
     /// # Errors
     /// [`RequestError`]; its `outcome_unknown` tells whether the change may have happened.
@@ -98,8 +98,9 @@ impl Handle {
         answer.await.unwrap_or(Err(RequestError::Stopped))
     }
 
-    /// Asks the leader how many ms remain of a lease, perhaps after renewing it. An answer is a
-    /// [`Handle::read_barrier`] too. `None`: it cannot say, or a renewal must go through the log.
+    /// Asks the leader for a lease's remaining ms, after renewing it if `renews` is set. A result
+    /// also acts as a [`Handle::read_barrier`]. Returns `None` if the leader does not know, or if
+    /// the renewal must go through the log.
     pub async fn ask_lease(&self, id: kv::LeaseId, renews: bool) -> Option<u64> {
         let ((reply, answer), question) = (Reply::channel(), LeaseQuestion { id: id.0, renews });
         self.request(Input::Lease { question, reply }, Urgency::Later)
@@ -107,24 +108,24 @@ impl Handle {
         answer.await.ok()?
     }
 
-    /// Notified after each turn that has applied something. For one listener.
+    /// Returns a `Notify` that fires after each turn that applied entries. It supports one waiter.
     pub fn applied(&self) -> &Notify {
         &self.shared.applied
     }
 
-    /// Says whether clients watch here: the leader then tells of every commit at once.
+    /// Sets whether this member has watchers. If so, the leader reports every commit without delay.
     pub fn set_watched(&self, is_watched: bool) {
         self.shared.is_watched.store(is_watched, Ordering::Relaxed);
     }
 
-    /// Runs the member's turns for requests that tasks of this thread make, once the tasks that are
-    /// ready have run: one turn serves them all, and no other thread is woken. For a runtime with a
-    /// single thread; never ends. Requests of other threads are seen to by the member's own.
+    /// Runs the member's turns for the requests of this thread's tasks, after all ready tasks have
+    /// run. One turn serves them all, and no other thread is woken. It needs a single-threaded
+    /// runtime, and never returns. The member's own thread handles requests from other threads.
     pub async fn run_turns(&self) {
         Arc::clone(&self.shared.turns).run_between_tasks().await;
     }
 
-    /// The state machine for reading; `None` until this node is a member with a whole state.
+    /// Returns a reader of the state machine, or `None` while this node has no complete state.
     pub fn reader(&self) -> Option<Arc<kv::Reader>> {
         self.shared.reader.load_full()
     }
@@ -169,7 +170,7 @@ impl Handle {
         self.shared.backup_reports.lock().own = Some(reporter);
     }
 
-    /// Returns the last report on the backup from a leader: its sender, its age in ms and itself.
+    /// Returns the last backup report from a leader, as its sender, its age in ms and its bytes.
     pub fn last_backup_report(&self) -> Option<(u64, u64, Arc<[u8]>)> {
         let (from, at_ms, report) = self.shared.backup_reports.lock().heard.clone()?;
         Some((from, self.shared.now_ms() - at_ms, report))
@@ -190,7 +191,7 @@ impl Handle {
         self.shared.read_time()
     }
 
-    /// Where the member stands; replaced after every turn of its loop that changed something.
+    /// Returns the member's status, which is replaced after every turn that changes it.
     pub fn status(&self) -> Arc<MemberStatus> {
         self.shared.status.load_full()
     }
@@ -222,19 +223,20 @@ impl Handle {
         self.admin(|reply| AdminCall::Join { join, reply }).await
     }
 
-    /// Makes this node, whose directory is of an earlier epoch than it was started with, the only
-    /// member of its cluster in that epoch. What its log holds is kept; what only others held is
-    /// lost. Durable on return. Repeating the same call succeeds.
+    /// Makes this node the only member of its cluster in the epoch that it was started with. Its
+    /// data directory must be from an earlier epoch. Entries in its log are kept, and entries that
+    /// only other members had are lost. The change is durable on return, and the call is
+    /// idempotent.
     pub async fn recover(&self, recover: Recover) -> Result<(), AdminError> {
         self.admin(|reply| AdminCall::Recover { recover, reply })
             .await
     }
 
-    /// Changes the membership on behalf of `caller`, and returns it as it is then. A voter that is
-    /// to be removed is demoted first.
+    /// Changes the membership on behalf of `caller`, and returns the resulting membership. A voter
+    /// is demoted before it is removed.
     ///
     /// # Errors
-    /// [`AdminError`], one variant per refusal of the etcd table and of compare-and-set.
+    /// [`AdminError`], which has a variant for each of etcd's rejections and for compare-and-set.
     pub async fn change_members(
         &self,
         caller: &Caller,
@@ -246,12 +248,12 @@ impl Handle {
             .await
     }
 
-    /// The ID of a member that is added now, as etcd makes it of URLs and time.
+    /// Returns the ID for a new member, derived from its URLs and the current time as in etcd.
     pub fn new_member_id(&self, peer_urls: &[String]) -> u64 {
         added_member_id(peer_urls, self.shared.clock.unix_ms())
     }
 
-    /// Hands leadership to `to`, or to the best voter; returns who leads then.
+    /// Transfers leadership to `to`, or to the best voter. Returns the ID of the new leader.
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, AdminError> {
         self.admin(|reply| AdminCall::TransferLeader { to, reply })
             .await
@@ -269,7 +271,8 @@ impl Handle {
         self.admin(|reply| AdminCall::CanStop { id, reply }).await
     }
 
-    /// The membership; a linearizable one includes every change that was answered before the call.
+    /// Returns the membership. If `linearizable`, it includes every change completed before the
+    /// call.
     pub async fn membership(&self, linearizable: bool) -> Result<MembershipView, AdminError> {
         if linearizable {
             self.read_barrier().await?;

@@ -24,8 +24,8 @@ pub fn cluster_id(initial_members: &[u64]) -> u64 {
     head(&bytes)
 }
 
-/// UUID of a cluster formed by a static start, over its first entry and the cluster token. Every
-/// initial member derives the same one; nodes of another list or token are refused as strangers.
+/// Derives a cluster's UUID from its first entry and its token, for a static start. All initial
+/// members derive the same one, so nodes with a different list or token are rejected.
 pub(crate) fn static_cluster_uuid(first_entry: &[u8], token: &str) -> [u8; 16] {
     let mut bytes = b"quorate static start\n".to_vec();
     bytes.extend_from_slice(token.as_bytes());
@@ -37,8 +37,8 @@ pub(crate) fn static_cluster_uuid(first_entry: &[u8], token: &str) -> [u8; 16] {
     uuid
 }
 
-/// First name for what one life of a member asks of others. A life has 2^40 of them before the next
-/// one's begin; the highest bit is left to the caller.
+/// Returns the first request counter of an incarnation. Each incarnation has 2^40 counters. The
+/// highest bit is reserved for the caller.
 pub(crate) const fn first_counter(incarnation: u64) -> u64 {
     (incarnation & 0x3f_ffff) << 40
 }

@@ -9,7 +9,7 @@ const FIXED_BYTES: u64 = 32 << 20;
 const CONNECTION_BYTES: usize = 20 << 10;
 const REQUEST_BYTES: usize = 4 << 10;
 
-/// The memory budgets of a member, and its patience with its disk.
+/// A member's memory budgets and its disk timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The memory that the process may use.
@@ -21,7 +21,7 @@ pub struct Limits {
     pub log_bytes: usize,
     /// Applied entries that are kept for followers that lag.
     pub catchup_bytes: usize,
-    /// Messages from peers. The proposals that they have forwarded get half as much again.
+    /// Messages from peers. Forwarded proposals have an additional budget of half this size.
     pub peer_bytes: usize,
     /// The size of a segment of the revision log. Sealing and rewriting one need memory.
     pub segment_bytes: u64,

@@ -330,7 +330,8 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Everything in Prometheus' text format. The caller has filled in the pictures of the state.
+    /// Renders all metrics in Prometheus text format. The caller must first update the state
+    /// gauges.
     pub fn render(&self) -> String {
         self.render_without(&[])
     }
@@ -348,8 +349,8 @@ impl Metrics {
 }
 
 impl ServerMetrics {
-    /// The counters of one method; `kind` is `unary`, `server_stream` or `bidi_stream`. From then
-    /// on the method has series, at zero.
+    /// Returns the counters of one method, and creates their series at zero. `kind` is `unary`,
+    /// `server_stream` or `bidi_stream`.
     pub fn method(&self, kind: &str, service: &str, method: &str, is_timed: bool) -> MethodMetrics {
         let rpc = [kind, service, method];
         MethodMetrics {
@@ -366,7 +367,7 @@ impl ServerMetrics {
         }
     }
 
-    /// The timers of one kind of request, as etcd calls it (`Range`, `Put`, `Txn`, …).
+    /// Returns the timers of one request type, by etcd's name for it (`Range`, `Put`, `Txn`, …).
     pub fn timer(&self, kind: &str) -> RequestTimer {
         RequestTimer {
             success: self.request_duration.with_label_values(&[kind, "true"]),

@@ -4,10 +4,10 @@
 
 use tokio::sync::oneshot;
 
-/// The way back to one caller. A caller that has gone away is no error.
+/// The sending end, for one caller. Sending to a caller that is no longer waiting is not an error.
 pub struct Reply<T>(oneshot::Sender<T>);
 
-/// The caller's end: an error when nobody will answer any more.
+/// The receiving end. It returns an error if the [`Reply`] was dropped.
 pub type Answer<T> = oneshot::Receiver<T>;
 
 impl<T> Reply<T> {

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// [`RequestError::outcome_unknown`] tells whether a write may have happened all the same.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// Nobody is known to lead, and nobody was found within the time a request waits for one.
+    /// No leader is known, and none was elected while the request waited.
     #[error("no leader")]
     NoLeader,
     /// Leadership changed while the request was in flight. A write may still have been applied.
@@ -83,13 +83,13 @@ pub enum RequestError {
     Fenced {
         /// The epoch recorded in this member's data directory.
         epoch: u64,
-        /// The one this node is told to take part in.
+        /// The epoch that this node is configured for.
         told: u64,
     },
 }
 
 impl RequestError {
-    /// Whether a write that ended so may nevertheless have happened (N4).
+    /// Returns whether a write that failed with this error may still have been applied (N4).
     pub const fn outcome_unknown(&self) -> bool {
         match self {
             Self::LeaderChanged
@@ -118,7 +118,8 @@ pub enum AdminError {
     /// A failure that any request can have, such as a timeout.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The membership is not the one the caller decided on: read it again and decide anew.
+    /// The membership has changed since the caller read it. The caller must reread it and decide
+    /// again.
     #[error("the membership has changed: expected index {expected}, current index {current}")]
     ConfigChanged {
         /// The membership index that the caller specified.
@@ -126,16 +127,16 @@ pub enum AdminError {
         /// Index of the newest membership entry.
         current: u64,
     },
-    /// Another change has not committed yet, or leadership is too young: try again.
+    /// Another change is not committed yet, or the leader was only just elected. Retry later.
     #[error("another membership change is in progress")]
     ChangePending,
-    /// No such member; on removal that means done.
+    /// The member does not exist. For a removal, this means that it is already removed.
     #[error("member not found")]
     MemberNotFound,
     /// A current member already has the requested ID.
     #[error("member ID already exist")]
     MemberIdExists,
-    /// The ID was a member's; IDs are never used twice.
+    /// The ID belonged to a removed member, and IDs are never reused.
     #[error("this member ID was removed and cannot be reused")]
     MemberIdRemoved,
     /// Another member already uses one of the peer URLs.
@@ -156,7 +157,7 @@ pub enum AdminError {
     /// Adding the learner would exceed `--max-learners`.
     #[error("too many learner members in cluster")]
     TooManyLearners,
-    /// The quorum after the change would rest on members that never started.
+    /// The quorum after the change would depend on members that have never started.
     #[error("re-configuration failed due to not enough started members")]
     NotEnoughStarted,
     /// Too few voters are connected to keep a quorum after the change.
@@ -194,20 +195,21 @@ pub enum Phase {
     Unjoined,
     /// The node is a cluster member in normal operation.
     Joined,
-    /// A member that has lost a part of its log or state, until the leader has sent it again:
-    /// receives, does not vote, serves nothing.
+    /// The member has lost part of its log or state. Until the leader has resent it, the member
+    /// receives entries but does not vote or serve requests.
     Repairing,
-    /// A member whose data directory another voter does not know: takes no part until most of the
-    /// others have accepted or refused it.
+    /// Another voter does not recognize this member's data directory. The member does not
+    /// participate until a majority of the other voters has accepted or rejected it.
     Doubted,
-    /// A member whose directory is an older copy, or a new one under an old ID: stays out (W7).
+    /// The directory is an older copy, or a new one under an existing ID. It cannot participate
+    /// (W7).
     Stale,
-    /// A member whose directory is of an epoch that has ended: neither votes, campaigns nor serves;
-    /// it waits to be told to begin the new one, or to be replaced.
+    /// The directory is from an earlier epoch. The member does not vote, campaign or serve
+    /// requests. It waits for `Recover` to start the new epoch, or to be replaced.
     Fenced,
     /// The member was removed from the cluster and no longer serves requests.
     Removed,
-    /// Stopping: transfers leadership and finishes what was accepted.
+    /// The member is transferring leadership and finishing accepted requests before it exits.
     Stopping,
 }
 
@@ -233,7 +235,7 @@ impl Phase {
 pub enum Role {
     /// A voter that replicates the leader's log.
     Follower,
-    /// Asks for votes, or asks whether to ask.
+    /// A voter that is requesting votes or pre-votes.
     Candidate,
     /// The voter that orders proposals and replicates them to the other members.
     Leader,
@@ -254,21 +256,23 @@ impl Role {
     }
 }
 
-/// What this node knows of one peer. Match and contact are known on the leader only.
+/// This node's view of one peer. Only the leader knows its progress and last contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerView {
     pub id: u64,
-    /// Known durable up to here; `None` when this node does not lead.
+    /// The last index known to be durable on the peer, or `None` if this node is not the leader.
     pub matched: Option<u64>,
-    /// Since it last answered us as leader; `None` when it never has, or this node does not lead.
+    /// The time since the peer last responded. `None` if it never has, or this node is not the
+    /// leader.
     pub last_contact: Option<Duration>,
     pub snapshotting: bool,
-    /// It fetches again what it has lost, and has no vote meanwhile; known on the leader only.
+    /// Whether the peer is refetching lost data and cannot vote. Only the leader knows this.
     pub repairing: bool,
     pub connected: bool,
 }
 
-/// A cheap picture of the member, replaced as a whole; fields belong together.
+/// A cheap snapshot of the member's status. It is replaced atomically, so its fields are
+/// consistent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
     /// The lifecycle state, which determines whether this node serves requests.
@@ -283,17 +287,17 @@ pub struct MemberStatus {
     pub directory_id: [u8; 16],
     /// A counter that increases each time the node starts with this data directory.
     pub incarnation: u64,
-    /// Which life of the cluster this member belongs to: 1 until a lost quorum was recovered by
-    /// hand, which raises it; 0 while unjoined.
+    /// The cluster epoch of this member. It starts at 1, and each manual recovery from quorum loss
+    /// raises it. It is 0 while unjoined.
     pub epoch: u64,
     /// The current Raft term of this member.
     pub term: u64,
-    /// Who leads; 0 for nobody known.
+    /// The leader's ID, or 0 if no leader is known.
     pub leader: u64,
     /// The current Raft role of this member.
     pub role: Role,
-    /// A learner that clients were told is one. A voter on its way in or out is a learner to Raft
-    /// alone, and serves like any follower.
+    /// Whether clients see this member as a learner. A voter that is being added or removed is a
+    /// learner only to Raft, and serves requests like any follower.
     pub is_standby: bool,
     /// The highest log index that this member knows to be committed.
     pub commit: u64,
@@ -305,9 +309,9 @@ pub struct MemberStatus {
     pub last: u64,
     /// The term of the entry at index `last`.
     pub last_term: u64,
-    /// Index of the entry that brought `members` (expected by compare-and-set).
+    /// The index of the entry that introduced `members`, which compare-and-set calls must specify.
     pub membership_index: u64,
-    /// Whether no change of them is under way.
+    /// Whether no membership change is in progress.
     pub membership_settled: bool,
     /// The cluster members as of the last applied entry, including learners.
     pub members: Arc<[Member]>,
@@ -346,13 +350,13 @@ pub struct Versions {
 /// A membership with what the leader knows about each member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipView {
-    /// Index of the entry that brought `members`: pass it as `expected`.
+    /// The index of the entry that introduced `members`. Pass it as `expected`.
     pub index: u64,
-    /// Whether no change of them is under way.
+    /// Whether no membership change is in progress.
     pub settled: bool,
     /// The current Raft term of the member that built this view.
     pub term: u64,
-    /// Who leads; 0 for nobody known.
+    /// The leader's ID, or 0 if no leader is known.
     pub leader: u64,
     /// The highest log index that is known to be committed.
     pub commit: u64,
@@ -372,7 +376,7 @@ impl MembershipView {
 /// `Bootstrap`: this node becomes the only member of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bootstrap {
-    /// UUID of the new history.
+    /// The UUID of the new cluster.
     pub cluster_uuid: [u8; 16],
     /// ID of the first member, not zero.
     pub member_id: u64,
@@ -418,13 +422,13 @@ pub struct Join {
 pub struct Recover {
     /// The UUID of the cluster to recover. It must match the one in the data directory.
     pub cluster_uuid: [u8; 16],
-    /// The epoch that begins: the one this node was started with.
+    /// The epoch to start. It must be the one that this node was started with.
     pub epoch: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CanStop {
     pub allowed: bool,
-    /// For people: what speaks against it; empty when allowed.
+    /// A human-readable reason why the member must not stop. It is empty if `allowed` is true.
     pub reason: String,
 }

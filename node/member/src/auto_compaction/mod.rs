@@ -67,7 +67,8 @@ impl AutoCompactor {
         }
     }
 
-    /// Gives it a thread until `shutdown` is cancelled. Turned off, the thread only waits.
+    /// Spawns the compactor's thread, which runs until `shutdown` is cancelled. The thread only
+    /// waits while auto-compaction is off.
     pub fn start(mut self, shutdown: CancellationToken) -> io::Result<Running> {
         let runtime = Builder::new_current_thread().enable_time().build()?;
         let (end, ended) = oneshot::channel();
@@ -92,8 +93,8 @@ impl AutoCompactor {
         }
     }
 
-    /// Decides from what is true now, carries it out, and says how long there is nothing to do;
-    /// `None`: until the settings change.
+    /// Checks the schedule and compacts if a compaction is due. Returns the time until the next
+    /// check, or `None` if no check is needed until the settings change.
     pub async fn look(&mut self) -> Option<Duration> {
         let settings = *self.settings.borrow_and_update();
         self.schedule.set(settings);
@@ -147,7 +148,7 @@ impl AutoCompactor {
             physical: false,
         };
         match self.handle.propose(Op::Compact(compact)).await?.result {
-            // Somebody else was faster.
+            // `Compacted` means that another compaction reached this revision first.
             Ok(_) | Err(kv::Error::Compacted { .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -167,7 +168,7 @@ async fn pause(wait: Option<Duration>) {
 
 async fn changed(settings: &mut watch::Receiver<AutoCompaction>) {
     if settings.changed().await.is_err() {
-        // Nobody is left who could change them.
+        // The sender was dropped, so the settings can never change again.
         std::future::pending().await
     }
 }

@@ -12,21 +12,22 @@
 use crate::config::AutoCompaction;
 use std::collections::VecDeque;
 
-/// A retention longer than this is nevertheless enforced this often, ms.
+/// The longest time between periodic compactions, in ms, even if the retention is longer.
 const PERIOD_MS_MAX: u64 = 3_600_000;
-/// Looks per period: how exact a retention by time is, and how soon a failure is made good.
+/// Checks per period. This sets the precision of a time-based retention, and how soon a failed
+/// compaction is retried.
 const LOOKS_PER_PERIOD: u64 = 10;
 /// How often a retention by revisions is enforced, ms.
 const REVISION_INTERVAL_MS: u64 = 300_000;
-/// Revision of the empty store: nothing lies below it.
+/// The revision of an empty store, which is the lowest revision.
 const FIRST_REVISION: i64 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Facts {
-    /// Now, ms since some fixed point; a clock that goes back only delays.
+    /// The current time, in ms since a fixed point. A backward step only delays compaction.
     pub now_ms: u64,
     pub leads: bool,
-    /// The state machine of this member; `None` while it has no whole one.
+    /// This member's state machine, or `None` while it has no complete one.
     pub store: Option<StoreFacts>,
 }
 
@@ -34,15 +35,15 @@ pub(crate) struct Facts {
 pub(crate) struct StoreFacts {
     pub cluster_uuid: [u8; 16],
     pub revision: i64,
-    /// The newest compaction, by whomever; -1 for none.
+    /// The revision of the latest compaction, manual or automatic, or -1 if there was none.
     pub compacted: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Decision {
-    /// Compact at this revision, and tell the outcome to [`Schedule::compacted`] if it is done.
+    /// The revision to compact at. The caller reports success with [`Schedule::compacted`].
     pub compact: Option<i64>,
-    /// When the next look is due, ms; `None`: not before the settings change.
+    /// When the next check is due, in ms. `None` means not until the settings change.
     pub look_at_ms: Option<u64>,
 }
 
@@ -56,20 +57,20 @@ struct Sample {
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     settings: AutoCompaction,
-    /// When to look next; `None` before the first look under these settings.
+    /// When the next check is due, in ms. `None` before the first check with these settings.
     look_at_ms: Option<u64>,
-    /// Oldest first, times and revisions rising; a revision that stays is noted once. At most one
-    /// per look within the retention, and one before it.
+    /// The samples, in ascending order of time and revision. An unchanged revision is recorded
+    /// once. There is at most one per check within the retention, and one older sample.
     samples: VecDeque<Sample>,
-    /// Whose revisions the samples are.
+    /// The cluster whose revisions were sampled.
     cluster_uuid: Option<[u8; 16]>,
-    /// The look whose compaction was done last under these settings.
+    /// The time of the check that led to the last successful compaction with these settings.
     compacted_at_ms: Option<u64>,
 }
 
 impl Schedule {
-    /// From now on these settings hold. When they are others than before, what is due by them is
-    /// decided at the next look, from the samples there are.
+    /// Replaces the settings. If they have changed, the next check uses the existing samples to
+    /// decide whether a compaction is due.
     pub fn set(&mut self, settings: AutoCompaction) {
         if settings != self.settings {
             self.settings = settings;
@@ -78,7 +79,7 @@ impl Schedule {
         }
     }
 
-    /// Decides. A look before it is due changes nothing.
+    /// Decides whether to compact. A call before the next check is due changes nothing.
     pub fn look(&mut self, facts: &Facts) -> Decision {
         let (step_ms, at_once) = match self.settings {
             AutoCompaction::Off => {
@@ -92,7 +93,7 @@ impl Schedule {
         };
         let next_ms = facts.now_ms.saturating_add(step_ms);
         let due_ms = match self.look_at_ms {
-            // The clock has gone back: what was planned by it would come too late.
+            // The clock has stepped back, so the scheduled check would come too late.
             Some(due_ms) if due_ms > next_ms => facts.now_ms,
             Some(due_ms) => due_ms,
             None if at_once => facts.now_ms,
@@ -117,13 +118,13 @@ impl Schedule {
         }
     }
 
-    /// What the look at `at_ms` asked for is done, by us or by somebody else. Without this the
-    /// next look tries again.
+    /// Records that the compaction requested by the check at `at_ms` is done, even if another
+    /// client did it. Without this call, the next check retries.
     pub fn compacted(&mut self, at_ms: u64) {
         self.compacted_at_ms = Some(at_ms);
     }
 
-    /// The revision below which nothing needs to be kept, if that is to be enforced now.
+    /// Returns the revision to compact at, if a compaction is due now.
     fn forgettable(&mut self, now_ms: u64, store: &StoreFacts) -> Option<i64> {
         match self.settings {
             AutoCompaction::Off => None,
@@ -143,7 +144,7 @@ impl Schedule {
     fn sample(&mut self, now_ms: u64, store: &StoreFacts) {
         let newest = self.samples.back().map_or(0, |sample| sample.revision);
         if self.cluster_uuid != Some(store.cluster_uuid) || newest > store.revision {
-            // Another history: its revisions say nothing about this one.
+            // The samples describe a different cluster or history, so they do not apply.
             self.samples.clear();
             self.cluster_uuid = Some(store.cluster_uuid);
         }
@@ -166,7 +167,7 @@ impl Schedule {
         }
     }
 
-    /// The newest revision known to have been reached by then; forgets those that came before.
+    /// Returns the latest revision sampled at or before `cutoff_ms`, and drops older samples.
     fn aged(&mut self, cutoff_ms: u64) -> Option<i64> {
         while self
             .samples
@@ -180,7 +181,7 @@ impl Schedule {
     }
 }
 
-/// Time between two looks, rounded up: ten of them must not fall short of the period.
+/// Returns the time between two checks, rounded up so that ten steps cover the whole period.
 fn step_ms(retention_ms: u64) -> u64 {
     retention_ms
         .min(PERIOD_MS_MAX)

@@ -43,7 +43,7 @@ fn run(disk: &SimDisk) -> Result<(), LifecycleError> {
     migrate(&disk.door(), &mut Tape::new(7))
 }
 
-/// What a member finds when it starts, and its state after it has applied its whole log.
+/// The data that a member finds at startup, and its state after it has applied its entire log.
 #[derive(Debug, PartialEq)]
 struct Contents {
     identity: Identity,

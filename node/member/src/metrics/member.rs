@@ -87,9 +87,9 @@ const APPLY_OPS: [&str; 7] = [
     "LeaseRevoke",
 ];
 
-/// The histograms of applying, resolved: the look-up is not for the apply path.
+/// The apply duration histograms, with labels resolved so that the apply path needs no lookup.
 pub struct ApplyTimes {
-    /// By [`ApplyOp`]: refused, done.
+    /// The histograms for failure and for success, indexed by [`ApplyOp`].
     times: [[Histogram; 2]; APPLY_OPS.len()],
 }
 
@@ -101,7 +101,7 @@ impl ApplyTimes {
 }
 
 impl MemberMetrics {
-    /// The histograms of applying; their series exist from then on.
+    /// Returns the apply duration histograms, and creates their series.
     pub fn apply_times(&self) -> ApplyTimes {
         let of = |op: &str, success: &str| {
             let labels = ["v3", op, success];
@@ -225,12 +225,12 @@ pub struct PeerMetrics {
 }
 
 impl NetworkMetrics {
-    /// As in etcd, a member knows itself too.
+    /// Lists this member among its own known peers, as etcd does.
     pub fn know(&self, local: &str) {
         self.known.with_label_values(&[local, local]).set(1);
     }
 
-    /// The families of one peer; its series exist from then on.
+    /// Returns the metrics of one peer, and creates their series.
     pub fn peer(&self, local: u64, remote: u64) -> PeerMetrics {
         let (local, remote) = (format!("{local:x}"), format!("{remote:x}"));
         let one = [remote.as_str()];
@@ -255,11 +255,11 @@ impl NetworkMetrics {
         }
     }
 
-    /// Forgets a member that was removed, so that its series end.
+    /// Deletes the series of a removed member.
     pub fn forget(&self, local: u64, remote: u64) {
         let (local, remote) = (format!("{local:x}"), format!("{remote:x}"));
         let (one, both) = ([remote.as_str()], [local.as_str(), remote.as_str()]);
-        // Absent series are as forgotten as removed ones.
+        // Errors are ignored, because they only mean that a series does not exist.
         for gauge in [&self.active, &self.known] {
             let _ = gauge.remove_label_values(&both);
         }

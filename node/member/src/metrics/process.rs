@@ -85,8 +85,8 @@ impl ProcessMetrics {
     }
 }
 
-/// The name of the program, in parentheses, may contain anything, so fields count from the last
-/// closing one.
+/// Parses `/proc/self/stat`. The executable's name is in parentheses and can contain any character,
+/// so fields are counted from the last closing parenthesis.
 fn parse(stat: &str) -> Option<Stat> {
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();

@@ -7,15 +7,15 @@ const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
 
-/// A member, its store, and whoever looks when a look is due.
+/// A simulated member and its store. It runs each schedule check when that is due.
 struct World {
     schedule: Schedule,
     facts: Facts,
-    /// When to look next; `None`: not before the settings change.
+    /// When the next check is due. `None` means not until the settings change.
     look_at_ms: Option<u64>,
-    /// Every change of the revision, by time: the model.
+    /// Every change of the revision with its time, as the reference model.
     history: Vec<(u64, i64)>,
-    /// What a proposal comes to.
+    /// Whether proposed compactions succeed.
     succeeds: bool,
     /// Proposals: time and revision.
     proposed: Vec<(u64, i64)>,
@@ -101,7 +101,7 @@ impl World {
         reached.map_or(1, |(_, revision)| *revision)
     }
 
-    /// Minutes since the beginning of each proposal, with its revision.
+    /// Returns each proposal's time in minutes since the start of the test, and its revision.
     fn proposed(&mut self) -> Vec<(u64, i64)> {
         let since = |(at_ms, revision)| ((at_ms - 7 * HOUR - 123) / MINUTE, revision);
         std::mem::take(&mut self.proposed)
@@ -117,8 +117,8 @@ const fn periodic(retention_ms: u64) -> AutoCompaction {
 
 #[test]
 fn by_time_it_begins_after_the_retention_and_repeats_every_period() {
-    // retention, minutes written, (minute, revision); what minute n writes, revision n + 2,
-    // comes after the look of that minute.
+    // (retention, minutes of writes, expected (minute, revision)). Minute n writes revision n + 2,
+    // after that minute's check.
     let table = [
         (10 * MINUTE, 35, [(10, 2), (20, 11), (30, 21)]),
         (HOUR, 200, [(60, 2), (120, 61), (180, 121)]),
@@ -154,7 +154,7 @@ fn a_period_that_does_not_divide_evenly_is_not_stretched() {
 fn by_number_it_looks_every_five_minutes() {
     let mut world = World::new(AutoCompaction::Revision { keep: 7 });
     world.write_for(21 * MINUTE);
-    // After 5 minutes the store is at revision 6: none can go yet.
+    // After 5 minutes the store is at revision 6, so nothing can be compacted yet.
     assert_eq!(world.proposed(), [(10, 4), (15, 9), (20, 14)]);
     let mut world = World::new(AutoCompaction::Revision { keep: u64::MAX });
     world.write_for(HOUR);
@@ -204,7 +204,7 @@ fn a_follower_proposes_nothing_and_goes_on_where_the_last_leader_was() {
     assert_eq!(world.proposed(), []);
     world.facts.leads = true;
     world.write_for(10 * MINUTE);
-    // At the next look, one hour back: what it sampled as a follower counts.
+    // The next check compacts to one hour back, using the samples from its time as a follower.
     assert_eq!(world.proposed(), [(102, 43)]);
     world.facts.leads = false;
     world.write_for(3 * HOUR);
@@ -235,7 +235,7 @@ fn settings_that_change_hold_at_once() {
     world.set(periodic(HOUR));
     // Samples of the longer retention tell where the store was an hour ago.
     assert_eq!(world.proposed(), [(300, 241)]);
-    // Also when the last compaction is not a period ago.
+    // This holds even if the last compaction was less than a period ago.
     world.set(periodic(30 * MINUTE));
     assert_eq!(world.proposed(), [(300, 271)]);
     world.set(periodic(HOUR));
@@ -287,7 +287,7 @@ fn a_clock_that_goes_back_only_delays() {
     world.advance(9 * MINUTE);
     assert_eq!(world.proposed, []);
     world.advance(2 * MINUTE);
-    // Nothing is known of before the jump but where the store was then.
+    // The only sample from before the jump is the store's revision at the time of the jump.
     assert_eq!(world.proposed.len(), 1);
     assert_eq!(world.proposed[0].1, revision);
 }
@@ -347,7 +347,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// What was proposed since keeps the history that the settings promise.
+/// Checks that the proposals since the last call keep the history that the settings promise.
 fn check(world: &mut World, settings: AutoCompaction, led: bool) {
     for (at_ms, revision) in std::mem::take(&mut world.proposed) {
         assert!(led, "a follower proposed");
@@ -398,7 +398,7 @@ proptest! {
             let led = world.facts.leads;
             check(&mut world, now, led);
         }
-        // In the end a steady leader forgets all that is older than it must be.
+        // Eventually, a stable leader compacts everything older than the retention.
         (world.facts.leads, world.succeeds) = (true, true);
         world.set(last);
         let (reach_ms, keep) = match last {
