@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_that_indentation_would_blow_up_is_not_laid_out() {
+    fn document_with_excessive_indentation_is_rejected() {
         let nested = |inner: String| format!("{}{inner}{}", "[".repeat(126), "]".repeat(126));
         let (numbers, lines) = (
             ["0"; 99_000].join(","),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn laying_out_changes_nothing_but_space() {
+    fn formatting_changes_only_whitespace() {
         let read = |text: &str| Document::read(text.as_bytes(), 7).unwrap().unwrap();
         let text = r#"{"a":[],"b":[{},{"c\\":"\" ,]"}, true ,-1.5],"d":{"é":null}}"#;
         let parsed: Value = serde_json::from_str(text).unwrap();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_custom_resource_has_its_revision_and_shows_its_managers_in_json_only() {
+    fn custom_resource_gets_resource_version_and_yaml_omits_managed_fields() {
         let stored =
             br#"{"apiVersion":"a/v1","kind":"K","metadata":{"uid":"u","managedFields":[]}}"#;
         let document = Document::read(stored, 7).unwrap().unwrap();
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_shown_says_why() {
+    fn unreadable_value_reports_the_reason() {
         let flood = format!("[{}0]", "0,".repeat(VALUES_MAX));
         for (stored, why) in [
             (&b"k8s:enc:aescbc:v1:key:\x01"[..], Unreadable::Encrypted),

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_how_long_ago_or_a_time() {
+    fn moment_parses_from_an_age_or_a_timestamp() {
         assert_eq!("90s".parse(), Ok(Moment::Ago(90_000)));
         assert_eq!("10m".parse(), Ok(Moment::Ago(600_000)));
         assert_eq!("7d".parse(), Ok(Moment::Ago(604_800_000)));

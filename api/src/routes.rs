@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_of_a_range_is_in_one_piece_and_that_piece_is_its_owner() {
+    fn split_puts_each_key_in_exactly_one_piece_of_its_owner() {
         let prefixes: [&[&[u8]]; 3] = [&[b"a", b"b\xff"], &[], &[b"\0", b"ba", b"c", b"\xff"]];
         let table = table(&prefixes).unwrap();
         let bytes = [0, 1, b'a', b'b', b'c', b'd', 0xff];

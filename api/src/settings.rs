@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn known_settings_round_trip_through_the_file() {
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         let settings = BTreeMap::from(
             [
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_make_no_sense_are_refused_with_their_line() {
+    fn invalid_files_are_rejected_with_the_line_and_cause() {
         let table: [(&[u8], &str); 6] = [
             (b"log-level", "line 1 has no ="),
             (

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_text_are_rejected_by_name() {
+    fn non_text_bytes_are_rejected_with_a_specific_error() {
         for (bytes, expected) in [
             (&b"a\ngr\xf6\xdfe"[..], NotText::Utf8 { line: 2 }),
             (b"cut \xc3", NotText::Utf8 { line: 1 }),

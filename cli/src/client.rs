@@ -522,7 +522,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_learner_that_cannot_serve_a_read_sends_it_on() {
+    fn read_rejected_by_a_learner_is_retried_on_another_member() {
         let status = Status::failed_precondition("etcdserver: rpc not supported for learner");
         assert!(may_ask_another(&status));
         assert!(!may_ask_another(&Status::failed_precondition(

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_edited_since_it_was_compared_stops_all_changes() {
+    fn file_modified_after_the_comparison_prevents_all_changes() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         fs::write(folder.join("b"), "old, and more").unwrap();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_has_come_since_is_not_followed() {
+    fn symlink_created_after_the_comparison_is_not_followed() {
         let [folder, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         std::os::unix::fs::symlink(outside.path(), folder.path().join("a")).unwrap();
         apply(folder.path(), &[put("a/1", None)], drop).unwrap_err();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_goes_with_its_last_file() {
+    fn deleting_the_last_file_removes_its_empty_directories() {
         let folder = tempfile::tempdir().unwrap();
         let mut change = put("a/b/c", None);
         apply(folder.path(), std::slice::from_ref(&change), drop).unwrap();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_a_folder_too_is_refused_beforehand() {
+    fn key_that_would_be_both_a_file_and_a_directory_is_rejected() {
         let folder = Path::new("absent");
         has_room(folder, &[put("a", None), put("ab/c", None)]).unwrap();
         has_room(folder, &[put("a", None), put("a/b", None)]).unwrap_err();

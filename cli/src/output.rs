@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_escaped() {
+    fn control_characters_and_invalid_utf8_are_escaped() {
         assert_eq!(escaped("grün\n".as_bytes()), "grün\\n");
         assert_eq!(escaped(b"a\xff\x00\\"), "a\\xff\\u{0}\\\\");
     }
@@ -287,7 +287,7 @@ mod tests {
     const HOSTILE: &str = "http://\u{1b}]0;owned\u{7}\u{9b}31m\u{202e}:1";
 
     #[test]
-    fn nothing_that_others_wrote_steers_the_terminal() {
+    fn untrusted_text_cannot_inject_terminal_control_sequences() {
         let shown = "http://\\u{1b}]0;owned\\u{7}\\u{9b}31m\\u{202e}:1";
         assert_eq!(printable(HOSTILE), shown);
         assert_eq!(escaped(HOSTILE.as_bytes()), shown);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_safe_to_show_and_means_the_same() {
+    fn json_escapes_control_characters_and_round_trips() {
         let value = json!({ "url": HOSTILE });
         let text = json_text(&value);
         assert!(

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_a_pair_and_a_missing_file_are_named() {
+    fn cert_without_key_and_missing_ca_file_are_reported() {
         let half = TlsArgs {
             cert: Some("c.pem".into()),
             ..TlsArgs::default()

@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_than_utf8_are_refused_with_their_line() {
+    fn invalid_utf8_is_rejected_with_its_line_number() {
         let why = parse(b"then get a\nput b \xff").unwrap_err();
         assert!(why.contains("not valid UTF-8 at line 2"), "{why}");
     }

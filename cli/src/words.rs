@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_that_would_surprise_is_rejected() {
+    fn ambiguous_or_invalid_quoting_is_rejected() {
         for (line, cause) in [
             (r#"{"a":1}"#, "inside a word"),
             ("k='v'", "inside a word"),

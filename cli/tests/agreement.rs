@@ -236,7 +236,7 @@ fn pairs() -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn every_door_on_every_member_shows_the_same() {
+fn cli_http_and_grpc_return_the_same_data_on_every_member() {
     let cluster = Cluster::start();
     let clients: Vec<Client> = (0..3).map(|slot| Client::new(cluster.port(slot))).collect();
     for (kind, key, value) in pairs() {
@@ -284,7 +284,7 @@ fn every_door_on_every_member_shows_the_same() {
 }
 
 #[test]
-fn every_member_tells_the_same_history_and_reads_it_at_a_moment() {
+fn every_member_reports_the_same_history_and_serves_reads_by_time() {
     const KEY: &[u8] = b"any bytes \xff";
     let cluster = Cluster::start();
     let clients: Vec<Client> = (0..3).map(|slot| Client::new(cluster.port(slot))).collect();
@@ -416,7 +416,7 @@ const MISTAKES: &[Mistake] = &[
 ];
 
 #[test]
-fn mistakes_with_curl_get_json_that_says_what_to_do() {
+fn invalid_http_requests_get_a_json_error_with_a_remedy() {
     let cluster = Cluster::start();
     let port = cluster.port(1);
     let too_large = format!("{{\"value\":\"{}\"}}", "x".repeat(3 * MIB));

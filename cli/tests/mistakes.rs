@@ -30,7 +30,6 @@ impl Runner for Shell {
         let output = crate::guard::run(&args, stdin.as_bytes(), self.dir.path());
         let mut text = format!("exit {}\n", output.status.code().unwrap_or(-1));
         for (name, bytes) in [("out", &output.stdout), ("err", &output.stderr)] {
-            // The directory is temporary, and the system's wording of errors is its own.
             for line in String::from_utf8_lossy(bytes).lines() {
                 text.push_str(&format!("{name}: {line}\n"));
             }
@@ -88,7 +87,7 @@ fn help_before_or_after_a_verb_is_the_same() {
 }
 
 #[test]
-fn a_manifest_whose_settings_members_would_refuse_is_refused() {
+fn manifest_with_invalid_member_settings_is_rejected() {
     check("manifests.txt");
 }
 

@@ -24,7 +24,7 @@ fn condition(up: &Up, type_: &str) -> Value {
 }
 
 #[test]
-fn p39_two_directories_of_three_gone_are_recovered_from_the_third_when_the_manifest_asks() {
+fn p39_loss_of_two_of_three_directories_is_recovered_on_request() {
     let mut up = Up::new(3);
     up.write_text(&manifest(""));
     up.start();

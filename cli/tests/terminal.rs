@@ -235,7 +235,7 @@ fn in_a_terminal_one_table_is_redrawn_in_place_and_in_colour() {
 }
 
 #[test]
-fn a_small_terminal_shows_the_beginning_of_the_table_and_no_colour_when_declined() {
+fn small_terminal_shows_the_top_of_the_table_and_honors_no_color() {
     let up = Up::new(1);
     let mut command = up.command(&["--once", "--timeout=60s"]);
     command.env("NO_COLOR", "1");

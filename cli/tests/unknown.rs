@@ -122,7 +122,7 @@ fn assert_unknown(output: &Output, verb: &str) {
 }
 
 #[test]
-fn a_change_without_an_answer_ends_with_exit_code_3_and_is_not_repeated() {
+fn write_without_a_response_exits_with_code_3_and_is_not_retried() {
     let cluster = Cluster::start();
     let port = cluster.port(0);
     let way = OneWay::to(port);
@@ -151,7 +151,7 @@ fn a_change_without_an_answer_ends_with_exit_code_3_and_is_not_repeated() {
 }
 
 #[test]
-fn a_change_that_nobody_confirms_in_time_ends_with_exit_code_3() {
+fn write_that_times_out_exits_with_code_3() {
     let cluster = Cluster::start();
     let way = OneWay::to(cluster.port(0));
     let output = way
@@ -163,7 +163,7 @@ fn a_change_that_nobody_confirms_in_time_ends_with_exit_code_3() {
 }
 
 #[test]
-fn a_read_without_an_answer_and_a_change_that_was_never_sent_are_not_in_doubt() {
+fn timed_out_read_and_unsent_write_exit_with_code_1() {
     let cluster = Cluster::start();
     let way = OneWay::to(cluster.port(0));
     let read = way

@@ -184,7 +184,7 @@ fn once_converges_prints_the_table_and_leaves_nothing_running() {
 }
 
 #[test]
-fn killed_with_its_members_running_up_takes_them_over() {
+fn restarted_up_adopts_members_that_are_still_running() {
     let mut up = Up::new(3);
     up.start();
     up.wait_voters(3);
@@ -220,7 +220,7 @@ fn killed_with_its_members_running_up_takes_them_over() {
 }
 
 #[test]
-fn a_broken_manifest_is_refused_while_the_cluster_goes_on() {
+fn invalid_manifest_is_rejected_while_the_cluster_keeps_running() {
     let mut up = Up::new(1);
     up.start();
     up.wait_voters(1);
@@ -260,7 +260,7 @@ fn a_member_that_cannot_start_says_why_and_starts_when_it_can() {
 }
 
 #[test]
-fn settings_change_under_members_that_go_on() {
+fn reloadable_settings_apply_without_restarting_members() {
     let mut up = Up::new(3);
     up.start();
     up.wait_voters(3);
@@ -296,7 +296,7 @@ fn settings_change_under_members_that_go_on() {
 }
 
 #[test]
-fn what_members_take_only_when_they_begin_restarts_them_one_after_the_other() {
+fn changing_a_startup_setting_restarts_members_one_at_a_time() {
     let mut up = Up::new(3);
     up.start();
     up.wait_voters(3);
@@ -316,7 +316,7 @@ fn what_members_take_only_when_they_begin_restarts_them_one_after_the_other() {
 }
 
 #[test]
-fn where_a_port_is_taken_other_ports_can_be_chosen_for_the_same_directory() {
+fn base_port_can_be_changed_after_a_port_conflict() {
     let mut up = Up::new(1);
     let taken = std::net::TcpListener::bind(("127.0.0.1", up.port(0))).expect("a free port");
     up.start();
@@ -331,7 +331,7 @@ fn where_a_port_is_taken_other_ports_can_be_chosen_for_the_same_directory() {
 }
 
 #[test]
-fn the_log_of_a_member_that_runs_is_not_called_damaged() {
+fn wal_inspect_reports_the_log_of_a_running_member_as_in_use() {
     let mut up = Up::new(1);
     up.start();
     up.wait_voters(1);
@@ -365,7 +365,7 @@ fn volumes_do_not_shrink() {
 }
 
 #[test]
-fn a_second_up_on_the_same_directory_is_told_who_has_it() {
+fn second_up_on_the_same_directory_reports_the_holder_pid() {
     let mut up = Up::new(1);
     up.start();
     wait_for("the directory to be taken", || up.state().is_some());
@@ -409,7 +409,7 @@ fn a_directory_of_another_cluster_or_port_is_refused() {
 }
 
 #[test]
-fn a_manifest_that_cannot_be_used_at_first_is_a_mistake_in_usage() {
+fn invalid_manifest_at_first_start_exits_with_code_2() {
     let up = Up::new(1);
     fs::write(up.manifest(), "kind: KvCluster\n").expect("the manifest can be written");
     let output = up.once();

@@ -10,7 +10,7 @@ use quorate_storage::wal::SEGMENT_BYTES;
 const FILE_SYSTEM: u64 = 8;
 
 #[test]
-fn a_member_fits_into_volumes_of_any_size_with_the_quota_that_follows_from_it() {
+fn derived_quota_leaves_enough_free_space_on_any_volume_size() {
     for mebibytes in [
         64,
         100,

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_knows_its_own_record_by_the_address() {
+    fn member_finds_its_own_srv_record_by_address() {
         let pairs = found(2).unwrap().into_iter();
         let pairs = Vec::from_iter(pairs.map(|it| format!("{}={}", it.name, it.peer_url)));
         assert_eq!(
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_a_record_founds_nothing() {
+    fn discovery_fails_for_member_without_srv_record() {
         assert!(found(3).unwrap_err().contains("add a record"));
     }
 }

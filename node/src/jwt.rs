@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_good_until_it_expires_or_any_letter_changes() {
+    fn expired_or_modified_token_is_rejected() {
         for (method, algorithm) in [
             ("ES256", &rcgen::PKCS_ECDSA_P256_SHA256),
             ("ES384", &rcgen::PKCS_ECDSA_P384_SHA384),
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_public_key_verifies_and_is_never_taken_for_a_secret() {
+    fn public_key_verifies_and_is_never_used_as_hmac_secret() {
         let [key, other] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
         let verifier = open("ES256", None, Some(key.public_key_pem())).unwrap();
         let token = |method, pem| {

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_wins_over_the_flags_and_what_it_no_longer_says_falls_back_to_them() {
+    fn settings_file_overrides_flags_and_removed_keys_fall_back() {
         let bench = Bench::with("quota-backend-bytes=100\n");
         let settings = bench.open().unwrap();
         assert_eq!(settings.quota_backend_bytes(), Some(100));
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_makes_no_sense_replaces_nothing_and_says_so() {
+    fn invalid_file_keeps_previous_settings_and_reports_why() {
         let bench = Bench::with("quota-backend-bytes=100\n");
         let settings = bench.open().unwrap();
         let before = settings.in_force();
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_could_not_be_read_is_read_again_although_it_has_not_changed() {
+    fn failed_read_is_retried_although_the_file_is_unchanged() {
         let bench = Bench::with("quota-backend-bytes=100\n");
         let settings = bench.open().unwrap();
         bench.put("quota-backend-bytes=200\n");
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_does_not_start_with_settings_that_nobody_asked_for() {
+    fn invalid_or_missing_settings_file_fails_startup() {
         let bench = Bench::with("log-level=loud\n");
         let Err(error) = bench.open() else {
             panic!("it starts");

@@ -74,7 +74,7 @@ async fn guarded() -> Lone {
 
 /// CVE-2023-32082, CVE-2026-33343, CVE-2026-44283 and CVE-2026-73499 of etcd.
 #[tokio::test]
-async fn every_effect_of_a_request_needs_its_own_right() {
+async fn every_effect_of_a_request_needs_its_own_permission() {
     let lone = guarded().await;
     let ada = log_in(&lone, "ada");
     let hidden = |op: Value| json!({"failure": [{"request_txn": {"failure": [op]}}]});
@@ -128,7 +128,7 @@ async fn every_effect_of_a_request_needs_its_own_right() {
 }
 
 #[tokio::test]
-async fn a_write_that_was_let_in_is_refused_when_its_right_ends_before_it() {
+async fn admitted_write_is_denied_if_its_permission_is_revoked_first() {
     let lone = guarded().await;
     let identity = Identity::Certificate("ada".into());
     let [root, ada] = [
@@ -156,7 +156,7 @@ async fn a_write_that_was_let_in_is_refused_when_its_right_ends_before_it() {
 }
 
 #[tokio::test]
-async fn a_new_password_voids_tokens_and_neither_reaches_the_disk() {
+async fn password_change_invalidates_tokens_and_no_secret_is_stored() {
     let lone = guarded().await;
     let (root, ada) = (log_in(&lone, "root"), log_in(&lone, "ada"));
     post(

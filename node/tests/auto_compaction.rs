@@ -65,7 +65,7 @@ async fn can_read(node: &Node, revision: i64) -> bool {
 }
 
 #[tokio::test]
-async fn a_node_compacts_as_it_was_started() {
+async fn auto_compaction_uses_the_startup_settings() {
     let data = TempDir::new().expect("room for a directory");
     let node = node(&data, SECOND).await;
     write_until_compacted(&node).await;
@@ -74,7 +74,7 @@ async fn a_node_compacts_as_it_was_started() {
 }
 
 #[tokio::test]
-async fn a_node_that_runs_follows_new_settings() {
+async fn auto_compaction_follows_changed_settings() {
     let data = TempDir::new().expect("room for a directory");
     ask(&data, "0");
     let node = node(&data, AutoCompaction::Off).await;

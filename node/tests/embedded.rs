@@ -22,7 +22,7 @@ fn the_examples_run() {
 }
 
 #[tokio::test]
-async fn a_watcher_that_a_compaction_overtakes_begins_again() {
+async fn watcher_relists_after_missing_compacted_revisions() {
     let dir = TempDir::new().unwrap();
     let store = open(&dir).await;
     let mut watcher = store.watch("");
@@ -44,7 +44,7 @@ async fn a_watcher_that_a_compaction_overtakes_begins_again() {
 }
 
 #[tokio::test]
-async fn keys_outlive_a_close_and_a_lease_is_told_of_it() {
+async fn keys_survive_close_and_the_lease_reports_its_loss() {
     let dir = TempDir::new().unwrap();
     let store = open(&dir).await;
     store.put("a", "1").await.unwrap();

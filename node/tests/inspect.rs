@@ -119,7 +119,7 @@ async fn children_are_those_of_a_model_at_every_revision_and_page_size() {
 }
 
 #[tokio::test]
-async fn work_is_bounded_where_keys_must_be_looked_at_and_not_needed_where_counts_will_do() {
+async fn browsing_bounds_key_scans_and_uses_counts_where_possible() {
     const KEYS: u64 = 120_000;
     let lone = Lone::configured(TempDir::new().unwrap(), |config| {
         config.max_txn_ops = 10_000
@@ -183,7 +183,7 @@ async fn work_is_bounded_where_keys_must_be_looked_at_and_not_needed_where_count
 }
 
 #[tokio::test]
-async fn a_user_finds_no_trace_of_what_it_may_not_read() {
+async fn listings_hide_keys_and_leases_that_the_user_may_not_read() {
     let lone = Lone::new().await;
     for key in ["a/1", "c/1", "x/1"] {
         lone.put(key, 1, 0).await;
@@ -248,7 +248,7 @@ async fn a_user_finds_no_trace_of_what_it_may_not_read() {
 }
 
 #[tokio::test]
-async fn a_read_only_console_changes_nothing_by_any_call_and_programs_go_on_writing() {
+async fn read_only_console_rejects_writes_but_other_clients_can_write() {
     let lone = Lone::configured(TempDir::new().unwrap(), |it| {
         it.hot.console = Console::ReadOnly
     })

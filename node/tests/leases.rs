@@ -43,7 +43,7 @@ async fn campaign(lone: &Lone, value: &'static str) -> (i64, JoinHandle<Result<i
 }
 
 #[tokio::test]
-async fn after_a_restart_a_lease_still_takes_its_keys_and_no_others_with_it() {
+async fn revoke_after_restart_deletes_only_the_attached_keys() {
     let lone = Lone::new().await;
     let (ours, other) = (grant(&lone, 600).await, grant(&lone, 600).await);
     for (key, lease) in [
@@ -63,7 +63,7 @@ async fn after_a_restart_a_lease_still_takes_its_keys_and_no_others_with_it() {
 }
 
 #[tokio::test]
-async fn keep_alives_are_answered_in_order_and_after_the_first_without_the_log() {
+async fn keep_alives_stay_in_order_and_repeated_ones_skip_the_log() {
     let lone = Lone::new().await;
     let (id, mut stub) = (grant(&lone, 600).await, client::lease(lone.channel.clone()));
     for ids in [vec![id], [id, 404].repeat(500)] {
@@ -89,7 +89,7 @@ async fn keep_alives_are_answered_in_order_and_after_the_first_without_the_log()
 }
 
 #[tokio::test]
-async fn g18_candidates_lead_in_turn_with_growing_tokens_unless_they_have_left() {
+async fn g18_remaining_candidates_lead_in_order_with_increasing_tokens() {
     let lone = Lone::new().await;
     let mut stub = client::election(lone.channel.clone());
     let observed = stub

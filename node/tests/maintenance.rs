@@ -21,7 +21,7 @@ fn alarm(lone: &Lone, action: &str, kind: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_full_quota_stops_all_but_deletions_until_it_is_disarmed() {
+async fn nospace_alarm_rejects_writes_except_deletes_until_disarmed() {
     let lone = Lone::configured(TempDir::new().unwrap(), |config| {
         (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(1));
     });
@@ -51,7 +51,7 @@ async fn a_full_quota_stops_all_but_deletions_until_it_is_disarmed() {
 }
 
 #[tokio::test]
-async fn a_corrupt_cluster_is_read_and_not_changed() {
+async fn corrupt_alarm_rejects_writes_and_allows_reads() {
     let lone = Lone::new().await;
     alarm(&lone, "ACTIVATE", "CORRUPT");
     for path in [
@@ -178,7 +178,7 @@ async fn a_damaged_file_is_refused_even_without_its_checksum() {
 }
 
 #[tokio::test]
-async fn h28_an_alarm_goes_with_its_member() {
+async fn h28_removing_a_member_clears_its_alarm() {
     let lone = Lone::new().await;
     let learner = json!({"peerURLs": ["http://127.0.0.1:1"], "isLearner": true});
     let id = post(&lone, "", "cluster/member/add", &learner)["member"]["ID"].clone();
@@ -194,7 +194,7 @@ async fn h28_an_alarm_goes_with_its_member() {
 }
 
 #[tokio::test]
-async fn each_restore_of_one_member_is_another_cluster_with_later_auth() {
+async fn each_restore_gets_a_new_cluster_id_and_a_bumped_auth_revision() {
     let lone = Lone::new().await;
     let (file, mut clusters) = (save(&lone).await, Vec::new());
     for dir in [(); 2].map(|()| TempDir::new().unwrap()) {
@@ -212,7 +212,7 @@ async fn each_restore_of_one_member_is_another_cluster_with_later_auth() {
 }
 
 #[tokio::test]
-async fn calls_are_timed_by_method_only_when_that_is_asked_for() {
+async fn method_latency_is_recorded_only_with_extensive_metrics() {
     let timed = "grpc_server_handling_seconds_count{grpc_method=\"Put\",\
                  grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"} 1";
     for extensive in [false, true] {

@@ -15,7 +15,7 @@ fn json(lone: &Lone, request: &str) -> Value {
 }
 
 #[tokio::test]
-async fn the_file_is_what_a_member_serves() {
+async fn openapi_file_matches_the_served_document() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json");
     let served = json(&Lone::new().await, "GET /openapi.json");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
@@ -26,7 +26,7 @@ async fn the_file_is_what_a_member_serves() {
 }
 
 #[tokio::test]
-async fn routes_take_the_parameters_and_answer_the_fields_that_it_names() {
+async fn routes_match_the_documented_parameters_and_fields() {
     let lone = Lone::new().await;
     let document = json(&lone, "GET /openapi.json");
     for (method, path, query) in [

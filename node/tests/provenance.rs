@@ -31,7 +31,7 @@ fn alice() -> Caller {
 }
 
 #[tokio::test]
-async fn a_revision_has_the_time_of_its_leader_and_its_caller() {
+async fn revision_records_its_time_and_author() {
     let data = TempDir::new().expect("room for a directory");
     let clock = SystemClock::new();
     let before_ms = clock.unix_ms();

@@ -50,7 +50,7 @@ async fn put(client: &mut Client) -> Result<(), tonic::Status> {
 }
 
 #[tokio::test]
-async fn a_full_store_is_written_again_after_a_compaction() {
+async fn full_store_accepts_writes_again_after_a_compaction() {
     let data = TempDir::new().expect("room for a directory");
     let (node, mut client) = full_node(&data).await;
     let delete = pb::DeleteRangeRequest {
@@ -75,7 +75,7 @@ async fn a_full_store_is_written_again_after_a_compaction() {
 }
 
 #[tokio::test]
-async fn a_deleted_interval_is_not_in_use_after_a_compaction_at_its_revision() {
+async fn compaction_at_a_range_deletion_frees_its_space() {
     let lone = crate::lone::Lone::new().await;
     let revision = lone.put("a", 1 << 20, 0).await + 1;
     crate::watches::delete_all(&lone).await;

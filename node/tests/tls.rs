@@ -170,7 +170,7 @@ async fn await_leader(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_members_over_tls_serve_and_refuse_strangers() {
+async fn tls_cluster_serves_trusted_clients_and_rejects_others() {
     let ca = TestCa::new("ca");
     let cluster = Cluster::start(&ca);
     let tls = caller(&[&ca]);
@@ -241,7 +241,7 @@ async fn check_reports(cluster: &Cluster, tls: &ClientTls, old: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_authority_is_replaced_under_load_without_a_failed_request() {
+async fn ca_rotation_under_load_fails_no_request() {
     let (old_ca, new_ca) = (TestCa::new("old"), TestCa::new("new"));
     let cluster = Cluster::start(&old_ca);
     let endpoints = cluster.endpoints();

@@ -131,7 +131,7 @@ async fn an_id_is_taken_until_its_watcher_is_canceled() {
 }
 
 #[tokio::test]
-async fn g13_a_watcher_that_reads_nothing_delays_nobody_and_misses_nothing() {
+async fn g13_stalled_watcher_delays_no_other_and_misses_no_event() {
     let lone = Lone::new().await;
     let mut slow = Watching::open(&lone, all_from(0)).await;
     let mut quick = Watching::open(&lone, all_from(0)).await;
@@ -149,7 +149,7 @@ async fn g13_a_watcher_that_reads_nothing_delays_nobody_and_misses_nothing() {
 }
 
 #[tokio::test]
-async fn a_crowd_gets_several_revisions_at_once_each_once_and_in_order() {
+async fn large_watcher_group_gets_batched_revisions_once_and_in_order() {
     const CROWD: usize = 300;
     let lone = Lone::new().await;
     let keys: Vec<String> = (0..5000).map(|number| format!("{number:04}")).collect();
@@ -179,7 +179,7 @@ async fn a_crowd_gets_several_revisions_at_once_each_once_and_in_order() {
 }
 
 #[tokio::test]
-async fn g03_a_large_response_comes_in_marked_fragments_if_the_watcher_allows() {
+async fn g03_large_response_is_fragmented_if_the_watcher_allows() {
     let lone = Lone::new().await;
     join_all(["a", "b", "c"].map(|key| lone.put(key, 900 << 10, 0))).await;
     for (fragment, pieces) in [(true, &[(2, true), (1, false)][..]), (false, &[(3, false)])] {
@@ -199,7 +199,7 @@ async fn g03_a_large_response_comes_in_marked_fragments_if_the_watcher_allows() 
 }
 
 #[tokio::test]
-async fn g10_a_large_deletion_is_told_key_by_key_also_after_compaction_and_restart() {
+async fn g10_large_deletion_yields_every_key_after_compaction_and_restart() {
     let lone = Lone::new().await;
     let keys: Vec<String> = (0..5000).map(|number| format!("{number:04}")).collect();
     for some in keys.chunks(500) {
@@ -234,7 +234,7 @@ async fn g10_a_large_deletion_is_told_key_by_key_also_after_compaction_and_resta
 }
 
 #[tokio::test]
-async fn a_streamed_range_is_the_plain_one_in_growing_pages() {
+async fn range_stream_matches_range_in_growing_pages() {
     let lone = Lone::new().await;
     join_all((0..100).map(async |number| lone.put(&format!("{number}"), 1, 0).await)).await;
     let mut kv = client::kv(lone.channel.clone());
@@ -261,7 +261,7 @@ async fn a_streamed_range_is_the_plain_one_in_growing_pages() {
 }
 
 #[tokio::test]
-async fn a_streamed_page_is_ordered_by_values_that_it_does_not_show() {
+async fn keys_only_range_stream_page_is_sorted_by_value() {
     let lone = Lone::new().await;
     lone.put("a", 2, 0).await;
     lone.put("b", 1, 0).await;
@@ -279,7 +279,7 @@ async fn a_streamed_page_is_ordered_by_values_that_it_does_not_show() {
 }
 
 #[tokio::test]
-async fn over_plain_http_a_key_is_swapped_by_its_etag_and_watched_until_it_expires() {
+async fn http_key_is_swapped_by_etag_and_watched_until_it_expires() {
     let lone = Lone::new().await;
     let put = |condition| {
         lone.http(

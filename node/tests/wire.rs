@@ -48,7 +48,7 @@ async fn a_watch_runs_over_a_websocket_and_ends_with_it() {
 }
 
 #[tokio::test]
-async fn a_client_that_answers_no_ping_is_let_go() {
+async fn client_that_ignores_pings_is_disconnected() {
     let lone = Lone::configured(TempDir::new().unwrap(), |config| {
         (config.ping_interval_ms, config.ping_timeout_ms) = (50, 2000);
     })
@@ -109,7 +109,7 @@ async fn late_data_of_many_rejected_requests_keeps_the_connection_open() {
 }
 
 #[tokio::test]
-async fn a_call_that_its_client_traces_reaches_the_collector_without_its_value() {
+async fn client_sampled_call_is_exported_without_its_value() {
     let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let lone = Lone::configured(TempDir::new().unwrap(), |config| {
         config.tracing = Some(Tracing {

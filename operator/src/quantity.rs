@@ -73,14 +73,14 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_shown_with_one_digit_at_most() {
+    fn sizes_are_shown_with_at_most_one_decimal() {
         assert_eq!(show_bytes(3 << 29), "1.5Gi");
         assert_eq!(show_bytes(8 << 30), "8Gi");
         assert_eq!(show_bytes(12), "12");
     }
 
     #[test]
-    fn durations_are_parsed_as_everywhere_else() {
+    fn durations_with_units_are_parsed_into_milliseconds() {
         for (text, expected) in [
             ("15m", Some(900_000)),
             ("1h30m", Some(5_400_000)),

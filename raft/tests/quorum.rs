@@ -58,7 +58,7 @@ impl Lcg {
 }
 
 #[test]
-fn b02_commit_is_a_quorum_that_existed() {
+fn b02_reached_is_the_highest_value_that_a_quorum_has() {
     let mut rng = Lcg(2);
     for membership in memberships() {
         for _ in 0..8 {
@@ -81,7 +81,7 @@ fn b02_commit_is_a_quorum_that_existed() {
 }
 
 #[test]
-fn b02_an_election_is_won_by_a_quorum_and_lost_when_none_is_left() {
+fn b02_tally_is_won_by_a_quorum_and_lost_when_none_is_possible() {
     let mut rng = Lcg(3);
     for membership in memberships() {
         for _ in 0..8 {
@@ -107,7 +107,7 @@ fn b02_an_election_is_won_by_a_quorum_and_lost_when_none_is_left() {
 }
 
 #[test]
-fn nobody_agrees_in_an_empty_membership() {
+fn empty_membership_has_no_quorum() {
     let empty = Membership::default();
     assert!(!agrees(&empty, |_| true));
     assert_eq!(reached(&empty, |_| 9), 0);

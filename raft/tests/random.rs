@@ -489,7 +489,7 @@ fn run(seed: u64) -> (usize, usize) {
 }
 
 #[test]
-fn random_histories_keep_every_promise() {
+fn random_runs_preserve_all_invariants() {
     let (mut committed, mut repaired) = (0, 0);
     for seed in seeds() {
         let result = std::panic::catch_unwind(|| run(seed));

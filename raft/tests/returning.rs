@@ -109,7 +109,7 @@ impl Run {
 }
 
 #[test]
-fn a_returning_member_is_sent_about_what_it_lacks() {
+fn returning_member_receives_at_most_twice_the_missing_bytes() {
     let mut run = Run::new();
     run.cluster.cut.insert((LEADER, AWAY));
     run.cluster.propose(LEADER, &LACKING).unwrap();
@@ -123,7 +123,7 @@ fn a_returning_member_is_sent_about_what_it_lacks() {
 }
 
 #[test]
-fn a_member_under_repair_is_sent_about_what_it_lacks() {
+fn repairing_member_receives_at_most_twice_the_missing_bytes() {
     let mut run = Run::new();
     run.cluster.propose(LEADER, &LACKING).unwrap();
     run.settle(true);
@@ -137,7 +137,7 @@ fn a_member_under_repair_is_sent_about_what_it_lacks() {
 /// A suspended member finds appends in its socket buffer, and the ones after them are lost with the
 /// connection. It acknowledges the former as its disk completes them, and refuses later ones.
 #[test]
-fn late_acknowledgements_between_refusals_do_not_repeat_the_window() {
+fn late_acks_between_rejections_do_not_resend_the_window() {
     const BUFFERED: usize = 8;
     let mut run = Run::new();
     run.cluster.member_mut(AWAY).disk_held = true;

@@ -585,7 +585,7 @@ impl Runner {
 
 /// Runs every script, and names all that fail.
 #[test]
-fn every_script_says_what_it_said() {
+fn every_script_matches_its_golden_output() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let mut paths: Vec<_> = std::fs::read_dir(&dir)
         .expect("the scripts are there")

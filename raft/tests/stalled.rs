@@ -66,7 +66,7 @@ fn lag(cluster: &Cluster) -> u64 {
 }
 
 #[test]
-fn f16_a_stalled_follower_applies_and_reads_until_its_receipts_end() {
+fn f16_stalled_follower_applies_and_reads_while_receipts_are_on() {
     let mut cluster = after_handover();
     write(&mut cluster, 50);
     assert_eq!(lag(&cluster), 0);
@@ -80,7 +80,7 @@ fn f16_a_stalled_follower_applies_and_reads_until_its_receipts_end() {
 }
 
 #[test]
-fn f16_lost_appends_are_sent_again_although_no_heartbeat_gets_a_response() {
+fn f16_lost_appends_are_resent_without_heartbeat_responses() {
     let mut cluster = after_handover();
     cluster.cut.insert((LEADER, STALLED));
     write(&mut cluster, 10);

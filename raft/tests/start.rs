@@ -52,7 +52,7 @@ fn refusal(restored: Restored) -> StartError {
 }
 
 #[test]
-fn a04_a_log_without_its_term_is_refused() {
+fn a04_log_with_a_term_above_the_hard_state_is_rejected() {
     let found = refusal(restored(0, vec![entry(3, 1)]));
     assert_eq!(
         found,
@@ -128,7 +128,7 @@ fn an_impossible_membership_is_refused() {
 }
 
 #[test]
-fn limits_that_make_no_sense_are_refused() {
+fn election_timeout_equal_to_heartbeat_interval_is_rejected() {
     let config = Config {
         election_ticks: 1,
         ..config()

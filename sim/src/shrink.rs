@@ -115,7 +115,7 @@ mod tests {
     use crate::mixture::Mixture;
 
     #[test]
-    fn what_is_simpler_reads_as_the_arguments_that_make_it_so() {
+    fn simplifications_print_as_flags_and_apply_to_options() {
         let simpler = Simpler {
             without: vec!["loss".to_owned(), "crashes".to_owned()],
             voters: Some(2),

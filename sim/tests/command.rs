@@ -44,7 +44,7 @@ fn totals_and_digest_do_not_depend_on_the_number_of_threads() {
 }
 
 #[test]
-fn an_unknown_kind_of_fault_is_a_mistake_that_names_those_there_are() {
+fn unknown_fault_kind_is_a_usage_error_that_lists_valid_kinds() {
     let output = sim(&["--seed", "3", "--without", "weather"]);
     let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{text}");
@@ -55,7 +55,7 @@ fn an_unknown_kind_of_fault_is_a_mistake_that_names_those_there_are() {
 }
 
 #[test]
-fn what_would_do_nothing_or_never_end_is_refused_before_a_seed_runs() {
+fn invalid_flags_are_rejected_before_any_seed_runs() {
     for line in [
         "--seeds 2 --voters 2",
         "--seeds 2 --trace",
@@ -75,7 +75,7 @@ fn what_would_do_nothing_or_never_end_is_refused_before_a_seed_runs() {
 }
 
 #[test]
-fn a_failure_is_shrunk_to_what_it_needs() {
+fn shrinker_keeps_only_the_fault_kind_that_causes_the_failure() {
     // A member rejects a window of 0 at startup, which provides a failure in every build.
     let mut options = Options::draw(5);
     options.window = 0;
@@ -93,7 +93,7 @@ fn a_failure_is_shrunk_to_what_it_needs() {
 }
 
 #[test]
-fn marks_add_up_over_runs_and_rare_ones_fail_the_last() {
+fn mark_counts_accumulate_and_rare_marks_fail_marks_min() {
     let file = format!("{}/marks.txt", env!("CARGO_TARGET_TMPDIR"));
     std::fs::write(&file, "     500 repair: ends\n").unwrap();
     let output = sim(&["--seeds", "10", "--marks", &file, "--marks-min", "1"]);

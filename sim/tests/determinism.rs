@@ -24,7 +24,7 @@ fn told(seed: u64) -> String {
 }
 
 #[test]
-fn a_seed_gives_one_history_byte_for_byte_however_often_it_runs() {
+fn same_seed_produces_identical_trace() {
     let seeds = 1..=12;
     let of = |storage| {
         seeds
@@ -47,7 +47,7 @@ fn a_seed_gives_one_history_byte_for_byte_however_often_it_runs() {
 }
 
 #[test]
-fn listening_changes_nothing_and_seeds_differ() {
+fn tracing_does_not_change_a_run_and_seeds_differ() {
     let traced = history(3, &mut Trace::tail(10));
     assert_eq!(traced, history(3, &mut Trace::Off));
     assert_ne!(traced.hash, history(4, &mut Trace::Off).hash);
@@ -67,7 +67,7 @@ fn the_number_of_threads_changes_nothing() {
 }
 
 #[test]
-fn a_failure_is_the_first_one_on_any_number_of_threads() {
+fn lowest_failing_seed_is_reported_first_on_any_thread_count() {
     // A member rejects a window of 0 at startup, which provides a failure in every build.
     let mixture = |seed: u64| {
         let mut options = Options::draw(seed);

@@ -94,7 +94,7 @@ fn lose_power(disk: &SimDisk, synced: LogIndex, context: &str) {
 }
 
 #[test]
-fn n10_history_that_is_written_sealed_or_compacted_may_be_cut_off_anywhere() {
+fn n10_revision_log_survives_a_crash_at_any_disk_operation() {
     for stop in 0.. {
         let disk = SimDisk::new(1);
         let mut machine = Machine::open(&disk);
@@ -116,7 +116,7 @@ fn n10_history_that_is_written_sealed_or_compacted_may_be_cut_off_anywhere() {
 }
 
 #[test]
-fn n05_a_read_that_fails_once_while_history_becomes_durable_costs_nothing() {
+fn n05_revision_log_flush_survives_one_read_error() {
     for read in 0.. {
         let disk = SimDisk::new(1);
         let mut machine = Machine::open(&disk);
@@ -131,7 +131,7 @@ fn n05_a_read_that_fails_once_while_history_becomes_durable_costs_nothing() {
 }
 
 #[test]
-fn c12_a_read_that_fails_in_a_compaction_does_not_cost_the_membership() {
+fn c12_read_error_during_compaction_preserves_membership() {
     let mut ended = 0;
     for read in 0.. {
         let disk = SimDisk::new(1);
@@ -174,7 +174,7 @@ fn c12_a_read_that_fails_in_a_compaction_does_not_cost_the_membership() {
 }
 
 #[test]
-fn the_room_that_a_store_takes_does_not_change_by_a_restart() {
+fn store_sizes_are_unchanged_by_a_restart() {
     let disk = SimDisk::new(1);
     let mut machine = Machine::open(&disk);
     // Create an obsolete version in the active segment.

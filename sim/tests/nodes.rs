@@ -7,7 +7,7 @@ use quorate_sim::verdict::{batch, verdict};
 use std::num::NonZeroUsize;
 
 #[test]
-fn n01_w10_whole_nodes_keep_what_they_have_promised() {
+fn n01_w10_full_node_seeds_have_no_violations() {
     let seeds: Vec<u64> = (1..=6).collect();
     let batch = batch(&seeds, &Options::draw, NonZeroUsize::new(2).unwrap());
     let (options, violation) = match batch.failed.first() {
@@ -21,7 +21,7 @@ fn n01_w10_whole_nodes_keep_what_they_have_promised() {
 }
 
 #[test]
-fn a_seed_gives_one_history_whether_somebody_listens_or_not() {
+fn full_node_run_is_identical_with_and_without_tracing() {
     let options = Options {
         ticks: 1500,
         ..Options::draw(25)

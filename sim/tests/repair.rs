@@ -352,7 +352,7 @@ fn repaired(cluster: &mut Cluster, id: MemberId, proof: EntryId, seed: u64) {
 }
 
 #[test]
-fn n5_a_rotten_log_is_repaired_by_the_leader_and_elects_nobody_before() {
+fn n5_corrupt_log_is_repaired_without_losing_acknowledged_entries() {
     let damaged = (0..SEEDS).filter(|seed| history(*seed)).count();
     assert!(
         damaged > SEEDS as usize / 3,

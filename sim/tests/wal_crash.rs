@@ -80,7 +80,7 @@ fn f07_f09_a_crash_at_any_operation_loses_nothing_durable() {
 }
 
 #[test]
-fn f15_a_log_goes_on_through_one_crash_after_another() {
+fn f15_log_recovers_from_repeated_crashes() {
     for seed in 0..60 {
         let disk = SimDisk::new(seed);
         let mut model = Model::default();
@@ -129,7 +129,7 @@ fn membership(index: LogIndex, voters: std::ops::Range<u64>) -> Entry {
 }
 
 #[test]
-fn f09_a_roll_that_is_cut_off_twice_is_no_damage() {
+fn f09_twice_interrupted_segment_roll_is_not_reported_as_corrupt() {
     let large = |index| command(Term(1), index, 6000);
     let mut pairs = 0;
     for first in 0.. {

@@ -203,7 +203,7 @@ fn check_written(recovered: &Recovered, model: &Model, context: &str) {
 }
 
 #[test]
-fn f04_a_failed_sync_ends_the_log() {
+fn f04_failed_sync_stops_the_log() {
     let disk = SimDisk::new(4);
     let (mut wal, _) = open(&disk, 1).unwrap();
     wal.append(&[persist(1, 1..=3)]).unwrap();
@@ -226,7 +226,7 @@ fn f04_a_failed_sync_ends_the_log() {
 }
 
 #[test]
-fn a03_a_failed_write_of_the_vote_ends_the_log() {
+fn a03_failed_vote_write_stops_the_log() {
     for fault in [Fault::WriteFails, Fault::SyncFails] {
         let disk = SimDisk::new(4);
         let (mut wal, _) = open(&disk, 1).unwrap();
@@ -246,7 +246,7 @@ fn a03_a_failed_write_of_the_vote_ends_the_log() {
 }
 
 #[test]
-fn f12_no_space_is_a_clean_refusal_and_writing_goes_on_when_there_is_room() {
+fn f12_full_disk_rejects_appends_until_space_is_freed() {
     let disk = SimDisk::new(4);
     let (mut wal, _) = open(&disk, 1).unwrap();
     let used = u64::MAX - disk.space().unwrap().free_bytes;
@@ -271,7 +271,7 @@ fn f12_no_space_is_a_clean_refusal_and_writing_goes_on_when_there_is_room() {
 }
 
 #[test]
-fn f14_hostile_lengths_are_an_error_and_no_allocation() {
+fn f14_huge_length_fields_never_yield_wrong_entries() {
     let (disk, entries) = small_log();
     settle(&disk);
     let path = format!("{DIR}/00000001.wal");

@@ -58,7 +58,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_all_versions_share_is_shown_in_each() {
+    fn shared_crd_fields_are_copied_into_each_version() {
         let definition = |version: &str, spec: Value| {
             json!({"apiVersion": format!("apiextensions.k8s.io/{version}"),
                 "kind": "CustomResourceDefinition", "spec": spec})

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn no_damaged_byte_and_no_cut_makes_it_panic() {
+    fn corrupt_or_truncated_object_does_not_panic() {
         let pod = pod();
         for at in 0..pod.len() {
             let _ = decode(&pod[..at]);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn floods_and_unknown_kinds_are_refused() {
+    fn oversized_objects_and_unknown_kinds_are_rejected() {
         let containers = field(2, field(1, "")).repeat(VALUES_MAX / 2);
         let flood = stored("v1", "Pod", &[field(2, containers)]);
         assert_eq!(decode(&flood), Err(Unreadable::TooLarge));

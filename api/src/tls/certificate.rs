@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_tells_who_until_when_and_for_which_names() {
+    fn parse_extracts_subject_validity_and_names() {
         let read = Certificate::parse(&issued()).unwrap();
         assert_eq!(read.serial, "2a01");
         assert_eq!(read.common_name.as_deref(), Some("member 7"));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_certificate_are_refused_and_never_panic() {
+    fn truncated_der_is_rejected_and_corrupt_der_does_not_panic() {
         let der = issued();
         for cut in 0..der.len() {
             assert!(Certificate::parse(&der[..cut]).is_err(), "{cut}");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_of_a_bundle_knows_no_order() {
+    fn bundle_hash_ignores_order_and_duplicates() {
         let (a, b) = (issued(), issued());
         let hash = bundle_hash(&[a.clone(), b.clone()]);
         assert_eq!(hash, bundle_hash(&[b.clone(), a.clone(), a.clone()]));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_written_as_people_read_them() {
+    fn utc_formats_seconds_as_rfc_3339() {
         for (seconds, text) in [
             (0, "1970-01-01T00:00:00Z"),
             (-1, "1969-12-31T23:59:59Z"),

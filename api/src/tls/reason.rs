@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_out_of_its_time_is_told_with_both_times() {
+    fn validity_error_shows_the_bound_and_the_current_time() {
         let at = |seconds| UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
         let early = CertificateError::NotValidYetContext {
             time: at(0),
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_ends_is_no_fault_of_the_certificate() {
+    fn timeout_and_eof_are_not_reported_as_certificate_errors() {
         for (kind, reason) in [
             (io::ErrorKind::TimedOut, Reason::Timeout),
             (io::ErrorKind::UnexpectedEof, Reason::Closed),

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_a_host_a_port_and_a_path() {
+    fn probe_url_needs_http_a_host_and_a_port() {
         let page = Page::parse("http://a.b:80/x?y").unwrap();
         assert_eq!(
             (page.address.as_str(), page.path.as_str()),

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_counts_for_its_folder_at_the_depth_asked_for() {
+    fn key_is_grouped_by_its_prefix_at_the_given_depth() {
         let key = b"/registry/pods/a";
         let at = |prefix_len, depth| folder(key, prefix_len, depth).escape_ascii().to_string();
         assert_eq!(

@@ -158,7 +158,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_keyspace_is_healthy_only_by_a_status_of_its_current_spec() {
+    fn keyspace_is_healthy_only_if_current_and_ready_or_suspended() {
         for (generation, status, reason, is_healthy) in [
             (1, "True", "Ready", true),
             (1, "False", "Suspended", true),

@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_of_kubernetes_are_ours_wherever_they_stand_but_behind_two_dashes() {
+    fn plugin_options_are_parsed_anywhere_before_a_double_dash() {
         let words = Vec::from_iter(
             "lock l -n data --context=c -- grep -n x"
                 .split(' ')

@@ -376,7 +376,7 @@ fn replace(from: &Path, to: &Path) {
 }
 
 #[test]
-fn damaged_and_foreign_directories_are_refused_by_name_or_served_whole() {
+fn damaged_data_directory_is_served_intact_or_rejected_with_the_cause() {
     let mut member = Member::with_a_key();
     member.stop();
     let good = member.aside("good");

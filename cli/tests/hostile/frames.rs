@@ -60,7 +60,7 @@ fn len_bytes(len: usize) -> [u8; 4] {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "one flat table of cases")]
-fn strange_bytes_on_the_peer_port_close_their_connection_and_say_why() {
+fn invalid_bytes_on_the_peer_port_close_the_connection_and_are_logged() {
     let member = Member::with_a_key();
     let good = FakePeer::start(Answer::Welcome).hello(member.client_port(), Purpose::Messages);
     let before_hello: Vec<(&str, Vec<u8>, &str)> = vec![
@@ -153,7 +153,7 @@ fn strange_bytes_on_the_peer_port_close_their_connection_and_say_why() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "one flat table of cases")]
-fn callers_who_are_not_who_they_should_be_are_refused_with_the_reason() {
+fn hello_with_a_wrong_identity_is_rejected_with_the_reason() {
     let member = Member::with_a_key();
     let peer = FakePeer::start(Answer::Welcome);
     peer.add(member.client_port(), true);
@@ -237,7 +237,7 @@ fn reply(member: &Member, hello: &Hello) -> HelloReply {
 }
 
 #[test]
-fn strange_messages_after_a_good_hello_end_the_connection() {
+fn invalid_messages_after_a_valid_hello_close_the_connection() {
     let member = Member::with_a_key();
     let peer = FakePeer::start(Answer::Welcome);
     peer.add(member.client_port(), true);

@@ -27,7 +27,7 @@ fn put(member: &Member, key: &str, value_bytes: usize) {
 }
 
 #[test]
-fn idle_connections_leave_the_log_its_files() {
+fn idle_connections_do_not_exhaust_file_descriptors() {
     let member = Member::with_descriptors(256);
     let hello = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     let mut idle = Vec::new();
@@ -50,7 +50,7 @@ fn idle_connections_leave_the_log_its_files() {
 }
 
 #[test]
-fn readers_that_take_nothing_do_not_fill_the_memory() {
+fn clients_that_do_not_read_responses_do_not_exhaust_memory() {
     let member = Member::with_a_key();
     for number in 0..50 {
         put(&member, &format!("large-{number}"), MB);

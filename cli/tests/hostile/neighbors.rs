@@ -275,7 +275,7 @@ fn a_large_deletion_is_not_built_for_every_watcher_at_once() {
 }
 
 #[test]
-fn rendered_values_that_nobody_reads_are_bounded() {
+fn unread_render_responses_use_bounded_memory() {
     let member = Member::with_a_key();
     let nested = [
         "[".repeat(126),

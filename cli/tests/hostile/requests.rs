@@ -38,7 +38,7 @@ fn request(line: &str, headers: &str, body: &str) -> Vec<u8> {
 }
 
 #[test]
-fn http_mistakes_are_told_what_and_what_to_do() {
+fn malformed_http_requests_get_a_message_and_a_remedy() {
     let member = Member::with_a_key();
     let long = format!("GET /key/{}", "k".repeat(70_000));
     let deep = format!("{}1{}", "[".repeat(50_000), "]".repeat(50_000));
@@ -105,7 +105,7 @@ fn http_mistakes_are_told_what_and_what_to_do() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "one flat table of cases")]
-fn bytes_that_are_no_request_end_their_connection_only() {
+fn malformed_bytes_on_the_client_port_close_only_their_connection() {
     let member = Member::with_a_key();
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     let settings = b"\0\0\0\x04\0\0\0\0\0";

@@ -145,7 +145,7 @@ fn manifests() {
 }
 
 #[test]
-fn config_files_and_settings_files() {
+fn resaved_config_and_settings_files_are_read_identically() {
     let config = json!({
         "name": "größe", "listen-client-urls": "https://127.0.0.1:1", "max-txn-ops": 7,
         "client-transport-security": {"cert-file": "c", "key-file": "k"},
@@ -278,7 +278,7 @@ fn printed_times_and_lock_keys_are_accepted_again() {
 }
 
 #[test]
-fn scripts_of_txn_and_shell() {
+fn resaved_txn_and_shell_scripts_are_read_identically() {
     let member = Member::with_a_key();
     for (command, start) in [("txn", "if version k/a = 0\nthen\n"), ("shell", "")] {
         let write = |editor: &mut Editor| {

@@ -51,7 +51,7 @@ fn refusals() -> [HelloRefusal; 4] {
 }
 
 #[test]
-fn a_stranger_at_the_peer_port_is_told_nothing_and_dialled_by_nobody() {
+fn unknown_peer_is_rejected_learns_nothing_and_is_never_dialed() {
     let mut cluster = Cluster::start();
     let stranger = FakePeer::start(Answer::Refuse(HelloRefusal::Removed));
     let hellos: Vec<Hello> = (0..3)
@@ -88,7 +88,7 @@ fn a_stranger_at_the_peer_port_is_told_nothing_and_dialled_by_nobody() {
 }
 
 #[test]
-fn a_member_whose_address_lies_ends_nobody() {
+fn false_rejections_from_one_peer_do_not_stop_any_member() {
     let mut cluster = Cluster::start();
     let port = cluster.port(0);
     let answers = refusals().map(Answer::Refuse);
@@ -119,7 +119,7 @@ fn a_member_whose_address_lies_ends_nobody() {
 }
 
 #[test]
-fn an_added_member_that_lies_costs_no_member() {
+fn forged_messages_from_an_added_learner_do_not_stop_any_member() {
     let mut cluster = Cluster::start();
     let liar = FakePeer::start(Answer::Welcome);
     liar.add(cluster.port(0), true);

@@ -23,7 +23,7 @@ const FILL: &str = r"quorate put app/conf a; quorate put app/db/url u; quorate p
     printf 'a\nb\n' | quorate put app/conf -";
 
 #[test]
-fn the_tree_and_the_past_of_a_key_are_shown_and_can_be_returned_to() {
+fn ls_du_blame_and_diff_show_keys_and_revert_restores_them() {
     check(
         &Cluster::start(),
         &[
@@ -85,7 +85,7 @@ fn the_tree_and_the_past_of_a_key_are_shown_and_can_be_returned_to() {
 }
 
 #[test]
-fn an_edit_never_overwrites_what_somebody_wrote_meanwhile() {
+fn edit_never_overwrites_a_concurrent_write() {
     let editor = r#"cat >ed <<END
 sed -i s/a/mine/ \$1; test -z "\$RACE" || $0 put k theirs
 END
@@ -112,7 +112,7 @@ export VISUAL='sh ed' TMPDIR=$PWD;"#;
 }
 
 #[test]
-fn keys_travel_through_files_and_no_name_leads_out_of_a_directory() {
+fn export_import_and_sync_copy_keys_and_never_escape_the_directory() {
     let many = r#"seq 1500 | sed 's/.*/{"key":"n\/&","value":"&"}/' | quorate import -o simple"#;
     check(
         &Cluster::start(),
@@ -225,7 +225,7 @@ fn contexts_the_prompt_and_completion_reach_the_cluster() {
 }
 
 #[test]
-fn a_report_has_every_member_and_no_key_and_benchmarks_leave_nothing() {
+fn report_covers_all_members_without_keys_and_bench_cleans_up() {
     let cluster = Cluster::start();
     check(
         &cluster,

@@ -4,7 +4,7 @@ use super::harness::{Cluster, http, wait_for};
 use super::shell::{output, spawn};
 
 #[test]
-fn a_watch_goes_on_and_a_lease_expires_although_their_member_is_killed() {
+fn watch_resumes_and_lease_expires_after_their_member_is_killed() {
     let mut cluster = Cluster::start();
     let watch = spawn(
         &cluster,
@@ -42,7 +42,7 @@ fn commands_under_one_lock_run_one_at_a_time_with_growing_tokens() {
 }
 
 #[test]
-fn a_watch_and_a_waiter_leave_a_frozen_member_which_takes_nothing_back_when_it_wakes() {
+fn watch_and_lock_waiter_fail_over_and_survive_the_frozen_member_waking() {
     let cluster = Cluster::start();
     let exists = |name| cluster.dir.path().join(name).exists();
     output(spawn(&cluster, "quorate put l/first held"));
@@ -73,7 +73,7 @@ fn a_watch_and_a_waiter_leave_a_frozen_member_which_takes_nothing_back_when_it_w
 }
 
 #[test]
-fn a_lock_ends_with_its_command_with_its_key_or_with_the_time_to_wait() {
+fn lock_exits_on_command_exit_key_deletion_or_timeout() {
     let script = r#"
         quorate lock l -- sh -c 'exit 7' 2>/dev/null || echo $?
         quorate lock l -- sh -c '"$0" del $QUORATE_LOCK_KEY; exec sleep 600' "$0" 2>&1 |

@@ -5,7 +5,7 @@ use super::writers::{Writers, judge};
 use std::fs;
 
 #[test]
-fn a_second_process_on_a_directory_is_refused_and_told_who_holds_it() {
+fn second_process_on_a_data_directory_exits_and_reports_the_holder() {
     let mut cluster = Cluster::start();
     let args = [
         "--name=m0".to_owned(),
@@ -101,7 +101,7 @@ fn a_wiped_directory_does_not_rejoin_under_its_old_name() {
 }
 
 #[test]
-fn a_member_with_a_damaged_log_or_history_is_made_whole_under_load() {
+fn member_with_a_damaged_log_or_history_is_repaired_under_load() {
     let mut cluster = Cluster::start();
     let ports = [cluster.port(0), cluster.port(1), cluster.port(2)];
     let writers = Writers::start(&ports[..2]);
@@ -144,7 +144,7 @@ fn flip(path: &std::path::Path, at: usize) {
 }
 
 #[test]
-fn a_removed_member_stays_out_when_it_comes_back_with_its_old_data() {
+fn removed_member_does_not_rejoin_with_its_old_data() {
     let mut cluster = Cluster::start();
     let ports = [cluster.port(0), cluster.port(1)];
     let writers = Writers::start(&ports);

@@ -33,7 +33,7 @@ fn a_log_is_moved_to_another_directory_and_never_given_to_another_member() {
 }
 
 #[test]
-fn a_cluster_with_certificates_of_its_own_making_serves_each_url_as_it_says() {
+fn auto_tls_cluster_serves_each_url_according_to_its_scheme() {
     let mut cluster = Cluster::start();
     (0..3).for_each(|slot| cluster.kill(slot));
     run(&cluster, "rm -r m0 m1 m2; mkdir -m 755 m0");

@@ -26,7 +26,7 @@ struct Event {
 }
 
 #[test]
-fn watchers_hear_one_history_and_no_lease_ends_early_whoever_fails() {
+fn watchers_agree_and_no_lease_expires_early_when_any_member_fails() {
     let mut cluster = Cluster::start();
     let ports = [0, 1, 2].map(|slot| cluster.port(slot));
     static STOP: AtomicBool = AtomicBool::new(false);

@@ -4,7 +4,7 @@ use super::harness::{Cluster, rounds, wait_for};
 use super::writers::{Writers, judge};
 
 #[test]
-fn nothing_acknowledged_is_lost_whoever_is_killed() {
+fn acknowledged_writes_survive_killing_any_or_all_members() {
     let mut cluster = Cluster::start();
     let ports = [cluster.port(0), cluster.port(1), cluster.port(2)];
     let writers = Writers::start(&ports);

@@ -48,7 +48,7 @@ fn a_request_is_logged_only_when_it_takes_longer_than_is_allowed() {
 }
 
 #[test]
-fn a_probe_waits_for_yes_and_says_why_it_did_not_come() {
+fn probe_succeeds_when_ready_and_reports_why_it_failed() {
     let cluster = Cluster::start();
     let probe = |path: &str| {
         let page = format!("http://127.0.0.1:{}{path}", cluster.port(0));
@@ -64,7 +64,7 @@ fn a_probe_waits_for_yes_and_says_why_it_did_not_come() {
 }
 
 #[test]
-fn a_running_cluster_reports_every_metric_that_dashboards_and_alerts_read() {
+fn cluster_exports_every_metric_that_dashboards_and_alerts_use() {
     let cluster = Cluster::start();
     let wanted = wanted();
     assert!(wanted.len() > 30, "the list is short: {wanted:?}");

@@ -8,7 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 
 #[test]
-fn a_restored_cluster_takes_nothing_from_a_member_of_an_earlier_life() {
+fn restored_cluster_ignores_members_from_before_the_restore() {
     let mut cluster = Cluster::start();
     run(
         &cluster,
@@ -80,7 +80,7 @@ fn restore_accepts_the_flags_of_etcdutl() {
 }
 
 #[test]
-fn the_last_member_gives_a_snapshot_and_goes_on_alone_when_forced() {
+fn last_member_serves_a_snapshot_and_resumes_with_force_new_cluster() {
     let mut cluster = Cluster::start();
     run(&cluster, "quorate put a kept");
     cluster.kill(1);
@@ -97,7 +97,7 @@ fn the_last_member_gives_a_snapshot_and_goes_on_alone_when_forced() {
 }
 
 #[test]
-fn a_snapshot_that_is_damaged_on_its_way_leaves_no_file() {
+fn snapshot_corrupted_in_transit_leaves_no_file() {
     let cluster = Cluster::start();
     run(&cluster, "quorate put a $(printf %09999d 0 | tr 0 x)");
     let relay = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -123,7 +123,7 @@ fn a_snapshot_that_is_damaged_on_its_way_leaves_no_file() {
 }
 
 #[test]
-fn a_migration_is_stopped_and_repeated_and_destroys_no_strangers_key() {
+fn interrupted_migration_resumes_and_keeps_keys_of_other_clients() {
     let (old, new) = (Cluster::start(), Cluster::start());
     let migrate = format!("quorate migrate --from 127.0.0.1:{}", old.port(0));
     let refused = || run(&new, &format!("! {migrate} --finish 2>&1"));

@@ -232,7 +232,7 @@ fn a_move_keeps_every_write_the_largest_value_and_a_held_lock() {
 }
 
 #[test]
-fn up_runs_a_routed_keyspace_and_moves_a_partition_when_the_manifest_changes() {
+fn up_moves_a_keyspace_partition_when_the_manifest_changes() {
     let secret = |name| {
         format!(
             "---\n{{apiVersion: v1, kind: Secret, metadata: {{name: {name}}}, stringData: {{password: {name}}}}}\n"

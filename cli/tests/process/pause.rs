@@ -11,7 +11,7 @@ fn pause() -> Duration {
 }
 
 #[test]
-fn members_that_were_all_suspended_under_load_go_on_when_they_wake() {
+fn cluster_resumes_after_all_members_are_paused_under_load() {
     let mut cluster = Cluster::start();
     let ports = [cluster.port(0), cluster.port(1), cluster.port(2)];
     let writers = Writers::start(&ports);

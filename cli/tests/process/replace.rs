@@ -93,7 +93,7 @@ fn an_old_copy_of_a_directory_is_replaced_by_a_new_member() {
 }
 
 #[test]
-fn exchanged_directories_are_refused_and_the_table_says_so() {
+fn up_reports_swapped_directories_and_resumes_when_they_are_restored() {
     let mut up = Up::new(3);
     up.start();
     up.wait_voters(3);

@@ -141,7 +141,7 @@ enum Away {
 }
 
 #[test]
-fn a_member_that_returns_is_sent_what_it_lacks_and_costs_nobody_memory() {
+fn returning_member_catches_up_with_bounded_traffic_and_memory() {
     let mut cluster = Cluster::start();
     let leader = (0..3)
         .find(|slot| status(&cluster, *slot, "role") == "leader")

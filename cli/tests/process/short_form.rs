@@ -57,7 +57,7 @@ fn nodes_with_different_lists_log_both() {
 }
 
 #[test]
-fn three_short_lines_form_one_cluster_and_resume_it() {
+fn short_flags_bootstrap_and_restart_a_three_member_cluster() {
     let dir = tempfile::tempdir().expect("a folder");
     let base = free_ports();
     for (life, order) in [[3, 1, 2], [2, 3, 1]].into_iter().enumerate() {

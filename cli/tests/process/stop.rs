@@ -41,7 +41,7 @@ fn wait_leader(cluster: &Cluster, slots: &[usize]) -> usize {
 }
 
 #[test]
-fn members_that_stop_together_wait_for_nobody_and_keep_everything() {
+fn members_that_stop_together_exit_without_waiting_and_keep_their_data() {
     let mut cluster = Cluster::start();
     for round in 0..rounds() + 1 {
         wait_leader(&cluster, &[0, 1, 2]);
@@ -79,7 +79,7 @@ fn a_leader_whose_followers_have_left_stops_without_a_successor() {
 }
 
 #[test]
-fn a_leader_that_stops_alone_is_followed_by_another_at_once() {
+fn stopping_leader_transfers_leadership_immediately() {
     let mut cluster = Cluster::start();
     let old = wait_leader(&cluster, &[0, 1, 2]);
     cluster.terminate(old);

@@ -144,7 +144,7 @@ fn an_export_and_an_import_keep_every_field_and_lower_no_revision() {
 }
 
 #[test]
-fn a_restored_cluster_passes_the_revisions_that_a_move_has_brought() {
+fn restored_cluster_exceeds_the_revisions_seen_after_a_keyspace_move() {
     let (mut clusters, sh) = pool("");
     sh.ok(&format!("put a 1 {SHOP}"));
     for file in ["first.db", "second.db"] {

@@ -145,7 +145,7 @@ impl Secure {
 }
 
 #[test]
-fn operator_issued_certificates_make_a_cluster_that_lets_nobody_else_in() {
+fn tls_cluster_accepts_only_valid_operator_issued_certificates() {
     let secure = Secure::start();
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let logs = || {

@@ -26,7 +26,7 @@ mod tests {
     }
 
     #[test]
-    fn every_length_and_alignment_gives_the_checksum_of_the_definition() {
+    fn checksum_matches_bitwise_reference_at_any_length_and_alignment() {
         assert_eq!(bit_by_bit(b"123456789"), 0xe306_9283);
         let bytes = Vec::from_iter((0..70_000_u32).map(|n| (n.wrapping_mul(n) >> 5) as u8));
         for len in (0..1100).chain([4096, 65_537]) {

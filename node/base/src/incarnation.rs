@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn w7_only_the_seal_of_a_later_start_proves_that_a_directory_is_an_older_copy() {
+    fn w7_only_a_sealed_later_start_proves_a_directory_is_stale() {
         const PEER: u64 = 2;
         let start = |incarnation, boot_nonce| OwnIncarnation::new([7; 16], incarnation, boot_nonce);
         let ours = start(5, 50);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_has_one_name_with_a_peer_and_another_with_the_next() {
+    fn directory_id_is_stable_per_peer_and_differs_between_peers() {
         let named = |incarnation, peer| OwnIncarnation::new([7; 16], incarnation, 1).told_to(peer);
         assert_eq!(named(1, 2).directory, named(9, 2).directory);
         assert_ne!(named(1, 2).directory, named(1, 3).directory);

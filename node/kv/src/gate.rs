@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_clients_and_a_members_own_name_are_admitted() {
+    fn client_requests_and_publishing_own_name_are_admitted() {
         assert_eq!(admit(&put(), 3, 1000), Ok(256 + 3 + 5));
         let publish = |id| {
             command(Op::Member(MemberOp::Publish {
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_too_large_or_changes_the_membership_is_not() {
+    fn unreadable_oversized_and_membership_commands_are_rejected() {
         let whole = put();
         for len in 0..whole.len() {
             let cut: Arc<[u8]> = whole[..len].into();

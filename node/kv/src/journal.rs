@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_revision_is_found_whole_across_blocks_and_after_a_compaction() {
+    fn revision_spanning_two_blocks_survives_compaction() {
         let mut journal = Journal::default();
         for at in 0..3 * BLOCK_ENTRIES as u32 {
             journal.push(Owner::None, i64::from(at / 3), at % 3, Location::SHARED);

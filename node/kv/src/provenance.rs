@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_future_timestamp_affects_only_the_time_until_the_next_correct_one() {
+    fn future_timestamp_makes_only_affected_periods_uncertain() {
         let mut timeline = timeline(&[(2, 10_000), (3, 900_000), (4, 900_000)]);
         let uncertain = Err(Uncertain { first: 2, last: 4 });
         let found = [10_000, 10_001, 20_000].map(|it| timeline.at(it, 20_000));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slightly_slower_leader_causes_no_doubt() {
+    fn clock_skew_within_tolerance_causes_no_uncertainty() {
         let timeline = timeline(&[(2, 10_000), (3, 9_000), (4, 11_000)]);
         let found = [9_500, 10_000, 11_000].map(|it| timeline.at(it, 11_000));
         assert_eq!(found, [1, 3, 4].map(Ok));

@@ -25,7 +25,7 @@ fn intervals() -> impl Strategy<Value = Interval> {
 
 proptest! {
     #[test]
-    fn a_set_of_intervals_contains_what_one_of_them_contains(
+    fn interval_set_is_the_union_of_its_intervals(
         first in prop::collection::vec(intervals(), 0..6),
         second in prop::collection::vec(intervals(), 0..6),
         key in prop::collection::vec(0..3u8, 0..4),
@@ -39,7 +39,7 @@ proptest! {
     }
 
     #[test]
-    fn a_prefix_contains_exactly_what_begins_with_it(
+    fn prefix_range_contains_exactly_the_keys_with_that_prefix(
         prefix in prop::collection::vec(prop::sample::select(vec![0, 1, 0xfe, 0xff]), 0..3),
         key in prop::collection::vec(prop::sample::select(vec![0, 1, 0xfe, 0xff]), 1..5),
     ) {
@@ -50,7 +50,7 @@ proptest! {
     }
 
     #[test]
-    fn membership_data_survives_its_bytes_and_bad_bytes_are_refused(
+    fn membership_round_trips_and_truncated_encoding_is_rejected(
         ids in prop::collection::btree_set(1..u64::MAX, 0..4),
         removed in prop::collection::btree_set(any::<u64>(), 0..4),
         text in ".{0,12}",
@@ -91,7 +91,7 @@ fn put(key: &str, value_bytes: usize) -> TxnOp {
 }
 
 #[test]
-fn a_txn_costs_its_larger_branch_and_what_writes_nothing_passes_a_full_store() {
+fn txn_costs_its_larger_branch_and_full_store_admits_zero_cost() {
     let nested = Txn {
         success: vec![put("ab", 10)],
         ..Txn::default()

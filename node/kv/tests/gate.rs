@@ -117,7 +117,7 @@ fn shapes() -> impl Strategy<Value = Shape> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(3, 24), rng_seed: RngSeed::Fixed(28), ..ProptestConfig::default() })]
     #[test]
-    fn what_passes_the_gate_applies_and_opens_again(
+    fn admitted_commands_apply_and_survive_a_restart(
         shapes in prop::collection::vec(shapes(), 3),
         is_raised in any::<bool>(),
     ) {
@@ -143,7 +143,7 @@ proptest! {
 }
 
 #[test]
-fn a_role_is_bounded_from_the_second_level_on_and_may_always_shrink() {
+fn oversized_role_can_shrink_but_not_grow_at_feature_level_2() {
     let directory = tempfile::tempdir().unwrap();
     let mut store = open(directory.path());
     let key = |byte| Bytes::from(vec![byte; ROW_BYTES_MAX / 2]);
@@ -168,7 +168,7 @@ fn a_role_is_bounded_from_the_second_level_on_and_may_always_shrink() {
 }
 
 #[test]
-fn revoking_a_permission_revokes_its_imported_duplicate_from_the_second_level_on() {
+fn revoke_removes_duplicate_permission_from_feature_level_2() {
     for (is_raised, left) in [(false, 1), (true, 0)] {
         let directory = tempfile::tempdir().unwrap();
         let disk = Arc::new(quorate_base::env::real::RealDisk::new(directory.path()));

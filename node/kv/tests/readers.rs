@@ -119,7 +119,7 @@ fn check_lists(reader: &Reader, turn: usize) {
 }
 
 #[test]
-fn a_long_list_is_one_state_while_the_writer_and_compaction_go_on() {
+fn long_range_sees_one_revision_during_writes_and_compaction() {
     let mut writer = Writer::new();
     writer.write_all(0);
     let stop = AtomicBool::new(false);
@@ -179,7 +179,7 @@ fn a_long_list_is_one_state_while_the_writer_and_compaction_go_on() {
 }
 
 #[test]
-fn a_txn_may_not_ask_for_the_same_large_values_over_and_over() {
+fn txn_that_repeatedly_reads_large_values_is_rejected() {
     let mut writer = Writer::new();
     let value = Bytes::from(vec![b'x'; 1 << 20]);
     for key in 0..4 {
@@ -216,7 +216,7 @@ fn a_txn_may_not_ask_for_the_same_large_values_over_and_over() {
 }
 
 #[test]
-fn a_txn_may_look_at_every_key_but_not_over_and_over() {
+fn txn_that_scans_too_many_keys_is_rejected() {
     let mut writer = Writer::new();
     let first = writer.write_all(0);
     let reader = writer.store.reader();
@@ -310,7 +310,7 @@ fn a_response_delays_pruning_until_it_expires() {
 }
 
 #[test]
-fn equal_commands_give_equal_digests_and_other_commands_others() {
+fn digests_match_only_after_the_same_commands() {
     let (mut one, mut two) = (Writer::new(), Writer::new());
     // The state must not depend on which member builds the responses.
     two.store.answer_only(99);

@@ -693,7 +693,7 @@ fn show_applied(applied: &Applied) -> String {
 
 /// Scripts print error messages, so each must fit into a line of script output.
 #[test]
-fn every_refusal_reads_as_a_sentence_without_a_full_stop() {
+fn error_messages_are_nonempty_and_have_no_trailing_period() {
     for error in [Error::KeyNotProvided, Error::NoSpace, Error::TooManyOps] {
         let text = error.to_string();
         assert!(!text.is_empty() && !text.ends_with('.'), "{text}");

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_member_follows_a_step_forward_and_its_return_immediately() {
+    fn lone_member_follows_a_step_forward_and_its_reversal_immediately() {
         let mut clock = ClusterClock::default();
         let mut read = |wall, now_ms| {
             let reading = clock.read(wall + now_ms, now_ms);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_forward_waits_for_a_peer_that_has_it_too() {
+    fn step_forward_is_ignored_until_a_peer_confirms_it() {
         let mut clock = ClusterClock::default();
         clock.read(NOON, 0);
         clock.hear(2, NOON, 0, 0);

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_two_lives_differ_and_leave_the_highest_bit() {
+    fn counters_of_incarnations_are_disjoint_and_leave_the_top_bit_free() {
         assert!(first_counter(8) - first_counter(7) > 1 << 39);
         assert!(first_counter(u64::MAX) + (1 << 40) < 1 << 63);
     }

@@ -35,7 +35,7 @@ fn an_empty_variable_is_not_set() {
 }
 
 #[test]
-fn foreign_variables_switch_nothing_on_and_get_one_warning() {
+fn unrelated_variables_are_ignored_with_one_warning() {
     let env = [
         ("ETCD_CONSOLE", "/dev/tty1"),
         ("ETCD_EPOCH", "7"),

@@ -75,7 +75,7 @@ fn every_spelling_of_a_flag_means_the_same() {
 }
 
 #[test]
-fn the_three_short_lines_describe_one_cluster() {
+fn short_form_nodes_derive_the_same_peer_urls() {
     let urls = |line: &str| {
         let Start::Static {
             initial_cluster, ..
@@ -220,7 +220,7 @@ fn a_retention_counts_hours_time_or_revisions() {
 }
 
 #[test]
-fn a_retention_that_means_nothing_is_refused_with_its_remedy() {
+fn invalid_retention_is_rejected_with_a_remedy() {
     let retention = [
         ("1.5", "such as 30m, 1h30m or 24h"),
         ("1e9", "is not a duration"),
@@ -334,7 +334,7 @@ fn wrong_addresses_and_members_are_named_with_their_remedy() {
 }
 
 #[test]
-fn what_has_no_effect_is_accepted_with_a_warning() {
+fn flag_without_effect_is_accepted_with_a_warning() {
     let Ok(Request::Run(_, log)) = request("--max-wals 7 --pre-vote=true", &[]) else {
         panic!()
     };
@@ -360,7 +360,7 @@ const PEER_TLS: &str = "--peer-cert-file p.pem --peer-key-file p.key --peer-trus
                         --listen-peer-urls https://127.0.0.1:2380";
 
 #[test]
-fn the_tls_flags_of_etcd_mean_what_they_mean_there() {
+fn tls_flags_have_the_same_meaning_as_in_etcd() {
     let config = config(&format!(
         "--cert-file c.pem --key-file c.key --trusted-ca-file ca.pem --client-cert-auth \
          --listen-client-urls https://127.0.0.1:2379 --advertise-client-urls https://h:2379 \
@@ -379,7 +379,7 @@ fn the_tls_flags_of_etcd_mean_what_they_mean_there() {
 }
 
 #[test]
-fn health_and_metrics_have_a_port_without_tls_where_that_is_asked_for() {
+fn listen_metrics_urls_configures_a_plaintext_port() {
     assert!(config("--name a").listen_metrics.is_empty());
     for form in ["--name a", "--id node1 --port 8001"] {
         let config = config(&format!("{form} --listen-metrics-urls http://0.0.0.0:2382"));
@@ -390,7 +390,7 @@ fn health_and_metrics_have_a_port_without_tls_where_that_is_asked_for() {
 }
 
 #[test]
-fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
+fn inconsistent_tls_flags_are_rejected() {
     let https = "--listen-client-urls https://127.0.0.1:1 --advertise-client-urls https://h:1";
     let lines = [
         ("--cert-file c --key-file k".to_owned(), "--listen-client-urls \"http://localhost:2379\" is plaintext"),
@@ -454,7 +454,7 @@ fn warnings(line: &str) -> String {
 }
 
 #[test]
-fn what_installers_pass_regardless_starts_with_a_warning() {
+fn ineffective_installer_flags_are_accepted_with_a_warning() {
     assert!(warnings("--feature-gates=LeaseCheckpoint=true").contains("always on"));
     assert!(warnings("--unsafe-no-fsync").contains("no effect"));
     assert!(warnings("--distributed-tracing-address=a:1").contains("no effect without"));
@@ -464,7 +464,7 @@ fn what_installers_pass_regardless_starts_with_a_warning() {
 }
 
 #[test]
-fn members_compare_their_states_by_any_of_etcds_switches() {
+fn corruption_checks_are_enabled_by_flags_or_feature_gates() {
     for (line, at_start, every_ms) in [
         ("", false, None),
         ("--feature-gates=InitialCorruptCheck=true", true, None),

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_full_files_are_kept_and_strangers_are_left_alone() {
+    fn rotation_keeps_maxbackups_files_and_unrelated_files() {
         let names = rotated(
             r#"{"maxsize":1,"maxbackups":2,"compress":true}"#,
             &["log.1"],

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_bytes_come_through_a_path() {
+    fn path_decodes_to_arbitrary_bytes() {
         assert_eq!(decode("a%2Fb+c%ff%00").unwrap(), b"a/b+c\xff\0");
         assert_eq!(decode("").unwrap(), b"");
     }

@@ -513,7 +513,7 @@ Unauthenticated etcdserver: invalid auth token
     /// The expected errors are those of etcd's Cluster service: its `ValidateConfigurationChange`
     /// and the checks before it.
     #[test]
-    fn refusals_of_the_cluster_service_are_etcds() {
+    fn cluster_service_errors_match_etcd() {
         let rows = [
             (
                 AdminError::MemberNotFound,
@@ -573,7 +573,7 @@ Unauthenticated etcdserver: invalid auth token
     }
 
     #[test]
-    fn the_limit_of_a_keyspace_has_etcds_error_and_is_no_server_error() {
+    fn keyspace_limit_uses_etcds_error_but_is_distinguishable() {
         for (limit, etcds) in [
             (keyspace_full(), NO_SPACE),
             (keyspace_throttled(), TOO_MANY_REQUESTS),
@@ -584,7 +584,7 @@ Unauthenticated etcdserver: invalid auth token
     }
 
     #[test]
-    fn no_text_is_one_on_which_go_clients_repeat_a_write() {
+    fn no_error_text_makes_go_clients_retry_a_write() {
         let texts = [
             Status::from(RequestError::Unjoined),
             Status::from(RequestError::Removed),
@@ -599,7 +599,7 @@ Unauthenticated etcdserver: invalid auth token
     }
 
     #[test]
-    fn a_write_whose_outcome_is_open_never_gets_a_code_that_says_it_did_not_happen() {
+    fn write_with_unknown_outcome_fails_with_unavailable() {
         let open = [
             RequestError::LeaderChanged,
             RequestError::Timeout,

@@ -102,7 +102,7 @@ mod tests {
     use quorate_base::env::real::SystemClock;
 
     #[test]
-    fn what_does_not_fit_is_refused_and_room_comes_back() {
+    fn admission_rejects_excess_requests_and_frees_slots_on_drop() {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let config = Config::of(
             &crate::config::NodeConfig::managed("solo", "unused"),

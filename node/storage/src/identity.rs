@@ -598,7 +598,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_directory_is_unjoined_until_it_is_told_where_it_belongs() {
+    fn new_directory_is_unjoined_until_assigned_to_a_member() {
         let root = directory();
         let (mut dir, opened) = open(root.path()).unwrap();
         assert_eq!(opened, Opened::Unjoined);
@@ -651,7 +651,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_that_has_begun_stays_begun_and_is_completed_once() {
+    fn recovery_epoch_survives_restarts_and_completes_once() {
         let root = directory();
         let (mut dir, _) = open(root.path()).unwrap();
         dir.become_member([5; 16], 55, MemberId(1), 1).unwrap();
@@ -684,7 +684,7 @@ mod tests {
     }
 
     #[test]
-    fn one_damaged_copy_is_safe_and_two_are_a_lost_promise() {
+    fn identity_survives_one_damaged_copy_but_not_two() {
         let root = directory();
         drop(open(root.path()).unwrap());
         std::fs::write(root.path().join("identity"), b"garbage").unwrap();
@@ -728,7 +728,7 @@ mod tests {
     }
 
     #[test]
-    fn a_displaced_directory_is_empty_and_new_and_what_was_there_is_kept() {
+    fn displace_resets_the_directory_and_keeps_the_old_data() {
         let root = directory();
         let (mut dir, _) = open(root.path()).unwrap();
         dir.become_member([5; 16], 55, MemberId(0xab), 1).unwrap();

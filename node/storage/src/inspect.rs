@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn the_report_names_what_is_there() {
+    fn report_lists_identity_vote_segments_and_verdict() {
         let (root, disk) = directory();
         let text = inspect(&*disk, "wal").unwrap().to_string();
         let text = text.replace(&root.path().display().to_string(), "DIR");
@@ -401,7 +401,7 @@ verdict      clean end
     }
 
     #[test]
-    fn looking_at_a_damaged_directory_changes_nothing() {
+    fn inspecting_a_damaged_directory_changes_nothing() {
         let (root, disk) = directory();
         let path = root.path().join("wal/00000001.wal");
         let mut bytes = std::fs::read(&path).unwrap();

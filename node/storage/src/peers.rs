@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn n9_a_missing_list_is_nothing_seen_only_as_long_as_there_is_no_member() {
+    fn n9_missing_peer_list_is_accepted_only_in_an_unjoined_directory() {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_was_never_seen_is_recorded_only_when_it_is_known_to_be_the_member() {
+    fn unseen_peer_is_recorded_only_if_its_identity_is_known() {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_life_that_could_not_be_remembered_is_not_known_the_next_time() {
+    fn failed_write_leaves_the_in_memory_peer_list_unchanged() {
         let disk = SimDisk::new(0);
         let mut seen = open(&disk.door(), false).unwrap();
         disk.set_full(true);
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn f12_a_peer_that_starts_again_is_known_on_a_full_disk_too() {
+    fn f12_restarted_peer_is_recorded_on_a_full_disk() {
         let disk = SimDisk::new(0);
         let mut seen = open(&disk.door(), false).unwrap();
         seen.introduce(MemberId(3), life(), true).unwrap();

@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn f05_what_was_synced_is_never_cut() {
+    fn f05_damage_to_synced_data_is_never_classified_as_torn() {
         for &flaw in ANY {
             for later_record in BOTH {
                 let evidence = Evidence {

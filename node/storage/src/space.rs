@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_volumes_have_small_parts_and_large_ones_those_of_fixed_size() {
+    fn space_budgets_scale_with_the_volume_within_limits() {
         let parts = |total| {
             let (segment, catchup) = (segment_bytes_max(total), catchup_bytes_max(total));
             (segment, catchup, reserve_bytes(total))
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_is_short_when_what_comes_would_touch_the_reserve() {
+    fn volume_is_short_if_a_write_would_use_the_reserve() {
         let space = |free_bytes| Space {
             total_bytes: 64 << 20,
             free_bytes,

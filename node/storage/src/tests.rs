@@ -157,7 +157,7 @@ fn files(disk: &SimDisk) -> Vec<String> {
 }
 
 #[test]
-fn n9_every_file_of_a_directory_is_one_that_the_adversary_knows() {
+fn n9_fault_tests_cover_every_file_of_a_directory() {
     let mut expected: Vec<String> = SMALL_FILES.map(str::to_owned).into();
     expected.push(SEGMENT.to_owned());
     expected.sort();
@@ -168,7 +168,7 @@ fn n9_every_file_of_a_directory_is_one_that_the_adversary_knows() {
 }
 
 #[test]
-fn n8_a_flipped_bit_in_any_byte_of_any_file_loses_nothing_in_silence() {
+fn n8_flipped_bit_in_any_file_causes_no_silent_loss() {
     let original = member(100);
     for file in files(&original) {
         for at in (0..original.bytes(&file).len()).step_by(quorate_support::effort::choose(11, 1)) {
@@ -180,7 +180,7 @@ fn n8_a_flipped_bit_in_any_byte_of_any_file_loses_nothing_in_silence() {
 }
 
 #[test]
-fn f05_a_file_cut_at_any_byte_loses_nothing_in_silence() {
+fn f05_truncated_file_causes_no_silent_loss() {
     let original = member(100);
     for file in files(&original) {
         let bytes = original.bytes(&file);
@@ -193,7 +193,7 @@ fn f05_a_file_cut_at_any_byte_loses_nothing_in_silence() {
 }
 
 #[test]
-fn n9_a_file_that_is_gone_or_of_another_member_or_kind_loses_nothing_in_silence() {
+fn n9_missing_or_substituted_file_causes_no_silent_loss() {
     let (original, other) = (member(100), member(200));
     let all = files(&original);
     for file in &all {
@@ -293,7 +293,7 @@ fn f04_a_device_that_fails_at_any_operation_loses_nothing_acknowledged() {
 }
 
 #[test]
-fn f12_a_full_device_refuses_cleanly_and_takes_the_same_again() {
+fn f12_append_rejected_on_a_full_disk_can_be_retried() {
     for room_for in 0..3 {
         let disk = member(100).fork(0);
         let mut held = start(&disk, 300).unwrap();
@@ -329,7 +329,7 @@ fn f12_a_full_device_refuses_cleanly_and_takes_the_same_again() {
 }
 
 #[test]
-fn f12_a_start_needs_no_room() {
+fn f12_member_starts_on_a_full_disk() {
     let disk = member(100);
     // Simulate a process that died while it was writing the lock file.
     disk.overwrite("lock", Vec::new());

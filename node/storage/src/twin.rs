@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flip_and_every_cut_of_a_copy_is_noticed() {
+    fn every_bit_flip_and_truncation_of_a_copy_is_detected() {
         let record = Record {
             owner: OWNER,
             generation: 300,
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn power_that_goes_at_any_change_leaves_a_whole_copy_of_the_old_or_the_new_content() {
+    fn power_loss_during_a_write_leaves_the_old_or_new_content() {
         let (old, new) = (Bytes::from(vec![1; 200]), Bytes::from(vec![2; 150]));
         // Run with no damaged copy, and with each copy damaged beforehand.
         for damaged in [None, Some("record"), Some("record.copy")] {
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_every_change_of_what_is_kept() {
+    fn existing_record_can_be_updated_on_a_full_disk() {
         let disk = SimDisk::new(0);
         let mut twin = Twin::new(disk.door(), NAME, OWNER, Bytes::from(vec![1; 200]));
         twin.mend().unwrap();

@@ -163,7 +163,7 @@ async fn concurrent_large_reads_are_limited_before_they_are_served() {
 }
 
 #[tokio::test]
-async fn the_metrics_of_a_keyspace_end_with_it() {
+async fn removing_a_keyspace_removes_its_metrics() {
     let pool = Pool::new().await;
     assert_eq!(metric(&pool, "watchers", "shop0"), 0);
     let generation = pool.keyspace("shop0")["generation"].take();
@@ -191,7 +191,7 @@ async fn one_large_put_does_not_fail_the_next_writes() {
 }
 
 #[tokio::test]
-async fn a_keyspace_whose_history_fills_the_cluster_is_rejected_before_its_neighbor() {
+async fn keyspace_that_fills_the_cluster_is_rejected_before_its_neighbor() {
     let data = tempfile::tempdir().unwrap();
     let small = |config: &mut quorate_node::NodeConfig| {
         (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(4 << 20))

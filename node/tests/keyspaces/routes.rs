@@ -95,7 +95,7 @@ async fn a_request_for_another_partition_is_rejected_and_nothing_is_stored() {
 }
 
 #[tokio::test]
-async fn a_partition_gives_up_only_empty_prefixes_and_gains_them_only_at_the_commit() {
+async fn partition_releases_only_empty_prefixes_and_gains_them_at_commit() {
     let pool = Pool::routed().await;
     assert_eq!(pool.put(&pool.shop, "carts/1", "x"), "");
     assert!(
@@ -118,7 +118,7 @@ async fn a_partition_gives_up_only_empty_prefixes_and_gains_them_only_at_the_com
 }
 
 #[tokio::test]
-async fn an_idle_watch_ends_when_its_prefix_leaves_and_its_connection_when_the_keyspace_does() {
+async fn rerouting_ends_an_idle_watch_and_a_move_closes_its_connection() {
     let pool = Pool::routed().await;
     let create = pb::WatchCreateRequest {
         key: "users/1".into(),

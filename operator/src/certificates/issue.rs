@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn leaf_tolerates_slow_clocks_and_is_not_due_for_renewal_at_once() {
+    fn leaf_tolerates_slow_clocks_and_is_not_immediately_due() {
         for life_s in [600, 3_600, 90 * DAY_S] {
             let authority = Authority::create(&names(), Use::Peer, NOW_S, 40 * life_s).unwrap();
             let leaf = authority.issue(&names(), Holder::Member, NOW_S, life_s);

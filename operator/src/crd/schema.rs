@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn kubectl_explain_uses_the_words_of_kubernetes() {
+    fn crd_descriptions_avoid_internal_terms() {
         let text = crd_yaml().expect("yaml").to_lowercase();
         for ours in [
             " slot ",

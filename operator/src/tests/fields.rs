@@ -82,7 +82,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "auth.",
         "kubernetes/auth.rs",
-        "members_are_told_all_that_is_declared_before_clients_are_sent_to_them",
+        "declared_auth_reaches_members_before_they_receive_clients",
     ),
     (
         "backup.credentials.ambient",
@@ -117,7 +117,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "clientSecrets",
         "kubernetes/certificates.rs",
-        "client_secrets_follow_the_credentials_and_go_with_their_entry",
+        "client_secrets_track_credentials_and_are_deleted_when_unlisted",
     ),
     (
         "clusterDomain",
@@ -147,7 +147,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "tls.client.authoritySecretName",
         "kubernetes/keyspaces.rs",
-        "a_cluster_joins_a_pool_and_its_tenant_is_accepted_throughout_each_rotation",
+        "tenant_stays_ready_while_cluster_joins_a_pool_and_rotates_its_ca",
     ),
     (
         "tls.client.extraNames",
@@ -247,7 +247,7 @@ fn every_field_of_the_spec_has_an_effect_or_is_refused_by_name() {
 }
 
 #[test]
-fn tests_that_show_an_effect_elsewhere_are_there() {
+fn tests_named_in_the_elsewhere_table_exist() {
     for (path, file, test) in ELSEWHERE {
         let file = format!("{}/src/tests/{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(&file).expect(&file);

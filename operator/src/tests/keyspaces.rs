@@ -316,7 +316,7 @@ fn partitions_do_not_swap_clusters() {
 }
 
 #[test]
-fn a_keyspace_without_its_status_creates_no_partition_that_the_pool_may_have() {
+fn keyspace_without_status_creates_no_duplicate_partition() {
     let mut keyspace = stored_with(json!({"status": null}));
     "pool-c".clone_into(&mut keyspace.spec.partitions[0].cluster);
     let down = with_first(|it| it.listed = Seen::Unknown("no quorum".to_owned()));
@@ -347,7 +347,7 @@ fn no_partition_commits_routes_before_all_have_prepared_them() {
 }
 
 #[test]
-fn h84_a_partition_switches_to_a_restored_copy_only_once_its_cluster_has_stopped() {
+fn h84_switch_to_restored_copy_waits_until_the_old_cluster_stops() {
     let unknown = |it: &mut Cluster| it.listed = Seen::Unknown("no member is ready".to_owned());
     let hibernated = with_first(|it| {
         unknown(it);
@@ -407,7 +407,7 @@ fn a_move_rejects_a_deleted_target_and_warns_of_one_without_a_backup() {
 }
 
 #[test]
-fn a_move_waits_until_clients_have_credentials_that_work_in_its_target() {
+fn move_waits_until_client_credentials_work_in_the_target() {
     let credentials = |issuer: &str, trusted: &[&str]| {
         Some(CredentialsStatus {
             issuer: issuer.to_owned(),
@@ -450,7 +450,7 @@ fn a_hibernated_cluster_hides_no_fault() {
 }
 
 #[test]
-fn a_switch_to_an_older_copy_keeps_the_copy_that_a_move_has_left() {
+fn moved_copy_is_kept_if_the_serving_copy_is_older() {
     let (mut observed, (mut keyspace, id)) = (serving(), moving(&serving()));
     put(&mut observed, "pool-a", pb::Stage::Moved, id);
     put(&mut observed, "pool-c", pb::Stage::Active, id);
@@ -467,7 +467,7 @@ fn a_switch_to_an_older_copy_keeps_the_copy_that_a_move_has_left() {
 }
 
 #[test]
-fn only_certificates_that_no_resource_has_are_revoked() {
+fn only_obsolete_client_certificates_are_revoked() {
     let (stored, current) = (row("main", 0), stored_with(json!({})));
     let rotated = stored_with(json!({"spec": {"credentialsRevision": 2}}));
     let successor = stored_with(json!({"metadata": {"uid": "other"}}));

@@ -405,7 +405,7 @@ fn manifest_must_contain_exactly_one_cluster() {
 }
 
 #[test]
-fn secrets_of_a_manifest_are_those_that_its_cluster_names_in_its_namespace() {
+fn manifest_secrets_are_selected_by_name_and_namespace() {
     let read = |secrets: &[(&str, &str)]| {
         let mut text = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\n\
             metadata: {name: a, namespace: prod}\nspec: {auth: {enabled: true, rootSecretName: r}}\n"

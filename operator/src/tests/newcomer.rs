@@ -149,7 +149,7 @@ fn a_pending_volume() {
 }
 
 #[test]
-fn an_image_that_is_not_found() {
+fn status_reports_a_missing_image() {
     let world = beginning();
     let words = "its image quorate/quorate:9.9.9 cannot be pulled: not found. Correct spec.image \
                  or spec.version, or add the registry's credentials to spec.image.pullSecrets; \
@@ -187,7 +187,7 @@ fn a_lost_quorum() {
 }
 
 #[test]
-fn a_learner_that_does_not_catch_up() {
+fn status_reports_a_stuck_learner() {
     let mut world = World::new(1);
     world.converge(1_000).expect("a cluster");
     let before = status(&world, &Troubles::new(), None);
@@ -220,7 +220,7 @@ fn a_learner_that_does_not_catch_up() {
 }
 
 #[test]
-fn a_spec_that_is_not_valid() {
+fn status_reports_an_invalid_spec() {
     let (world, before) = serving();
     let why = "spec.config: --election-timeout=1000 must be at least five times \
                --heartbeat-interval=2000";
@@ -253,7 +253,7 @@ fn a_spec_that_is_not_valid() {
 }
 
 #[test]
-fn a_cluster_without_room() {
+fn status_reports_exhausted_space_and_stalled_disks() {
     let (mut world, before) = serving();
     world.short = (0..3)
         .map(|slot| (Slot(slot), Shortage::Quota { bytes: 16 << 20 }))
@@ -299,7 +299,7 @@ fn a_paused_cluster() {
 }
 
 #[test]
-fn a_spec_with_something_worth_knowing() {
+fn ready_condition_includes_spec_warnings() {
     let (mut world, before) = serving();
     let ready = |status: &KvClusterStatus| -> String {
         let mut rows = status.conditions.iter();

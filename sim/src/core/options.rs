@@ -215,7 +215,7 @@ mod tests {
     use crate::mixture::Mixture;
 
     #[test]
-    fn every_kind_can_be_taken_away_and_is_in_some_seeds_and_not_in_others() {
+    fn every_fault_kind_can_be_disabled_and_occurs_in_only_some_seeds() {
         for kind in KINDS {
             let mut with = 0;
             for seed in 1..=100 {

@@ -416,19 +416,19 @@ mod tests {
     }
 
     #[test]
-    fn what_one_store_could_have_told_is_no_violation() {
+    fn linearizable_history_passes() {
         assert_eq!(violated(&calls()), "nothing");
     }
 
     #[test]
-    fn an_acknowledged_write_that_is_not_there_is_found() {
+    fn lost_acknowledged_write_is_detected() {
         let mut calls = calls();
         calls.push(put((90, 95), "c", Answer::Put { revision: 4 }));
         assert_eq!(violated(&calls), "nothing-lost");
     }
 
     #[test]
-    fn a_write_that_was_refused_or_never_asked_for_is_found() {
+    fn applied_write_that_was_rejected_or_never_sent_is_detected() {
         let mut refused = calls();
         refused[2].answer = Answer::Refused("no leader".to_owned());
         assert_eq!(violated(&refused), "proposal-fate");
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_whose_condition_did_not_hold_is_found() {
+    fn write_applied_despite_failed_compare_is_detected() {
         for (modified, property) in [(2, "nothing"), (0, "proposal-fate")] {
             let (mut calls, key, value) = (calls(), "k".to_owned(), "b".to_owned());
             calls[2].request = Request::Swap {
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_the_past_is_found_unless_it_began_before() {
+    fn stale_read_is_detected_unless_concurrent_with_the_write() {
         let mut calls = calls();
         calls[4] = read((70, 80), 3);
         assert_eq!(violated(&calls), "read-floor");

@@ -535,7 +535,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_gets_whole_words_and_a_pipe_gets_whole_lines() {
+    fn status_wraps_between_words_on_a_terminal_and_not_in_a_pipe() {
         let picture = Picture {
             name: "demo".to_owned(),
             status: KvClusterStatus::default(),

@@ -130,7 +130,7 @@ fn a_restored_cluster_replaces_its_parent_unless_that_continues() {
 }
 
 #[test]
-fn a_clone_that_writes_the_same_timeline_is_never_restored_unasked() {
+fn writes_of_a_clone_on_the_same_timeline_are_not_restored_by_default() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 1, "");
     let shared = put(&sh, "owner nobody");
@@ -167,7 +167,7 @@ fn a_clone_that_writes_the_same_timeline_is_never_restored_unasked() {
 }
 
 #[test]
-fn wait_returns_only_when_a_lost_timeline_or_base_is_there_again() {
+fn backup_wait_returns_only_after_a_lost_timeline_or_base_is_replaced() {
     let mut sh = Shell::new();
     let _site = start(&mut sh, "a", 1, "");
     let timeline = put(&sh, "a 1");

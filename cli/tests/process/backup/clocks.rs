@@ -90,7 +90,7 @@ fn writes_after_a_correct_step_forward_have_the_new_time() {
 }
 
 #[test]
-fn a_future_timestamp_makes_only_the_times_until_its_correction_unknown() {
+fn future_timestamp_blocks_reads_by_time_only_until_its_correction() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 3, "");
     put(&sh, "a before");
@@ -118,7 +118,7 @@ fn a_future_timestamp_makes_only_the_times_until_its_correction_unknown() {
 }
 
 #[test]
-fn a_future_timestamp_stays_in_doubt_after_the_real_time_has_passed_it() {
+fn future_timestamp_stays_untrusted_after_real_time_passes_it() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 3, "");
     put(&sh, "a before");
@@ -157,7 +157,7 @@ fn below_level_4_a_future_timestamp_is_reported() {
 }
 
 #[test]
-fn users_from_an_outage_are_restored_to_their_time_or_not_at_all() {
+fn users_added_during_an_outage_restore_by_time_or_the_restore_fails() {
     for level in [3, 4] {
         let mut sh = Shell::new();
         let _site = start(&mut sh, "a", 1, &format!("--max-feature-level={level}"));

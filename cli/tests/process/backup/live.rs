@@ -66,7 +66,7 @@ fn leader(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn killed_leaders_leave_one_timeline_in_which_every_revision_is_restorable() {
+fn leader_kills_leave_one_timeline_with_restorable_revisions() {
     let mut sh = Shell::new();
     let server = s3::Embedded::start(None).unwrap();
     let (url, old_key) = (format!("s3://{}/orders", s3::BUCKET), random_key());

@@ -20,7 +20,7 @@ impl Drop for Stop<'_> {
 }
 
 #[test]
-fn one_tenant_is_restored_to_an_earlier_revision_while_its_neighbor_writes() {
+fn one_tenant_is_restored_while_its_neighbor_keeps_writing() {
     let mut sh = Shell::new();
     let url = format!("file://{}", sh.path("archive").display());
     let cluster = Cluster::start_with(&format!("--backup-url={url} --bcrypt-cost=4"));

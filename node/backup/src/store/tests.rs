@@ -208,7 +208,7 @@ fn metadata_hosts_are_recognized_in_every_spelling() {
 }
 
 #[test]
-fn credentials_are_read_from_the_files_that_people_have() {
+fn credentials_are_read_from_common_file_formats() {
     let dir = tempfile::tempdir().unwrap();
     let read =
         |path: &std::path::Path| Secrets::read(&location("s3://b", Credentials::Path(path.into())));

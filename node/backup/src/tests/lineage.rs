@@ -60,7 +60,7 @@ fn an_unrelated_cluster_competes_even_with_a_higher_revision() {
 }
 
 #[test]
-fn a_time_is_not_taken_from_another_cluster_because_the_own_one_was_idle() {
+fn target_found_only_in_another_clusters_timeline_is_rejected() {
     let mut all = first();
     start(&mut all, Kind::Created, None, (9, 20));
     assert_eq!(planned(&all, Target::Time(4000)), "1 [5]");
@@ -108,7 +108,7 @@ fn an_invalid_name_stops_a_restore_only_if_it_is_after_the_end() {
 }
 
 #[test]
-fn a_restore_replaces_its_relatives_until_one_of_them_writes_again() {
+fn restored_timeline_replaces_related_ones_until_one_is_written() {
     let mut all = first();
     start(&mut all, Kind::Restored, Some(0), (100, 101));
     start(&mut all, Kind::Restored, Some(0), (200, 201));

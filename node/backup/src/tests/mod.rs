@@ -209,7 +209,7 @@ fn a_route_skips_side_branches_and_enters_a_log_in_the_middle() {
 }
 
 #[test]
-fn a_restore_starts_at_the_newest_base_and_reads_only_the_logs_that_it_needs() {
+fn restore_starts_at_the_latest_base_and_reads_only_needed_logs() {
     let all = [timeline(name(1, 1), &[2, 6], &[(1, 4), (4, 7), (7, 9)])];
     assert_eq!(planned(&all, Target::End), "6 [7, 9]");
     assert_eq!(planned(&all, Target::Revision(2)), "2 []");
@@ -220,7 +220,7 @@ fn a_restore_starts_at_the_newest_base_and_reads_only_the_logs_that_it_needs() {
 }
 
 #[test]
-fn a_restore_never_guesses() {
+fn restore_rejects_gaps_and_ambiguous_targets() {
     let holed = [timeline(name(1, 1), &[1], &[(1, 3), (5, 7)])];
     assert!(planned(&holed, Target::End).contains("breaks off at"));
     let first = timeline(name(1, 1), &[1], &[(1, 5)]);

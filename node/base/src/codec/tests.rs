@@ -42,7 +42,7 @@ fn items_are_counted_over_all_lists_of_a_value() {
 }
 
 #[test]
-fn lists_within_lists_end_at_the_bound() {
+fn lists_nested_beyond_the_depth_limit_are_rejected() {
     let deep = |levels: usize| {
         let innermost = Nest { inside: Vec::new() };
         (1..levels).fold(innermost, |nest, _| Nest { inside: vec![nest] })
@@ -76,7 +76,7 @@ fn numbers_and_texts_that_do_not_fit_are_refused() {
 }
 
 #[test]
-fn byte_strings_share_the_input_when_they_may() {
+fn sharing_reader_does_not_copy_byte_strings() {
     let input = Bytes::from(bytes_of(&Bytes::from_static(b"value")));
     let shared: Bytes = Reader::sharing(&input, 0).read_all().unwrap();
     assert_eq!(shared.as_ptr(), input[1..].as_ptr());
@@ -85,7 +85,7 @@ fn byte_strings_share_the_input_when_they_may() {
 
 proptest! {
     #[test]
-    fn every_value_survives_its_bytes(
+    fn values_round_trip_through_the_codec(
         numbers in any::<(u64, i64, u32)>(),
         text in any::<Option<String>>(),
         map in prop::collection::btree_map(any::<u64>(), any::<bool>(), 0..9),

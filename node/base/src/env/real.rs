@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_excludes_and_ends_with_its_file() {
+    fn file_lock_is_exclusive_and_released_on_drop() {
         let root = tempfile::tempdir().unwrap();
         let disk = RealDisk::new(root.path());
         let first = disk.open("lock", OpenMode::OpenOrCreate).unwrap();

@@ -22,7 +22,7 @@ pub struct Thread {
     ended: oneshot::Receiver<()>,
 }
 
-/// Spawns a thread. A panic is reported on that thread, and does not propagate to others.
+/// Spawns a thread. A panic aborts the process in a release build, and only the thread in tests.
 pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<Thread> {
     let (end, ended) = oneshot::channel();
     let work = move || {
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_is_joined_when_what_it_held_is_gone() {
+    fn join_returns_after_the_thread_drops_its_captures() {
         let held = Arc::new(());
         let work = Arc::clone(&held);
         spawn("test", move || drop(work)).unwrap().join();
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_for_an_answer_may_give_up_and_come_back() {
+    fn future_can_be_awaited_again_after_a_timeout() {
         let (answer, mut answered) = oneshot::channel();
         assert_eq!(wait_for(&mut answered, Duration::from_millis(1)), None);
         let thread = spawn("test", move || answer.send(7).unwrap()).unwrap();

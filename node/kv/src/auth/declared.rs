@@ -288,7 +288,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_declaration_follows_any_other_that_was_cut_off_anywhere(
+        fn declaration_converges_after_partly_applied_declarations(
             steps in vec((declarations(), 0..12_usize), 1..4),
             last in declarations(),
         ) {

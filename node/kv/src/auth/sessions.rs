@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_lasts_while_it_is_used_and_is_forgotten_afterwards() {
+    fn token_is_renewed_by_use_and_removed_after_expiry() {
         let mut sessions = Sessions::default();
         sessions.add(login(1), 0, clock(0, 0));
         let known = [9, 18, 28, 29].map(|now_ms| sessions.renew(&[1; 32], now_ms).is_some());

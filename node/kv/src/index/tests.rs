@@ -179,7 +179,7 @@ fn compare_surveys(index: &Index, model: &Model, from: &[u8], end: Option<&[u8]>
 }
 
 #[test]
-fn a_survey_looks_only_at_the_edges_and_at_what_has_changed_since() {
+fn survey_visits_only_range_edges_and_changed_keys() {
     let (mut index, mut model) = (Index::default(), Model::new());
     for main in 1..=20_000 {
         change(

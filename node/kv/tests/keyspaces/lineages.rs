@@ -234,7 +234,7 @@ fn a_canceled_move_back_keeps_the_redirect() {
 }
 
 #[test]
-fn keyspaces_of_feature_level_3_in_two_clusters_have_different_identities() {
+fn level_3_keyspace_identity_depends_on_the_cluster_id() {
     let keyspace = Cluster::new().keyspace();
     assert_ne!(keyspace.identity(1), keyspace.identity(2));
 }

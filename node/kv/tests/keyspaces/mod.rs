@@ -303,7 +303,7 @@ fn a_keyspace_sees_nothing_of_an_earlier_one_with_its_name() {
 }
 
 #[test]
-fn a_keyspace_needs_the_level_auth_an_empty_prefix_and_its_own_clients() {
+fn keyspace_needs_feature_level_auth_empty_prefix_and_unique_clients() {
     let mut old = Cluster::at(FeatureLevel::BOUNDED_AUTH);
     let level = KeyspaceError::Level(FeatureLevel::BOUNDED_AUTH);
     assert_eq!(old.save("a", &[], Serving::Active), Err(level.into()));

@@ -61,7 +61,7 @@ fn copy(source: &Cluster, target: &mut Cluster, since: Revision) -> Result<Revis
 }
 
 #[test]
-fn rounds_copy_every_change_and_the_leap_survives_a_restart() {
+fn move_copies_every_change_and_raised_revision_survives_restart() {
     let (mut source, mut target) = (Cluster::new(), target().restarted());
     assert!(target.store.reader().revision() >= LEAP);
     source.grant("a", 5);
@@ -149,7 +149,7 @@ fn nothing_changes_a_frozen_keyspace_and_a_thaw_renews_its_leases() {
 }
 
 #[test]
-fn an_import_touches_no_key_or_lease_of_others() {
+fn move_rejects_keys_and_leases_outside_the_keyspace() {
     let (mut source, mut target) = (Cluster::new(), target());
     source.grant("a", 5);
     target.grant("root", 5);

@@ -72,7 +72,7 @@ async fn only_a_leader_proposes() {
 }
 
 #[tokio::test]
-async fn what_somebody_else_compacted_is_done_and_what_the_store_refuses_is_not() {
+async fn already_compacted_revision_succeeds_and_future_revision_fails() {
     let solo = Solo::joined();
     let compactor = compactor(&solo, AutoCompaction::Off);
     put(&solo, 3).await;
@@ -85,7 +85,7 @@ async fn what_somebody_else_compacted_is_done_and_what_the_store_refuses_is_not(
 }
 
 #[tokio::test]
-async fn without_a_whole_state_it_looks_again_later() {
+async fn compactor_without_a_state_machine_checks_again_later() {
     let settings = AutoCompaction::Periodic {
         retention_ms: 10_000,
     };
@@ -97,7 +97,7 @@ async fn without_a_whole_state_it_looks_again_later() {
 }
 
 #[tokio::test]
-async fn its_thread_ends_when_it_is_told_to_also_when_it_has_nothing_to_do() {
+async fn idle_compactor_thread_exits_on_shutdown() {
     let solo = Solo::joined();
     let long = AutoCompaction::Revision { keep: 1 };
     for settings in [AutoCompaction::Off, long] {

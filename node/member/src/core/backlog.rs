@@ -90,7 +90,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn a_full_backlog_has_room_again_when_half_of_it_is_applied() {
+    fn full_backlog_accepts_entries_again_after_half_is_applied() {
         let command: Arc<[u8]> = vec![0; 100].into();
         let entry = |index| Entry {
             id: EntryId {

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_proposals_wait_for_a_commit_that_is_near() {
+    fn small_batch_waits_for_a_fast_commit_in_flight() {
         let mut batching = after_a_commit_of(1000, 1);
         assert!(!batching.is_due(1, LogIndex(1), 101_000));
         assert!(batching.is_due(MANY, LogIndex(1), 101_000));
@@ -116,12 +116,12 @@ mod tests {
     }
 
     #[test]
-    fn between_distant_members_nothing_waits_for_a_commit() {
+    fn proposals_do_not_wait_when_commits_are_slow() {
         assert!(after_a_commit_of(30_000, 1).is_due(1, LogIndex(1), 101_000));
     }
 
     #[test]
-    fn several_clients_are_awaited_until_they_are_back_or_for_as_long_as_the_commit_took() {
+    fn batch_waits_for_returning_clients_at_most_one_commit_time() {
         for (waiting, now_us) in [(8, 100_301), (3, 100_600)] {
             let mut batching = after_a_commit_of(1000, 6);
             assert!(!batching.is_due(2, LogIndex(2), 100_300));

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_keeps_the_time_of_an_idle_lease_and_restarts_an_active_one() {
+    fn new_leader_keeps_idle_lease_deadlines_and_restarts_active_ones() {
         for (remaining_ms, expected_ms) in [(Some(60_000), 10_001), (Some(5), 2001), (None, 59_999)]
         {
             let mut timers = lease_of(60, remaining_ms);

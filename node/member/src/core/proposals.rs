@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_older_term_left_behind_is_proposed_again() {
+    fn unapplied_proposal_of_an_older_term_is_proposed_again() {
         let mut proposals = Proposals::default();
         let mut first = proposal(&mut proposals, 1, 0);
         let _second = proposal(&mut proposals, 2, 0);
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_snapshot_may_contain_is_unknown_and_never_proposed_again() {
+    fn proposal_that_a_snapshot_may_contain_fails_with_unknown_outcome() {
         let mut proposals = Proposals::default();
         let mut sent = proposal(&mut proposals, 1, 0);
         let _unsent = proposal(&mut proposals, 2, 0);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn g16_a_late_refusal_neither_repeats_nor_fails_what_another_leader_has_taken() {
+    fn g16_late_rejection_does_not_affect_a_proposal_resent_in_a_later_term() {
         let mut proposals = Proposals::default();
         let mut answer = proposal(&mut proposals, 1, 0);
         proposals.mark_sent([1].into_iter(), Term(5));
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn expiry_tells_a_definite_no_from_an_unknown_outcome() {
+    fn sent_proposal_expires_with_timeout_and_unsent_with_no_leader() {
         let mut proposals = Proposals::default();
         let mut sent = proposal(&mut proposals, 1, 0);
         let mut unsent = proposal(&mut proposals, 2, 0);
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_proposal_expires_whatever_its_counter_and_however_many_are_younger() {
+    fn old_proposal_expires_regardless_of_its_counter() {
         let mut proposals = Proposals::default();
         let mut own = proposal(&mut proposals, u64::MAX, 0);
         let mut client = proposal(&mut proposals, 1, 90);
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_find_their_waiter_once() {
+    fn waiter_receives_only_the_first_response() {
         let mut proposals = Proposals::default();
         let mut answer = proposal(&mut proposals, 7, 0);
         let applied = Applied {

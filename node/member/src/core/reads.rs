@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn one_round_serves_all_that_wait_and_rounds_are_bounded() {
+    fn waiting_reads_share_one_round_and_rounds_are_bounded() {
         let mut reads = Reads::default();
         let _answers: Vec<_> = (0..3).map(|_| read(&mut reads)).collect();
         let round = reads.next_round().unwrap();

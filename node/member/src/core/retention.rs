@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_peer_still_lacks_is_bounded_by_its_bytes_alone() {
+    fn entries_that_a_peer_lacks_are_limited_only_by_bytes() {
         let last = 3 * TRIM_STEP as u64;
         let mut retained = Retained::since(LogIndex(1), LogIndex(last));
         assert!(retained.is_beyond(10, 100));

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_minority_ends_nobody_and_a_majority_is_believed() {
+    fn removed_or_stale_verdict_needs_a_majority_or_a_proof() {
         use Said::{Accepted, LaterStart, Nothing, OtherDirectory, Removed};
         use Verdict::{Stale, StayOut, TakePart};
         let cases: [(&str, &[Said], Verdict); 17] = [

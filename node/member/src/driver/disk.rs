@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn f12_nobody_waits_for_a_disk_thread_that_has_failed() {
+    fn f12_job_for_a_failed_disk_thread_fails_instead_of_blocking() {
         let root = tempfile::tempdir().unwrap();
         let (mut thread, completions) = failed(root.path());
         let mut inputs = Vec::new();

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_inbox_refuses_requests_but_takes_completions() {
+    fn full_inbox_rejects_requests_but_accepts_completions() {
         let inbox = Inbox::default();
         inbox.push(1, 2).unwrap();
         inbox.push(2, 2).unwrap();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_wait_is_no_news_for_who_waits_for_more() {
+    fn non_urgent_input_does_not_wake_an_owner_waiting_for_urgent_input() {
         let inbox = Inbox::default();
         inbox.wake_on(WakeOn::Urgent);
         inbox.leave(1, 10, Urgency::Later).unwrap();
@@ -233,14 +233,14 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_who_is_called_does_not_sleep() {
+    fn call_cancels_the_next_sleep() {
         let inbox = Inbox::<()>::default();
         inbox.call();
         inbox.wait(Duration::from_secs(3600));
     }
 
     #[test]
-    fn a_closed_inbox_hands_back_what_waited_and_takes_nothing_more() {
+    fn closing_the_inbox_returns_queued_inputs_and_rejects_new_ones() {
         let inbox = Inbox::default();
         inbox.push(1, 2).unwrap();
         assert_eq!(inbox.close(), [1]);

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_counts_as_one_long_look_however_long_it_was() {
+    fn pause_advances_own_time_by_at_most_the_maximum_gap() {
         let mut time = OwnTime::new(1000, 500);
         // (machine clock) -> (own time, paused time)
         let looks = [

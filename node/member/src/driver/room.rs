@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_bounded_and_comes_back() {
+    fn message_budget_is_bounded_and_released_on_drop() {
         const WAITING_BYTES_MAX: usize = 256 << 20;
         let room = Room::new(WAITING_BYTES_MAX);
         let large = room.take(1, 2 * WAITING_BYTES_MAX);

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_that_fails_at_once_is_tried_after_pauses_that_grow() {
+    fn failing_transfer_is_retried_with_exponential_backoff() {
         let mut transfers = Transfers::default();
         let mut begun_ms = Vec::new();
         for now_ms in (0..60_000).step_by(50) {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_pauses_takes_no_place_of_others() {
+    fn transfer_in_backoff_does_not_count_toward_the_limit() {
         let mut transfers = Transfers::default();
         for peer in 1..=2 {
             transfers.begin(peer, 0);

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn who_brings_news_runs_the_turn_and_the_owner_sleeps_on() {
+    fn producer_runs_the_turn_inline_instead_of_the_owner() {
         let (turns, hears, owner) = running(|runner, _| match runner {
             Runner::Owner => Ok(LONG),
             Runner::Inline => Err(Ended::Stopped),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_guest_may_not_do_the_owner_does_at_once() {
+    fn owner_immediately_continues_an_unfinished_inline_turn() {
         let (turns, hears, owner) = running(|runner, events| match (runner, events) {
             (Runner::Inline, _) => Ok(Duration::ZERO),
             (Runner::Owner, 0) => Ok(LONG),
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_whose_turn_panicked_has_no_other() {
+    fn member_fails_after_a_turn_panics() {
         let (turns, _hears, owner) = running(|runner, _| {
             assert_eq!(runner, Runner::Owner, "the panic that this test wants");
             Ok(LONG)

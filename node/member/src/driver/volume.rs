@@ -111,7 +111,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_full_disk_is_noticed_soon_and_so_is_room() {
+    fn full_and_freed_disk_are_noticed_at_the_next_poll() {
         let (disk, clock) = (SimDisk::new(0), Arc::new(HandClock::default()));
         let volume = Volume::new(disk.door(), clock.clone());
         assert!(!volume.is_short());

@@ -111,7 +111,7 @@ fn files(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn replaying_the_converted_log_gives_the_state_of_the_converted_history() {
+fn replaying_the_converted_log_matches_the_converted_history() {
     let (migrated, replayed) = (old_disk(), old_disk());
     replayed.remove_file("history/MANIFEST");
     let [migrated, replayed] = [migrated, replayed].map(|disk| {

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_begins_behind_every_entry_and_in_a_term_nobody_has_voted_in() {
+    fn epoch_entry_follows_all_entries_and_uses_a_new_term() {
         let found = recovered(vec![entry(3, 1, &[1, 2, 3]), entry(4, 2, &[1, 2])], 9);
         assert_eq!(
             in_force(&found),

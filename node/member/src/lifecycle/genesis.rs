@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn every_initial_member_derives_the_same_first_entry_in_any_order_of_the_list() {
+    fn initial_members_derive_the_same_first_entry_in_any_list_order() {
         let mut reversed = list();
         reversed.reverse();
         let a = of("a", "http://h1:1", &list(), "t");
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_without_us_or_with_a_url_twice_is_refused_with_the_input_named() {
+    fn list_without_this_member_or_with_a_duplicate_url_is_rejected() {
         let urls = ["http://h9:1".to_owned()];
         let error = from_static_list("a", &urls, &list(), "t")
             .unwrap_err()

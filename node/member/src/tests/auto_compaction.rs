@@ -90,7 +90,7 @@ impl Compacted {
 }
 
 #[test]
-fn the_leader_forgets_all_but_the_newest_revisions_every_five_minutes() {
+fn leader_compacts_all_but_the_latest_revisions_every_five_minutes() {
     let mut world = Compacted::new(AutoCompaction::Revision { keep: 10 });
     world.put(30);
     world.advance(4 * MINUTE);
@@ -107,7 +107,7 @@ fn the_leader_forgets_all_but_the_newest_revisions_every_five_minutes() {
 }
 
 #[test]
-fn a_new_leader_goes_on_where_the_last_one_was() {
+fn new_leader_continues_the_compaction_schedule() {
     let mut world = Compacted::new(AutoCompaction::Periodic {
         retention_ms: 3_600_000,
     });

@@ -23,7 +23,7 @@ fn forwarded_put(cluster: &TestCluster) -> Result<(), RequestError> {
 }
 
 #[test]
-fn f12_members_start_on_full_disks_serve_what_they_have_and_take_no_more_until_there_is_room() {
+fn f12_members_on_full_disks_serve_reads_and_reject_puts_until_freed() {
     let mut cluster = TestCluster::of_static(3);
     cluster.put(0, "a", "1");
     fill(&cluster, 0..3, true);
@@ -54,7 +54,7 @@ fn f12_members_start_on_full_disks_serve_what_they_have_and_take_no_more_until_t
 }
 
 #[test]
-fn f12_a_leader_whose_disk_is_nearly_full_hands_over_to_one_that_has_room() {
+fn f12_leader_with_a_nearly_full_disk_transfers_leadership() {
     let cluster = TestCluster::of_static(3);
     let full = cluster.await_leader();
     fill(&cluster, [full], true);

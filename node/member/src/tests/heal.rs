@@ -60,7 +60,7 @@ fn read_all(cluster: &TestCluster, slot: usize) -> Result<u32, quorate_kv::Error
 }
 
 #[test]
-fn f10_a_bit_that_rots_in_a_sealed_history_is_found_and_mended_without_a_reader() {
+fn f10_bit_rot_in_a_sealed_segment_is_repaired_without_a_client_read() {
     let mut cluster = with_sealed_histories(3);
     lead(&cluster, 0);
     cluster.stop(2);
@@ -81,7 +81,7 @@ fn f10_a_bit_that_rots_in_a_sealed_history_is_found_and_mended_without_a_reader(
 }
 
 #[test]
-fn f10_a_leader_that_finds_damage_hands_over_and_fetches_its_history_from_the_next() {
+fn f10_leader_that_finds_damage_gets_its_revision_log_replaced() {
     let cluster = with_sealed_histories(3);
     lead(&cluster, 1);
     rot(&cluster, 1);
@@ -93,7 +93,7 @@ fn f10_a_leader_that_finds_damage_hands_over_and_fetches_its_history_from_the_ne
 }
 
 #[test]
-fn n6_the_only_voter_serves_what_is_whole_and_says_what_is_not() {
+fn n6_sole_voter_serves_intact_data_and_reports_the_damage() {
     let cluster = with_sealed_histories(2);
     lead(&cluster, 1);
     let expected = Some(cluster.membership(1).index);

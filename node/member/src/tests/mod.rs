@@ -20,7 +20,7 @@ use quorate_kv::{self as kv, Interval, Op, Put, RangeRequest, Response};
 use std::time::Duration;
 
 #[test]
-fn a_single_member_serves_what_it_was_given_also_after_a_crash() {
+fn single_member_keeps_its_writes_across_a_crash() {
     let mut cluster = TestCluster::bootstrapped();
     let put = cluster.put(0, "a", "1");
     assert_eq!(put.revision.0, 2);
@@ -37,7 +37,7 @@ fn a_single_member_serves_what_it_was_given_also_after_a_crash() {
 }
 
 #[test]
-fn what_is_written_applied_and_forgotten_is_counted() {
+fn metrics_count_writes_applies_and_compactions() {
     let cluster = TestCluster::bootstrapped();
     for _ in 0..20 {
         cluster.put(0, "a", "1");
@@ -108,7 +108,7 @@ fn an_unjoined_node_serves_nothing_and_bootstraps_once() {
 }
 
 #[test]
-fn a_node_ends_when_only_one_copy_of_its_identity_was_written() {
+fn node_exits_if_only_one_copy_of_its_identity_was_written() {
     let mut cluster = TestCluster::managed(1);
     let copy = cluster.path(0).join("identity.copy");
     std::fs::remove_file(&copy).unwrap();
@@ -130,7 +130,7 @@ fn a_node_ends_when_only_one_copy_of_its_identity_was_written() {
 }
 
 #[test]
-fn three_static_members_form_one_cluster_and_every_member_takes_writes() {
+fn three_static_members_form_one_cluster_and_all_accept_writes() {
     let mut cluster = TestCluster::of_static(3);
     for member in 0..3 {
         let key = format!("from-{member}");
@@ -162,7 +162,7 @@ fn three_static_members_form_one_cluster_and_every_member_takes_writes() {
 }
 
 #[test]
-fn a_killed_leader_is_succeeded_and_comes_back() {
+fn killed_leader_is_replaced_and_rejoins() {
     let mut cluster = TestCluster::of_static(3);
     cluster.put(0, "a", "1");
     let leader = cluster.await_leader();
@@ -364,7 +364,7 @@ fn a_graceful_stop_hands_leadership_over() {
 }
 
 #[test]
-fn a_learner_that_was_killed_before_it_heard_anything_still_knows_whom_to_believe() {
+fn learner_killed_before_first_contact_catches_up_after_a_restart() {
     let mut cluster = TestCluster::bootstrapped();
     cluster.put(0, "a", "1");
     let view = cluster.membership(0);
@@ -392,7 +392,7 @@ fn a_learner_that_was_killed_before_it_heard_anything_still_knows_whom_to_believ
 }
 
 #[test]
-fn c12_a_wiped_directory_under_an_old_identity_never_takes_part_again() {
+fn c12_wiped_directory_under_an_old_id_stays_stale() {
     let mut cluster = TestCluster::of_static(3);
     cluster.put(0, "a", "1");
     let leader = cluster.await_leader();
@@ -439,7 +439,7 @@ fn c12_a_rolled_back_directory_is_refused_by_its_peers() {
 }
 
 #[test]
-fn w7_a_copy_from_when_a_member_was_alone_learns_of_its_later_life_from_those_it_does_not_know() {
+fn w7_old_single_member_copy_learns_from_unknown_peers_that_it_is_stale() {
     let mut cluster = TestCluster::bootstrapped();
     cluster.put(0, "a", "1");
     cluster.kill(0);
@@ -473,7 +473,7 @@ fn exchanged_directories_are_refused_at_start() {
 }
 
 #[test]
-fn a_second_process_on_the_directory_is_refused_and_told_the_holder() {
+fn second_open_of_a_directory_fails_with_the_holders_pid() {
     let cluster = TestCluster::bootstrapped();
     let error = cluster.open_again(0);
     assert!(
@@ -559,7 +559,7 @@ fn d10_a_follower_behind_the_trimmed_log_catches_up_by_a_snapshot() {
 }
 
 #[test]
-fn n1_acknowledged_writes_survive_the_death_of_every_member_in_turn_and_of_all_at_once() {
+fn n1_acknowledged_writes_survive_killing_each_member_and_then_all() {
     let mut cluster = TestCluster::of_static(3);
     let mut acknowledged: Vec<(String, i64)> = Vec::new();
     for round in 0..4 {
@@ -621,7 +621,7 @@ fn n1_acknowledged_writes_survive_the_death_of_every_member_in_turn_and_of_all_a
 }
 
 #[test]
-fn a_follower_takes_membership_calls_and_a_leader_may_remove_itself() {
+fn follower_accepts_membership_calls_and_the_leader_can_be_removed() {
     let cluster = TestCluster::of_static(3);
     let leader = cluster.await_leader();
     let follower = (leader + 1) % 3;
@@ -654,7 +654,7 @@ fn a_follower_takes_membership_calls_and_a_leader_may_remove_itself() {
 }
 
 #[test]
-fn etcds_rules_refuse_to_remove_a_voter_while_connections_are_young() {
+fn strict_check_rejects_voter_removal_while_connections_are_new() {
     let cluster = TestCluster::of_static(3);
     let leader = cluster.await_leader();
     let voter = cluster.id((leader + 1) % 3);
@@ -695,7 +695,7 @@ fn c11_the_leader_of_two_or_four_is_removed_by_its_successor() {
 }
 
 #[test]
-fn a_member_added_with_etcds_rules_starts_as_existing_and_finds_its_identity() {
+fn added_member_started_as_existing_discovers_its_id() {
     let mut cluster = TestCluster::with_late_joiner(3);
     let leader = cluster.await_leader();
     let add = MemberAdd {
@@ -727,7 +727,7 @@ fn a_member_added_with_etcds_rules_starts_as_existing_and_finds_its_identity() {
 
 /// Grows the cluster as etcd's guide does, by adding a voter rather than a learner.
 #[test]
-fn a_lone_voter_becomes_two_when_the_second_has_caught_up() {
+fn second_voter_is_promoted_once_it_has_caught_up() {
     let mut cluster = TestCluster::with_late_joiner(1);
     cluster.put(0, "before", "x");
     let add = MemberAdd {
@@ -756,7 +756,7 @@ fn a_lone_voter_becomes_two_when_the_second_has_caught_up() {
 }
 
 #[test]
-fn a_removed_members_directory_joins_anew_under_another_id_and_keeps_the_old_data() {
+fn removed_directory_rejoins_under_a_new_id_and_keeps_the_old_data() {
     let mut cluster = TestCluster::bootstrapped();
     for key in 0..20 {
         cluster.put(0, &format!("key-{key}"), "x");
@@ -828,7 +828,7 @@ fn a_removed_members_directory_joins_anew_under_another_id_and_keeps_the_old_dat
 }
 
 #[test]
-fn f12_a_slow_disk_under_the_state_refuses_writes_before_memory_grows_and_recovers() {
+fn f12_stalled_revision_log_bounds_memory_by_rejecting_writes() {
     let cluster = TestCluster::bootstrapped();
     cluster.put(0, "small", "x");
     cluster.gate(0).close("history/");

@@ -40,7 +40,7 @@ fn a_transaction_at_the_item_limit_is_applied() {
 }
 
 #[test]
-fn a_committed_command_with_too_many_items_is_rejected_by_every_member() {
+fn committed_command_with_too_many_items_is_rejected_by_every_member() {
     let mut cluster = TestCluster::of_static(3);
     let leader = cluster.await_leader();
     // This member applies the entry from its log, after a restart.

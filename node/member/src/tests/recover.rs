@@ -45,7 +45,7 @@ fn survive(cluster: &mut TestCluster, survivor: usize) {
 }
 
 #[test]
-fn p39_what_the_survivor_of_three_holds_is_there_in_the_new_epoch_and_the_cluster_grows_again() {
+fn p39_survivor_keeps_its_log_in_the_new_epoch_and_the_cluster_regrows() {
     let mut cluster = three();
     let leader = cluster.await_leader();
     for slot in (0..3).filter(|slot| *slot != leader) {
@@ -94,7 +94,7 @@ fn p39_what_the_survivor_of_three_holds_is_there_in_the_new_epoch_and_the_cluste
 }
 
 #[test]
-fn p39_the_old_majority_that_comes_back_serves_nobody() {
+fn p39_returning_old_majority_is_fenced_and_serves_no_requests() {
     let mut cluster = three();
     survive(&mut cluster, 0);
     recover(&cluster, 0, 2).unwrap();
@@ -170,7 +170,7 @@ fn p39_recover_is_refused_with_the_reason_and_changes_nothing() {
 }
 
 #[test]
-fn p39_a_learner_does_not_survive_alone() {
+fn p39_recover_is_rejected_on_a_learner() {
     let mut cluster = TestCluster::bootstrapped();
     cluster.put(0, "a", "1");
     let view = cluster.membership(0);
@@ -198,7 +198,7 @@ fn p39_a_learner_does_not_survive_alone() {
 }
 
 #[test]
-fn p39_g07_a_crash_between_identity_and_log_is_completed_by_the_next_start() {
+fn p39_g07_next_start_completes_an_interrupted_recovery() {
     let mut cluster = three();
     for slot in 0..3 {
         cluster.kill(slot);
@@ -247,7 +247,7 @@ fn install_half(cluster: &TestCluster, from: usize, to: usize) {
 }
 
 #[test]
-fn p39_d03_an_installation_that_was_interrupted_ends_before_the_epoch_begins() {
+fn p39_d03_interrupted_installation_completes_before_the_epoch_starts() {
     let mut cluster = three();
     cluster.kill(2);
     cluster.put(0, "late", "y");
@@ -267,7 +267,7 @@ fn p39_d03_an_installation_that_was_interrupted_ends_before_the_epoch_begins() {
 }
 
 #[test]
-fn p39_a_kept_directory_of_the_old_epoch_is_moved_aside_for_a_new_member() {
+fn p39_directory_of_the_old_epoch_is_moved_aside_for_a_new_member() {
     let mut cluster = three();
     let old = cluster.id(1);
     survive(&mut cluster, 0);

@@ -149,7 +149,7 @@ fn repairs_itself(cluster: &mut TestCluster, what: &str, harm: Harm, round: usiz
 }
 
 #[test]
-fn f10_a_member_with_a_damaged_log_is_made_whole_by_the_leader() {
+fn f10_member_with_a_damaged_log_is_repaired_by_the_leader() {
     let mut cluster = TestCluster::of_static(3);
     cluster.put_many(0, 50);
     for (round, (what, harm)) in LOG_DAMAGE.iter().enumerate() {
@@ -167,7 +167,7 @@ fn f10_a_member_with_a_damaged_history_rebuilds_it_from_its_log() {
 }
 
 #[test]
-fn f10_a_member_with_a_damaged_history_and_a_trimmed_log_gets_a_snapshot() {
+fn f10_member_with_damaged_history_and_trimmed_log_gets_a_snapshot() {
     let mut cluster = TestCluster::of_static(3);
     let some = [HISTORY_DAMAGE[2], LOG_DAMAGE[0], LOG_DAMAGE[6]];
     for (round, (what, harm)) in some.iter().enumerate() {

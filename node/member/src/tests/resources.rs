@@ -143,7 +143,7 @@ fn every_member_knows_the_smallest_memory_limit_until_that_is_raised() {
 }
 
 #[test]
-fn members_rewrite_segments_in_turns_and_a_stalled_one_does_not_keep_its_turn() {
+fn members_rewrite_segments_in_turns_and_a_stalled_one_loses_its_turn() {
     let cluster = with_limits(Limits {
         segment_bytes: 64 << 10,
         ..Limits::default()

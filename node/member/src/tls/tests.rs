@@ -79,7 +79,7 @@ fn meet(settings: &PortTls, caller: &PortTls) -> (Option<Reason>, Option<Reason>
 }
 
 #[test]
-fn peers_of_one_authority_let_each_other_in() {
+fn peers_with_the_same_ca_accept_each_other() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let a = peer(dir.path(), "a", &ca.leaf("a", LOCAL), &ca.pem);
@@ -88,7 +88,7 @@ fn peers_of_one_authority_let_each_other_in() {
 }
 
 #[test]
-fn whoever_shows_a_certificate_that_is_no_good_is_refused_with_the_reason() {
+fn invalid_certificate_is_rejected_with_the_reason() {
     let dir = TempDir::new().unwrap();
     let (ca, foreign) = (TestCa::new("ca"), TestCa::new("foreign"));
     let good = peer(dir.path(), "good", &ca.leaf("good", LOCAL), &ca.pem);
@@ -119,7 +119,7 @@ fn whoever_shows_a_certificate_that_is_no_good_is_refused_with_the_reason() {
 }
 
 #[test]
-fn a_genuine_certificate_must_also_be_one_of_those_allowed() {
+fn trusted_certificate_must_also_match_the_allowed_names() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let member = peer(dir.path(), "member", &ca.leaf("member", LOCAL), &ca.pem);
@@ -141,7 +141,7 @@ fn a_genuine_certificate_must_also_be_one_of_those_allowed() {
 }
 
 #[test]
-fn a_clients_certificate_of_the_members_authority_opens_no_peer_port() {
+fn peer_port_rejects_a_client_only_certificate_from_its_ca() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let client = peer(dir.path(), "client", &ca.client("app"), &ca.pem);
@@ -154,7 +154,7 @@ fn a_clients_certificate_of_the_members_authority_opens_no_peer_port() {
 }
 
 #[test]
-fn where_one_authority_signs_for_all_an_administrator_has_a_name() {
+fn admin_port_that_shares_the_client_ca_requires_an_allowed_name() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let port = |stem| Some(peer(dir.path(), stem, &ca.leaf(stem, LOCAL), &ca.pem));
@@ -193,7 +193,7 @@ fn a_revoked_certificate_is_refused() {
 }
 
 #[test]
-fn callers_show_certificates_as_the_port_demands() {
+fn port_enforces_its_client_certificate_policy() {
     let dir = TempDir::new().unwrap();
     let (ca, foreign) = (TestCa::new("ca"), TestCa::new("foreign"));
     let (certificate, key) = put_leaf(dir.path(), "port", &ca.leaf("port", LOCAL));
@@ -247,7 +247,7 @@ fn versions_that_do_not_overlap_are_incompatible() {
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named_at_the_start() {
+fn startup_error_names_the_unusable_file() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let good = peer(dir.path(), "good", &ca.leaf("good", LOCAL), &ca.pem);
@@ -293,7 +293,7 @@ fn files_that_cannot_be_used_are_named_at_the_start() {
 }
 
 #[test]
-fn changed_files_are_taken_without_a_restart() {
+fn changed_files_are_reloaded_without_a_restart() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let settings = peer(dir.path(), "a", &ca.leaf("a", LOCAL), &ca.pem);
@@ -343,7 +343,7 @@ fn an_expired_certificate_never_replaces_a_valid_one() {
 }
 
 #[test]
-fn a_caller_may_show_a_trusted_authority_itself_while_that_is_valid() {
+fn trusted_ca_is_accepted_as_a_client_certificate_while_valid() {
     let (dir, ca) = (TempDir::new().unwrap(), TestCa::new("ca"));
     for (last_year, is_trusted, is_let_in) in [
         (2100, true, true),

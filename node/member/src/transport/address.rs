@@ -71,7 +71,7 @@ mod tests {
     use quorate_base::env::real::RealNetwork;
 
     #[test]
-    fn a_place_keeps_the_name_that_a_certificate_must_have() {
+    fn resolved_address_keeps_the_host_name_for_certificate_checks() {
         let urls = [
             "https://[::1]:2380".to_owned(),
             "http://127.0.0.1:1".to_owned(),
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_address_takes_port_and_name_of_each_url_and_skips_what_is_none() {
+    fn known_ip_gets_port_and_host_of_each_url_and_skips_invalid_urls() {
         let urls = ["https://a.b:1", "nonsense", "http://[::1]:2/"].map(str::to_owned);
         let at = IpAddr::from([10, 0, 0, 7]);
         let found = places_at(&urls, at);

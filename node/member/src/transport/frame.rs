@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_ends_within_a_frame_says_so() {
+    fn end_of_stream_within_a_frame_is_reported() {
         let bytes = frame(&[7; 100]);
         let mut reader = FrameReader::new(&bytes[..50]);
         assert!(matches!(reader.next_frame(), Err(FrameError::ClosedWithin)));

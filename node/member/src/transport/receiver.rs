@@ -595,7 +595,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn f14_frames_that_have_not_ended_share_one_room() {
+    fn f14_partly_received_frames_share_one_memory_budget() {
         let all = AtomicUsize::new(0);
         let room = || Unfinished {
             all: &all,

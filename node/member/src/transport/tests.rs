@@ -265,7 +265,7 @@ fn a_leader_is_reported_down_after_its_last_message() {
 }
 
 #[test]
-fn what_must_arrive_once_or_not_at_all_is_not_kept_for_a_later_connection() {
+fn at_most_once_messages_are_not_kept_for_a_later_connection() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     a.dial(&b, 2);
@@ -291,7 +291,7 @@ fn what_must_arrive_once_or_not_at_all_is_not_kept_for_a_later_connection() {
 }
 
 #[test]
-fn messages_said_before_the_connection_arrive_once_it_stands() {
+fn message_sent_before_connecting_is_delivered_afterward() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     a.dial(&b, 2);
@@ -308,7 +308,7 @@ fn messages_said_before_the_connection_arrive_once_it_stands() {
 }
 
 #[test]
-fn of_what_was_said_to_a_peer_that_is_away_only_the_last_words_reach_it() {
+fn only_the_last_message_to_a_disconnected_peer_is_kept() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     a.dial(&b, 2);
@@ -328,7 +328,7 @@ fn of_what_was_said_to_a_peer_that_is_away_only_the_last_words_reach_it() {
 }
 
 #[test]
-fn a_large_message_leaves_in_pieces_and_arrives_whole() {
+fn large_message_arrives_intact_and_in_order() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     b.identify(2, 7);
@@ -350,7 +350,7 @@ fn a_large_message_leaves_in_pieces_and_arrives_whole() {
 }
 
 #[test]
-fn strangers_stale_copies_and_misdirected_callers_are_told_so() {
+fn foreign_stale_and_misdirected_callers_are_rejected_with_a_reason() {
     use HelloRefusal::{OtherCluster, OtherEpoch, OtherMember, Stale};
     let cases = [
         ("another cluster", (1, 2, 8), None, OtherCluster),
@@ -372,7 +372,7 @@ fn strangers_stale_copies_and_misdirected_callers_are_told_so() {
 }
 
 #[test]
-fn an_impostor_on_a_good_connection_is_cut_off() {
+fn message_with_a_forged_sender_is_not_delivered() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     b.identify(2, 7);
@@ -438,7 +438,7 @@ fn a_node_without_identity_may_ask_for_the_membership() {
 }
 
 #[test]
-fn one_snapshot_arrives_at_a_time_and_its_sender_is_waited_for() {
+fn second_snapshot_is_rejected_until_the_first_releases_its_turn() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     b.identify(2, 7);

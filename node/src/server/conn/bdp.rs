@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_pong_follows_once_much_has_been_sent() {
+    async fn bdp_pong_is_delayed_until_enough_data_is_sent() {
         let (small, head) = (data_head(0), data_head(BETWEEN_BYTES));
         assert_eq!(sent(&[PONG, &small]).await, small);
         let large = [7; BETWEEN_BYTES];

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_read_while_looking_are_read_again() {
+    async fn bytes_read_for_protocol_detection_are_replayed() {
         let (mut client, server) = tokio::io::duplex(64);
         client.write_all(b"def").await.unwrap();
         drop(client);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn small_writes_leave_together_and_large_ones_as_they_are() {
+    async fn small_writes_are_coalesced_and_large_ones_pass_through() {
         let mut io = client_io(Bytes::new(), Recorder::default());
         for _ in 0..10 {
             io.write_all(&[1; 300]).await.unwrap();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_arrive_in_order_whatever_the_stream_takes_at_once() {
+    async fn partial_writes_keep_bytes_in_order() {
         let (mut client, server) = tokio::io::duplex(7);
         let mut io = client_io(Bytes::new(), server);
         let sent: Vec<u8> = (0..200_u8).cycle().take(100_000).collect();

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_and_members_keep_their_descriptors_however_few_there_are() {
+    fn connection_limit_reserves_descriptors_for_files_and_peers() {
         let table = [
             (0, 0),
             (256, 128),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn those_who_never_asked_give_way_first_then_those_who_asked_longest_ago() {
+    async fn unused_connections_are_evicted_first_then_longest_idle() {
         let permits = ConnectionLimit::new(8, CancellationToken::new());
         let mut open = Vec::new();
         for _ in 0..8 {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_who_waits_for_an_answer_gives_way() {
+    async fn connection_awaiting_a_response_is_not_evicted() {
         let permits = ConnectionLimit::new(2, CancellationToken::new());
         let open = [permits.take().await.unwrap(), permits.take().await.unwrap()];
         open.iter().for_each(|permit| permit.set_waiting(true));

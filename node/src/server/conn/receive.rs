@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_sends_little_for_long_is_late_and_a_large_request_has_its_time() {
+    fn transfer_deadline_grows_with_bytes_moved() {
         let began = Instant::now();
         assert_eq!(due(began, 0) - began, PATIENCE);
         assert_eq!(due(began, 100) - began, PATIENCE);

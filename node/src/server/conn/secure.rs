@@ -135,7 +135,7 @@ mod tests {
     use super::PLAIN_ANSWER;
 
     #[test]
-    fn the_plain_answer_is_as_long_as_it_says() {
+    fn plaintext_rejection_has_correct_content_length() {
         let text = std::str::from_utf8(PLAIN_ANSWER).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         assert!(

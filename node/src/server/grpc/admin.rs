@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn expected_refusals_are_answers_and_the_rest_are_errors() {
+    fn expected_rejections_are_responses_and_others_are_errors() {
         let answer = refused(AdminError::LearnerNotReady).unwrap();
         assert_eq!(answer.reason(), pb::Refusal::NotReady);
         assert!(answer.message.contains("has not caught up"));

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_without_content_stays_recognisable() {
+    fn empty_request_op_converts_to_empty_txn_op() {
         let request = pb::TxnRequest {
             success: vec![pb::RequestOp { request: None }],
             ..pb::TxnRequest::default()

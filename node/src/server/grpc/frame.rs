@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_frame_gives_its_message() {
+    fn complete_frame_yields_its_message() {
         let message = Bytes::from_static(&[7, 8]);
         assert_eq!(strip(&[0, 0, 0, 0, 2, 7, 8]).unwrap(), (false, message));
         assert_eq!(strip(&[0, 0, 0, 0, 0]).unwrap(), (false, Bytes::new()));
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_frames_are_refused_with_what_is_wrong() {
+    fn malformed_frames_are_rejected_with_the_reason() {
         let cases: [(&[u8], Code, &str); 7] = [
             (&[], Code::Internal, "before a complete message header"),
             (
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encoding_that_is_not_read_is_named() {
+    fn unsupported_encoding_is_named_in_the_error() {
         let check = |encoding: &'static str| {
             let encoding = HeaderValue::from_static(encoding);
             check_encoding(&HeaderMap::from_iter([(GRPC_ENCODING, encoding)]))

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_library_reads_is_read_alike() {
+    fn txn_decoder_agrees_with_prost() {
         let op = |request| RequestOp {
             request: Some(request),
         };

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn browsers_are_answered_by_names_that_are_ours_and_programs_by_any() {
+    fn only_browsers_are_restricted_to_known_hosts_by_default() {
         let hosts = hosts(&[]);
         let ours = [
             "localhost:2379",
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_names_binds_everybody_and_a_star_nobody() {
+    fn host_whitelist_restricts_all_clients_unless_it_is_a_star() {
         let listed = hosts(&["Proxy.example"]);
         for headers in [FIREFOX, CURL] {
             assert_eq!(status(&listed, "proxy.example:1", headers, false), 200);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_another_origin_are_refused_whatever_the_name_and_with_tls_too() {
+    fn cross_origin_requests_are_rejected_despite_whitelist_or_tls() {
         let host = "localhost:2379";
         let table: &[(&str, &str, u16)] = &[
             ("origin", "http://localhost:2379", 200),

@@ -336,7 +336,7 @@ mod tests {
     use std::cell::{Cell, RefCell};
 
     #[test]
-    fn a_quiet_stream_is_left_alone_until_it_asks() {
+    fn idle_stream_is_polled_only_after_its_waker_fires() {
         let (polls, waker) = (Cell::new(0), RefCell::new(None));
         let mut quiet = when_woken(stream::poll_fn(|task| {
             polls.set(polls.get() + 1);

@@ -11,7 +11,7 @@ use tonic::Code;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[tokio::test]
-async fn a_physical_compaction_does_not_wait_for_a_state_that_is_gone() {
+async fn physical_compaction_fails_when_the_state_is_lost() {
     let served = Served::joined();
     let mut kv = client::kv(channel(served.address()).await);
     let put = pb::PutRequest {

@@ -105,7 +105,7 @@ async fn writes_and_reads_carry_etcds_headers_and_revisions() {
 }
 
 #[tokio::test]
-async fn f12_a_disk_that_is_nearly_full_takes_no_data_and_everything_else() {
+async fn f12_nearly_full_disk_rejects_puts_and_accepts_deletes() {
     let served = Served::joined();
     let mut kv = client::kv(channel(served.address()).await);
     kv.put(put(b"a", "0")).await.unwrap();
@@ -243,7 +243,7 @@ async fn refusals_have_etcds_code_and_text() {
 
 /// With enough keys, such a 20 kB transaction would block every other write for a minute.
 #[tokio::test]
-async fn a_small_txn_that_looks_at_all_keys_over_and_over_is_refused() {
+async fn small_txn_that_scans_too_many_keys_is_rejected() {
     let served = Served::joined();
     let mut kv = client::kv(channel(served.address()).await);
     let op = |request| pb::RequestOp {
@@ -330,7 +330,7 @@ async fn a_learner_serves_status_and_serializable_reads_only() {
 }
 
 #[tokio::test]
-async fn without_a_leader_a_client_that_asks_for_one_is_refused() {
+async fn hasleader_request_is_rejected_without_a_leader() {
     let served = Served::joined();
     served.solo.change(|status| status.leader = 0);
     let mut kv = client::kv(channel(served.address()).await);
@@ -354,7 +354,7 @@ async fn without_a_leader_a_client_that_asks_for_one_is_refused() {
 }
 
 #[tokio::test]
-async fn maintenance_answers_what_etcdctl_asks() {
+async fn maintenance_serves_status_alarm_defragment_and_hash() {
     let served = Served::joined();
     let mut maintenance = client::maintenance(channel(served.address()).await);
     let status = maintenance
@@ -476,7 +476,7 @@ async fn an_unjoined_node_answers_its_admin_service_and_refuses_clients() {
 }
 
 #[tokio::test]
-async fn the_admin_service_tells_the_membership() {
+async fn admin_service_reports_the_membership() {
     let served = Served::joined();
     let mut admin = AdminClient::new(channel(served.running.admin_addr.unwrap()).await);
     let view = admin
@@ -605,7 +605,7 @@ async fn hostile_frames_end_their_call_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn wrong_paths_and_headers_are_told_apart() {
+async fn unknown_method_service_and_encoding_get_distinct_errors() {
     let served = Served::joined();
     let whole: &[&[u8]] = &[b"\0\0\0\0\x03\x0a\x01k"];
     let unimplemented = Code::Unimplemented as i32;
@@ -632,7 +632,7 @@ async fn wrong_paths_and_headers_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_client_gets_its_own_deadline_back_and_slow_calls_do_not_block_fast_ones() {
+async fn slow_call_hits_its_deadline_and_does_not_block_fast_calls() {
     let served = Served::joined();
     served
         .solo

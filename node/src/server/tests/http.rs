@@ -76,7 +76,7 @@ async fn a_key_is_written_read_listed_and_deleted() {
 }
 
 #[tokio::test]
-async fn the_history_of_a_key_tells_who_changed_it_and_a_read_may_name_a_moment() {
+async fn history_reports_authors_and_reads_accept_a_time() {
     let served = Served::joined();
     send(&served, "PUT", "/key/a", r#"{"value":"12345"}"#).await;
     send(&served, "PUT", "/key/b", r#"{"value":"6"}"#).await;
@@ -114,7 +114,7 @@ async fn the_history_of_a_key_tells_who_changed_it_and_a_read_may_name_a_moment(
 }
 
 #[tokio::test]
-async fn a_learner_refuses_by_plain_http_what_it_refuses_by_grpc() {
+async fn learner_rejects_http_writes_and_linearizable_reads() {
     let served = Served::joined();
     send(&served, "PUT", "/key/a", r#"{"value":"1"}"#).await;
     served
@@ -444,7 +444,7 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
 ];
 
 #[tokio::test]
-async fn every_mistake_is_told_what_happened_and_what_to_do() {
+async fn invalid_requests_get_a_message_and_a_remedy() {
     let served = Served::joined();
     for &(method, path, body, status, message, remedy) in MISTAKES {
         let reply = send(&served, method, path, body).await;
@@ -487,7 +487,7 @@ async fn a_value_beyond_the_limit_is_refused_with_the_limit() {
 }
 
 #[tokio::test]
-async fn web_pages_neither_read_nor_write_behind_their_readers_back() {
+async fn cross_origin_and_dns_rebinding_requests_are_rejected() {
     let served = Served::joined();
     let send = async |method: &str, host: &str, headers: &str| {
         let body = r#"{"value":"x"}"#;
@@ -539,7 +539,7 @@ async fn nonsense_on_the_port_closes_that_connection_only() {
 }
 
 #[tokio::test]
-async fn an_unjoined_node_is_alive_not_ready_and_says_why_it_serves_nothing() {
+async fn unjoined_node_is_live_but_not_ready_and_reports_why() {
     let served = Served::unjoined();
     assert_eq!(get(&served, "/livez").await.status, 200);
     assert_eq!(get(&served, "/readyz").await.status, 503);
@@ -630,7 +630,7 @@ fn voter(id: u64) -> quorate_kv::Member {
 }
 
 #[tokio::test]
-async fn f10_a_member_that_has_found_damage_is_not_ready_and_says_where() {
+async fn f10_corruption_fails_readiness_and_reports_its_offset() {
     let served = Served::joined();
     let value = "a value that is long enough to be found";
     send(

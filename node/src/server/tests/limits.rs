@@ -71,7 +71,7 @@ const INFLIGHT: &str = "quorate_server_inflight_bytes";
 const UNSENT: &str = "quorate_server_unsent_bytes";
 
 #[tokio::test]
-async fn half_sent_requests_are_counted_as_they_arrive_and_cost_others_nothing() {
+async fn partial_requests_are_bounded_and_do_not_block_other_clients() {
     let served = small();
     let mut hoarder = connect(&served, 65_535).await;
     // Each request announces 500 kB and stalls after 250 kB.
@@ -101,7 +101,7 @@ async fn half_sent_requests_are_counted_as_they_arrive_and_cost_others_nothing()
 }
 
 #[tokio::test]
-async fn answers_that_nobody_takes_are_bounded_before_they_are_made() {
+async fn unread_responses_stay_within_the_memory_budget() {
     let served = small();
     let mut kv = client::kv(channel(served.address()).await);
     for key in [&b"a0"[..], b"a1", b"a2", b"a3", b"a4", b"a5", b"a6", b"a7"] {
@@ -139,7 +139,7 @@ async fn answers_that_nobody_takes_are_bounded_before_they_are_made() {
 }
 
 #[tokio::test]
-async fn idle_connections_give_way_and_those_that_wait_for_an_answer_stay() {
+async fn idle_connections_are_evicted_and_waiting_ones_are_kept() {
     let solo = Solo::joined();
     let service = service(&solo, None, |_| {});
     let served = Served::with_service(solo, service, |config| config.connections_max = 8);
@@ -168,7 +168,7 @@ async fn idle_connections_give_way_and_those_that_wait_for_an_answer_stay() {
 }
 
 #[test]
-fn slow_answers_of_one_connection_leave_threads_to_others() {
+fn one_connection_cannot_occupy_all_blocking_threads() {
     let solo = Solo::joined();
     let service = service(&solo, None, |_| {});
     let (busy, other) = (service.client(Caller::NODE), service.client(Caller::NODE));
@@ -207,7 +207,7 @@ fn gzipped(message: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn compressed_requests_are_read_and_those_that_unfold_beyond_the_limit_refused() {
+async fn gzip_requests_are_accepted_unless_oversized_or_corrupt() {
     let served = small();
     let gzip = [("grpc-encoding", "gzip")];
     let put = prost::Message::encode_to_vec(&put(b"k", vec![b'x'; 60_000]));

@@ -32,7 +32,7 @@ async fn standing(served: &Served) -> StatusResponse {
 }
 
 #[tokio::test]
-async fn a_quota_that_changes_is_in_force_when_its_digest_is_reported() {
+async fn changed_quota_is_in_effect_once_its_digest_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("settings");
     write(&file, "");
@@ -69,7 +69,7 @@ async fn a_quota_that_changes_is_in_force_when_its_digest_is_reported() {
 
 /// A write that exceeds the remaining quota is rejected, while smaller writes succeed.
 #[tokio::test]
-async fn a_quota_is_used_up_for_whoever_was_refused_until_as_much_fits() {
+async fn quota_shortage_is_reported_until_the_rejected_write_fits() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("settings");
     write(&file, "quota-backend-bytes=100000\n");
@@ -88,7 +88,7 @@ async fn a_quota_is_used_up_for_whoever_was_refused_until_as_much_fits() {
 }
 
 #[tokio::test]
-async fn nobody_has_to_ask_for_a_change_to_be_seen() {
+async fn settings_file_is_reloaded_without_an_admin_call() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("settings");
     write(&file, "");

@@ -234,7 +234,7 @@ async fn clients_with_a_certificate_are_served_as_without_tls() {
 }
 
 #[tokio::test]
-async fn plaintext_is_refused_on_both_ports_and_told_why() {
+async fn plaintext_is_rejected_on_both_ports_with_a_reason() {
     let secure = Secure::start();
     for address in [secure.address(), secure.admin()] {
         let answer = plainly(address, GET).await;
@@ -259,7 +259,7 @@ async fn plaintext_is_refused_on_both_ports_and_told_why() {
 }
 
 #[tokio::test]
-async fn clients_without_tls_are_served_beside_those_with_it_where_that_is_allowed() {
+async fn client_plaintext_serves_plaintext_and_tls_on_one_port() {
     let secure = Secure::start();
     secure.set("client-plaintext=true\n");
     let answer = plainly(secure.address(), GET).await;
@@ -289,7 +289,7 @@ async fn clients_without_tls_are_served_beside_those_with_it_where_that_is_allow
 }
 
 #[tokio::test]
-async fn connections_without_tls_end_when_they_are_no_longer_allowed_and_others_stay() {
+async fn disabling_client_plaintext_closes_only_plaintext_connections() {
     let secure = Secure::start();
     secure.set("client-plaintext=true\n");
     let kept = GET.replace("Connection: close\r\n", "");
@@ -362,7 +362,7 @@ async fn callers_without_a_good_certificate_are_refused_on_both_ports() {
 }
 
 #[tokio::test]
-async fn new_connections_use_new_files_and_old_ones_stay() {
+async fn rotated_certificate_applies_only_to_new_connections() {
     let secure = Secure::start();
     let before = secure.identity(&secure.good_caller()).await.unwrap();
     let caller = secure.good_caller();
@@ -394,7 +394,7 @@ async fn new_connections_use_new_files_and_old_ones_stay() {
 }
 
 #[tokio::test]
-async fn garbage_and_silence_at_the_handshake_harm_nobody_else() {
+async fn malformed_or_stalled_handshakes_do_not_affect_other_clients() {
     let secure = Secure::start();
     let mut silent = Vec::new();
     for _ in 0..300 {
@@ -439,7 +439,7 @@ async fn monitor(secure: &Secure, request: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_monitor_port_tells_health_and_metrics_without_a_certificate_and_no_key() {
+async fn monitor_port_serves_health_and_metrics_but_no_keys() {
     let secure = Secure::start();
     let get = |path: &str| format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     for (path, holds) in [

@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_keeps_its_allowance_when_others_have_used_up_the_budget() {
+    fn connection_keeps_its_allowance_when_the_budget_is_exhausted() {
         let budget = budget(256 << 20);
         let hoarded = [(); 2].map(|()| Share::new(&budget).count(vec![0; 128 << 20].into()));
         let connection = Share::new(&budget);
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn later_reservations_leave_the_first_waiting_one_its_memory() {
+    async fn later_reservations_do_not_starve_the_first_waiter() {
         let budget = budget(1000);
         let mut small = Vec::from_iter((0..12).map(|_| Share::new(&budget).hold(50).unwrap()));
         let large = Share::new(&budget);

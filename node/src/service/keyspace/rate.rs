@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_gets_the_rate() {
+    fn request_flood_is_limited_to_the_rate() {
         let mut bucket = Bucket::default();
         let passed = (0..100_000).filter(|ms| bucket.take(1, 50, ms * MS).is_some());
         assert_eq!(passed.count(), 50 * 100 + 2 * 50);

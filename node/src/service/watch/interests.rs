@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_watcher_of_another_prefix_is_not_looked_at() {
+    fn watcher_of_another_prefix_is_not_a_candidate() {
         let mut interests = Interests::default();
         interests.add(&Interval::prefix("pods/a".into()), 1);
         interests.add(&Interval::prefix("pods/b".into()), 2);

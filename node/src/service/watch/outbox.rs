@@ -168,7 +168,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn an_event_for_many_watchers_takes_its_room_once_until_the_last_has_it() {
+    fn shared_event_is_counted_once_until_its_last_response_is_sent() {
         let budget = Budget::new(usize::MAX, Arc::new(SystemClock::new()));
         let share = Share::new(&budget);
         let mut outbox = Outbox::new(share.nothing(), share.nothing());

@@ -81,7 +81,7 @@ impl Home {
 }
 
 #[test]
-fn what_was_appended_is_recovered() {
+fn appended_entries_are_recovered() {
     let mut home = Home::new();
     let (mut wal, recovered) = home.open();
     assert_eq!(recovered.verdict, Verdict::CleanEnd);
@@ -135,7 +135,7 @@ fn a_spare_file_is_prepared_in_pieces_and_an_append_can_complete_it() {
 }
 
 #[test]
-fn a_cut_is_a_record_and_survives() {
+fn log_truncation_survives_a_restart() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(1, entries(1, 1..=10, 10))]).unwrap();
@@ -156,7 +156,7 @@ fn a_cut_is_a_record_and_survives() {
 }
 
 #[test]
-fn a_commit_index_is_believed_only_of_the_entry_it_was_written_for() {
+fn commit_mark_applies_only_to_the_entry_it_names() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(2, entries(1, 1..=4, 10))]).unwrap();
@@ -176,7 +176,7 @@ fn a_commit_index_is_believed_only_of_the_entry_it_was_written_for() {
 
 #[test]
 #[should_panic(expected = "entry 2/2 is reported as committed")]
-fn a_log_is_not_told_that_an_entry_is_committed_which_it_does_not_hold() {
+fn note_commit_panics_for_an_entry_not_in_the_log() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(2, entries(1, 1..=4, 10))]).unwrap();
@@ -196,7 +196,7 @@ fn an_entry_larger_than_a_segment_gets_a_longer_one() {
 }
 
 #[test]
-fn f14_an_entry_beyond_the_format_is_refused_and_nothing_is_written() {
+fn f14_oversized_entry_is_rejected_and_nothing_is_written() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     let end = wal.end();
@@ -283,7 +283,7 @@ fn a_snapshot_ahead_of_the_log_restarts_it_and_one_inside_leaves_it() {
 }
 
 #[test]
-fn f05_damage_behind_the_watermark_is_repaired_and_never_cut() {
+fn f05_damage_before_the_watermark_is_repaired_not_truncated() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(1, entries(1, 1..=3, 10))]).unwrap();
@@ -331,7 +331,7 @@ fn a04_a_log_without_its_vote_file_is_refused() {
 }
 
 #[test]
-fn a02_a_copy_of_the_vote_that_is_damaged_or_gone_is_replaced_by_the_other() {
+fn a02_damaged_or_missing_vote_copy_is_restored_from_the_other() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(7, Vec::new())]).unwrap();

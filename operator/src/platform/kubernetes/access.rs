@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_missing_permission_is_blamed_on_the_role() {
+    fn only_a_missing_rbac_permission_is_classified_as_forbidden() {
         for (message, is_role) in [
             ("User \"x\" cannot create resource \"secrets\"", true),
             (

@@ -67,7 +67,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn server_defaults_are_no_drift_and_edits_are() {
+    fn edits_count_as_drift_but_server_defaults_do_not() {
         let ours = json!({"a": 1, "list": [{"name": "x", "v": 1}], "off": false, "none": ""});
         let live = json!({"a": 1, "list": [{"name": "w"}, {"name": "x", "v": 1, "d": 2}], "b": 3});
         assert!(holds(&live, &ours, false));

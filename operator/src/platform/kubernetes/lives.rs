@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn reasons_for_a_pending_pod_are_told_apart() {
+    fn pending_pod_reasons_are_distinguished() {
         let unscheduled = json!({"phase": "Pending", "conditions": [{"type": "PodScheduled",
             "status": "False", "message": "0/1 nodes are available"}]});
         let seen = of(&unscheduled);
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn outdated_verdict_about_a_missing_claim_is_recognized() {
+    fn stale_scheduler_message_about_a_missing_pvc_is_recognized() {
         let mut bound = claim("2026-01-01T00:00:10Z");
         bound.status = serde_json::from_value(json!({"phase": "Bound"})).unwrap();
         for (verdict, wanted) in [
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn unbound_claim_is_told_from_an_unschedulable_pod() {
+    fn unbound_pvc_is_distinguished_from_an_unschedulable_pod() {
         let unscheduled = |message: &str| {
             json!({"phase": "Pending", "conditions": [{"type": "PodScheduled",
                 "status": "False", "message": message}]})
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn crashes_in_a_row_count_and_a_late_one_does_not() {
+    fn crash_after_a_long_run_resets_the_restart_count() {
         let ended = |from: &str, to: &str| {
             json!({"terminated": {"exitCode": 4, "reason": "Error", "startedAt": from,
                 "finishedAt": to}})
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn failing_init_container_or_sidecar_is_named_and_is_no_crash_of_the_member() {
+    fn failing_init_container_or_sidecar_is_named_and_not_a_member_crash() {
         let failing = json!({"name": "extra", "image": "i", "imageID": "", "ready": false,
             "restartCount": 9, "state": {"waiting": {"reason": "CrashLoopBackOff"}},
             "lastState": {"terminated": {"exitCode": 3}}});

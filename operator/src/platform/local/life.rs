@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn full_disk_keeps_no_process_from_starting_and_stopping() {
+    fn process_starts_and_stops_when_its_record_cannot_be_written() {
         let fixture = Fixture::new();
         let mut keeper = fixture.keeper();
         // A directory in place of the temporary file makes every write of the record fail.

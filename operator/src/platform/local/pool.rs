@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_keeps_its_ports_wherever_it_stands_in_the_manifest() {
+    fn cluster_keeps_its_ports_regardless_of_manifest_order() {
         assert_eq!(base_ports(&[None, None], None), [2379, 2579]);
         assert_eq!(
             base_ports(&[None, Some(5200), Some(5000)], None),

@@ -33,7 +33,7 @@ fn root_password(around: &Around) -> Option<String> {
 }
 
 #[tokio::test]
-async fn members_are_told_all_that_is_declared_before_clients_are_sent_to_them() {
+async fn declared_auth_reaches_members_before_they_receive_clients() {
     let around = Around::new().await;
     apply_cluster(&around, 3);
     enable(&around);
@@ -86,7 +86,7 @@ async fn members_are_told_all_that_is_declared_before_clients_are_sent_to_them()
 }
 
 #[tokio::test]
-async fn no_cluster_begins_without_its_passwords() {
+async fn cluster_does_not_start_without_valid_passwords() {
     let around = Around::new().await;
     apply_cluster(&around, 1);
     enable(&around);
@@ -103,7 +103,7 @@ async fn no_cluster_begins_without_its_passwords() {
 }
 
 #[tokio::test]
-async fn a_password_follows_its_secret_and_a_lost_secret_holds_up_no_repair() {
+async fn password_follows_its_secret_and_lost_secret_does_not_block_repair() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     assert_eq!(around.group().auth, None, "it is left to clients");

@@ -125,7 +125,7 @@ async fn certificates_are_valid_for_as_long_as_the_spec_says() {
 }
 
 #[tokio::test]
-async fn client_secrets_follow_the_credentials_and_go_with_their_entry() {
+async fn client_secrets_track_credentials_and_are_deleted_when_unlisted() {
     let around = Around::new().await;
     let mut operator = serving_with(&around, 1, &managed()).await;
     let own = names(&around, "secrets");
@@ -180,7 +180,7 @@ async fn client_secrets_follow_the_credentials_and_go_with_their_entry() {
 }
 
 #[tokio::test]
-async fn keys_of_authorities_reach_no_pod() {
+async fn ca_keys_are_not_mounted_in_pods() {
     let around = Around::new().await;
     serving_with(&around, 1, &managed()).await;
     let set = around.api.store().all("statefulsets")["orders"].to_string();
@@ -202,7 +202,7 @@ async fn keys_of_authorities_reach_no_pod() {
 }
 
 #[tokio::test]
-async fn requested_leaf_is_issued_once_and_taken_by_every_member() {
+async fn requested_leaf_is_issued_once_and_loaded_by_every_member() {
     let around = Around::new().await;
     let mut operator = serving_with(&around, 3, &managed()).await;
     let before = leaf(&around, "orders-peer-tls");
@@ -528,7 +528,7 @@ async fn tls_condition_says_why_no_member_can_be_asked() {
 }
 
 #[tokio::test]
-async fn lost_client_authority_is_reported_for_as_long_as_applications_may_need() {
+async fn lost_client_ca_is_reported_for_a_day() {
     let around = Around::new().await;
     let mut operator = serving_with(&around, 1, &managed()).await;
     let path = format!("{}/orders-client-ca", collection("secrets"));
@@ -617,7 +617,7 @@ fn sources(around: &Around) -> Vec<String> {
 
 /// The model panics if members reject each other (`wire::check`).
 #[tokio::test]
-async fn members_take_the_certificates_of_another_authority_once_all_trust_both() {
+async fn members_switch_to_another_ca_once_all_trust_both() {
     let around = Around::new().await;
     let (old, new) = (their_authority("orders"), their_authority("orders"));
     let secrets = [("old", &old), ("new", &new)];
@@ -671,7 +671,7 @@ async fn members_take_the_certificates_of_another_authority_once_all_trust_both(
 }
 
 #[tokio::test]
-async fn peers_change_between_issued_and_provided_certificates_only_asleep() {
+async fn switching_managed_and_provided_peer_tls_requires_hibernation() {
     let around = Around::new().await;
     let secret = provided("mine", "orders", 86_400, true);
     make(&mut around.api.store(), "secrets", secret);
@@ -783,7 +783,7 @@ async fn provided_certificates_are_checked_before_members_use_them() {
 }
 
 #[tokio::test]
-async fn cert_manager_is_asked_and_its_certificates_are_checked() {
+async fn cert_manager_certificate_is_requested_and_awaited() {
     let around = Around::new().await;
     let issuer = json!({"name": "corporate", "kind": "ClusterIssuer", "group": "cert-manager.io"});
     let tls = json!({"peer": {"mode": "CertManager", "issuerRef": issuer},
@@ -837,7 +837,7 @@ async fn extra_names_are_added_to_the_server_certificate_and_removed() {
 }
 
 #[tokio::test]
-async fn cert_manager_gets_the_extra_names_and_its_unused_certificate_is_deleted() {
+async fn cert_manager_certificate_has_extra_names_and_is_deleted_if_unused() {
     let around = Around::new().await;
     let client = json!({"mode": "CertManager", "issuerRef": {"name": "corporate"},
         "extraNames": ["kv.example.org", "192.0.2.7"]});

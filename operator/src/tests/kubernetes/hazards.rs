@@ -278,7 +278,7 @@ async fn late_deletion_does_not_touch_the_next_cluster_of_that_name() {
 }
 
 #[tokio::test]
-async fn pod_that_became_ready_during_the_pass_is_not_stopped_without_a_gate() {
+async fn unchecked_stop_is_rejected_if_the_pod_became_ready() {
     for becomes_ready in [true, false] {
         let around = grown(3).await;
         let set_ready = |status| {
@@ -339,7 +339,7 @@ async fn new_operator_version_restarts_no_cluster() {
 }
 
 #[tokio::test]
-async fn failed_read_is_neither_an_absence_nor_a_success() {
+async fn failed_read_changes_nothing_and_makes_conditions_unknown() {
     for resource in [
         "statefulsets",
         "pods",

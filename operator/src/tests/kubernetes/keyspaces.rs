@@ -102,7 +102,7 @@ fn handshake(around: &Around) -> Certificate {
 }
 
 #[tokio::test]
-async fn a_keyspace_gets_its_partition_service_and_certificate_and_is_then_left_alone() {
+async fn keyspace_gets_partition_service_and_certificate_then_stays_idle() {
     let around = Around::new().await;
     apply(&around, json!({"limits": {"requestsPerSecond": 5}}));
     assert_eq!(settle(&around).await, Some(Reason::ClusterNotFound));
@@ -233,7 +233,7 @@ async fn a_deleted_cluster_serves_until_its_keyspaces_are_deleted() {
 }
 
 #[tokio::test]
-async fn a_cluster_joins_a_pool_and_its_tenant_is_accepted_throughout_each_rotation() {
+async fn tenant_stays_ready_while_cluster_joins_a_pool_and_rotates_its_ca() {
     let around = Around::new().await;
     let mut operator = serving(&around, json!({})).await;
     apply(&around, json!({}));
@@ -280,7 +280,7 @@ async fn a_foreign_secret_is_never_used_as_the_shared_ca() {
 }
 
 #[tokio::test]
-async fn a_cluster_is_replaced_underneath_a_keyspace_that_keeps_its_certificate() {
+async fn keyspace_keeps_its_certificate_when_its_cluster_is_replaced() {
     let around = Around::new().await;
     let mut operator = pool(&around).await;
     apply(&around, json!({}));
@@ -377,7 +377,7 @@ async fn h86_a_rotation_keeps_the_old_ca_while_a_tenant_depends_on_it() {
 }
 
 #[tokio::test]
-async fn h87_a_cluster_that_leaves_its_pool_keeps_its_tenants_and_the_key_of_the_pool() {
+async fn h87_leaving_a_pool_neither_drops_tenants_nor_reveals_the_ca_key() {
     let around = Around::new().await;
     let mut operator = pool(&around).await;
     apply(&around, json!({}));

@@ -126,7 +126,7 @@ async fn h62_members_with_terminating_claims_are_replaced_one_by_one() {
 }
 
 #[tokio::test]
-async fn h63_volumes_of_a_deleted_cluster_are_adopted_with_one_change_of_the_spec() {
+async fn h63_retained_volumes_are_adopted_with_one_spec_change() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let members = around.group().members.clone();

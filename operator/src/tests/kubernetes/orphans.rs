@@ -33,7 +33,7 @@ fn delete_alone(around: &Around) {
 }
 
 #[tokio::test]
-async fn members_of_a_cluster_that_is_deleted_alone_run_on_for_the_next_of_its_name() {
+async fn orphaned_members_keep_running_and_are_adopted_by_the_next_cluster() {
     // Test both orders: the operator acts before the garbage collector, or after it.
     for collector_waits in [true, false] {
         let around = Around::new().await;

@@ -269,7 +269,7 @@ pub(super) const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 #[tokio::test]
-async fn operator_needs_only_the_rights_of_its_role() {
+async fn operator_needs_only_the_permissions_of_its_rbac_role() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     edit(&around, &replicas(1));
@@ -504,7 +504,7 @@ fn grown(around: &Around) -> (Vec<Value>, Value, Vec<String>) {
 }
 
 #[tokio::test]
-async fn h35_volumes_grow_and_the_set_is_recreated_around_its_pods() {
+async fn h35_expansion_recreates_the_statefulset_and_keeps_its_pods() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let (pods, set, sizes) = grown(&around);
@@ -588,7 +588,7 @@ async fn h35_expansion_survives_a_fault_at_any_write() {
 }
 
 #[tokio::test]
-async fn h35_cluster_deleted_without_a_set_leaves_no_pod() {
+async fn h35_cluster_deleted_without_a_statefulset_leaves_no_pod() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     edit(&around, &size("10Gi"));

@@ -124,7 +124,7 @@ async fn pod_that_a_quota_forbids_is_reported_with_the_quota() {
 }
 
 #[tokio::test]
-async fn missing_right_on_pods_is_reported_by_every_condition_that_needs_them() {
+async fn unreadable_pods_are_reported_in_every_dependent_condition() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     around.api.store().blind = Some("pods");

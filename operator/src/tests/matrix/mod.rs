@@ -25,7 +25,7 @@ fn every_hazard_has_a_row_with_a_test() {
 }
 
 #[test]
-fn every_planted_bug_has_a_test_that_finds_it() {
+fn every_injected_bug_has_a_test_that_finds_it() {
     let changes = include_str!("../../../injected-bugs.txt");
     let planted = changes.split("planted(\"").skip(1);
     let planted: BTreeSet<&str> = planted.filter_map(|rest| rest.split('"').next()).collect();

@@ -191,7 +191,7 @@ const LATE: &str = "outdated_decision_of_another_operator_is_refused";
 const ANY_WRITE: &str = "cluster_survives_a_fault_at_any_write";
 const ANY_CALL: &str = "cluster_survives_a_fault_at_any_call_to_a_member";
 const MARKS_COME_BACK: &str = "h61_removed_labels_and_stamps_are_restored";
-const READ_FAILS: &str = "failed_read_is_neither_an_absence_nor_a_success";
+const READ_FAILS: &str = "failed_read_changes_nothing_and_makes_conditions_unknown";
 
 /// The first seed of the random tests that finds each injected bug. Any change to the tests' random
 /// draws invalidates these numbers. `cargo xtask faults --seeds` finds new ones.
@@ -216,13 +216,13 @@ pub const ROWS: &[Row] = &[
         &[Fault::Wipe, Fault::ClaimLost], &[
         script("bootstrap_h02_wiped_after_issued", "BootstrapAgain"),
         elsewhere("operator/tests/scripts/bootstrap_h03_volume_gone_after_issued.txt", ""),
-        elsewhere("node/src/server/tests/http.rs", "an_unjoined_node_is_alive_not_ready_and_says_why_it_serves_nothing"),
+        elsewhere("node/src/server/tests/http.rs", "unjoined_node_is_live_but_not_ready_and_reports_why"),
     ]),
     row(3, "Two members without data outvote the third and replace the only intact log",
         "changes require a quorum of members that have their data; peers compare identities",
         &[Fault::Wipe, Fault::MemberUnreachable], &[
         script("replace_no_quorum", "RemoveWithoutQuorum"),
-        elsewhere(REPLICA, "c12_a_wiped_directory_under_an_old_identity_never_takes_part_again"),
+        elsewhere(REPLICA, "c12_wiped_directory_under_an_old_id_stays_stale"),
     ]),
     row(4, "A voter that lost its vote and its log returns under its old ID",
         "a new disk gets a new member ID; an old copy of a data directory is rejected",
@@ -360,7 +360,7 @@ pub const ROWS: &[Row] = &[
     row(28, "The alarm of a removed member remains",
         "applying a removal disarms the alarms of that member",
         &[Fault::Rest], &[
-        elsewhere("node/tests/maintenance.rs", "h28_an_alarm_goes_with_its_member"),
+        elsewhere("node/tests/maintenance.rs", "h28_removing_a_member_clears_its_alarm"),
     ]),
     row(29, "The PVC of a removed member is reused with its old data",
         "the PVC is deleted, or that specific data directory is displaced",
@@ -398,7 +398,7 @@ pub const ROWS: &[Row] = &[
         &[Fault::ForeignEdit, Fault::SpecFlip], &[
         script("h35_set_deleted", "SlotsFromSpec"),
         script("expand_h35_smaller_while_the_set_is_away", "SlotsFromSpec"),
-        test(PASSES, "h35_volumes_grow_and_the_set_is_recreated_around_its_pods", "SetTakesItsPods"),
+        test(PASSES, "h35_expansion_recreates_the_statefulset_and_keeps_its_pods", "SetTakesItsPods"),
     ]),
     row(36, "A healthy pod is restarted while another is down",
         "`OnDelete`, and a gate on live facts before each stop",
@@ -425,7 +425,7 @@ pub const ROWS: &[Row] = &[
         "liveness checks the process, and readiness checks the quorum",
         &[Fault::Rendered], &[
         test(OBJECTS, "pods_start_in_parallel_and_liveness_needs_no_quorum", "LivenessNeedsQuorum"),
-        elsewhere("node/src/server/tests/http.rs", "an_unjoined_node_is_alive_not_ready_and_says_why_it_serves_nothing"),
+        elsewhere("node/src/server/tests/http.rs", "unjoined_node_is_live_but_not_ready_and_reports_why"),
     ]),
     row(41, "After an outage the first pod waits for peers that are never started",
         "`podManagementPolicy: Parallel`",
@@ -471,12 +471,12 @@ pub const ROWS: &[Row] = &[
         test(CERTIFICATES, "provided_certificates_are_checked_before_members_use_them", "BroughtUnseen"),
         test(CERTIFICATES, "member_that_ignores_new_certificates_holds_the_phase_and_is_named", "LeafBeforeTrust"),
         test(CERTIFICATES, "client_tls_can_be_switched_only_while_plaintext_is_allowed", "SwitchCutsOff"),
-        test(CERTIFICATES, "members_take_the_certificates_of_another_authority_once_all_trust_both", "PeersRefuseEachOther"),
+        test(CERTIFICATES, "members_switch_to_another_ca_once_all_trust_both", "PeersRefuseEachOther"),
         test(CERTIFICATES, "silent_member_is_not_reported_as_encrypted", "SilentIsEncrypted"),
         test(CERTIFICATES, "certificates_tolerate_clocks_that_differ", "ValidFromNow"),
         elsewhere(CERTIFICATES, "ca_rotation_has_three_phases_that_every_member_confirms"),
         elsewhere(CERTIFICATES, "rotation_survives_a_fault_at_any_write"),
-        elsewhere("node/src/server/tests/tls.rs", "plaintext_is_refused_on_both_ports_and_told_why"),
+        elsewhere("node/src/server/tests/tls.rs", "plaintext_is_rejected_on_both_ports_with_a_reason"),
     ]),
     row(48, "The cluster's domain is not cluster.local",
         "names end in a suffix that every resolver completes, or in the domain from the spec",
@@ -547,7 +547,7 @@ pub const ROWS: &[Row] = &[
         script("recover_waits_for_the_outage_to_last", "RecoverAtOnce"),
         elsewhere("operator/src/tests/kubernetes/clocks.rs", "outage_is_measured_by_the_clock_of_the_api_server"),
         script("recover_h59_one_may_still_serve", "RecoverBesideOthers"),
-        elsewhere("node/member/src/tests/recover.rs", "p39_the_old_majority_that_comes_back_serves_nobody"),
+        elsewhere("node/member/src/tests/recover.rs", "p39_returning_old_majority_is_fenced_and_serves_no_requests"),
     ]),
     row(60, "A user scales or edits the StatefulSet manually",
         "the template is replaced entirely; the size is raised immediately and lowered only by the removal protocol",
@@ -573,7 +573,7 @@ pub const ROWS: &[Row] = &[
     row(63, "The volumes of a deleted cluster cannot be adopted",
         "the identity is recorded before pods start, so that everything they need exists",
         &[Fault::Recreated], &[
-        test(MARKS, "h63_volumes_of_a_deleted_cluster_are_adopted_with_one_change_of_the_spec", "AdoptLate"),
+        test(MARKS, "h63_retained_volumes_are_adopted_with_one_spec_change", "AdoptLate"),
     ]),
     row(64, "Full volumes need a quorum to grow, and the quorum needs free space",
         "PVCs are resized regardless of the quorum and of other operations",
@@ -689,7 +689,7 @@ pub const ROWS: &[Row] = &[
     row(84, "A partition switches to a restored copy while its cluster still accepts writes",
         "the old cluster must be deleted, hibernated, or known not to serve the partition",
         &[Fault::ReadFails], &[
-        test("operator/src/tests/keyspaces.rs", "h84_a_partition_switches_to_a_restored_copy_only_once_its_cluster_has_stopped", "SwitchesWhileUnreachable"),
+        test("operator/src/tests/keyspaces.rs", "h84_switch_to_restored_copy_waits_until_the_old_cluster_stops", "SwitchesWhileUnreachable"),
     ]),
     row(85, "A restore gives a deleted tenant its access back",
         "certificates that no KvKeyspace has are revoked in every cluster of a pool",
@@ -704,6 +704,6 @@ pub const ROWS: &[Row] = &[
     row(87, "A cluster leaves its pool, and cuts off its tenants or reveals the pool's key",
         "the spec is invalid while the cluster has partitions, and a shared key is never copied",
         &[Fault::SpecFlip], &[
-        test(TENANTS, "h87_a_cluster_that_leaves_its_pool_keeps_its_tenants_and_the_key_of_the_pool", "PoolLeftWithTenants"),
+        test(TENANTS, "h87_leaving_a_pool_neither_drops_tenants_nor_reveals_the_ca_key", "PoolLeftWithTenants"),
     ]),
 ];

@@ -64,7 +64,7 @@ mod tests {
     use crate::env::Rng;
 
     #[test]
-    fn a_seed_means_the_same_for_ever() {
+    fn seed_produces_a_fixed_sequence() {
         let mut tape = Tape::new(1);
         assert_eq!(tape.next_u64(), 0x382f_f84c_b272_81e9);
         assert_ne!(Tape::new(2).next_u64(), Tape::new(1).next_u64());

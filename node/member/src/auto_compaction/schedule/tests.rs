@@ -116,7 +116,7 @@ const fn periodic(retention_ms: u64) -> AutoCompaction {
 }
 
 #[test]
-fn by_time_it_begins_after_the_retention_and_repeats_every_period() {
+fn periodic_mode_starts_after_the_retention_and_repeats_every_period() {
     // (retention, minutes of writes, expected (minute, revision)). Minute n writes revision n + 2,
     // after that minute's check.
     let table = [
@@ -151,7 +151,7 @@ fn a_period_that_does_not_divide_evenly_is_not_stretched() {
 }
 
 #[test]
-fn by_number_it_looks_every_five_minutes() {
+fn revision_mode_compacts_every_five_minutes() {
     let mut world = World::new(AutoCompaction::Revision { keep: 7 });
     world.write_for(21 * MINUTE);
     // After 5 minutes the store is at revision 6, so nothing can be compacted yet.
@@ -162,7 +162,7 @@ fn by_number_it_looks_every_five_minutes() {
 }
 
 #[test]
-fn turned_off_or_with_nothing_new_it_proposes_nothing() {
+fn nothing_is_proposed_when_off_or_without_new_revisions() {
     let mut world = World::new(AutoCompaction::Off);
     world.write_for(2 * HOUR);
     assert_eq!((world.proposed(), world.look_at_ms), (vec![], None));
@@ -183,7 +183,7 @@ fn turned_off_or_with_nothing_new_it_proposes_nothing() {
 }
 
 #[test]
-fn a_failure_is_made_good_at_the_next_look() {
+fn failed_compaction_is_retried_at_the_next_check() {
     let mut world = World::new(AutoCompaction::Off);
     world.write(1);
     world.set(periodic(10 * MINUTE));
@@ -197,7 +197,7 @@ fn a_failure_is_made_good_at_the_next_look() {
 }
 
 #[test]
-fn a_follower_proposes_nothing_and_goes_on_where_the_last_leader_was() {
+fn follower_proposes_nothing_and_uses_its_samples_once_it_leads() {
     let mut world = World::new(periodic(HOUR));
     world.facts.leads = false;
     world.write_for(100 * MINUTE);
@@ -212,7 +212,7 @@ fn a_follower_proposes_nothing_and_goes_on_where_the_last_leader_was() {
 }
 
 #[test]
-fn what_a_user_compacted_further_is_left_alone() {
+fn nothing_is_proposed_below_a_manual_compaction() {
     for settings in [periodic(10 * MINUTE), AutoCompaction::Revision { keep: 10 }] {
         let mut world = World::new(settings);
         for _ in 0..60 {
@@ -228,7 +228,7 @@ fn what_a_user_compacted_further_is_left_alone() {
 }
 
 #[test]
-fn settings_that_change_hold_at_once() {
+fn changed_settings_take_effect_immediately() {
     let mut world = World::new(periodic(24 * HOUR));
     world.write_for(5 * HOUR);
     assert_eq!(world.proposed(), []);
@@ -254,7 +254,7 @@ fn settings_that_change_hold_at_once() {
 }
 
 #[test]
-fn a_look_too_early_changes_nothing() {
+fn early_check_changes_nothing() {
     let mut world = World::new(periodic(HOUR));
     let mut patient = World::new(periodic(HOUR));
     for minute in 0..200 {
@@ -293,7 +293,7 @@ fn a_clock_that_goes_back_only_delays() {
 }
 
 #[test]
-fn samples_of_another_history_or_without_a_store_decide_nothing() {
+fn no_compaction_from_another_historys_samples_or_without_a_store() {
     let mut world = World::new(periodic(10 * MINUTE));
     world.facts.leads = false;
     world.write_for(30 * MINUTE);
@@ -371,7 +371,7 @@ fn check(world: &mut World, settings: AutoCompaction, led: bool) {
 
 proptest! {
     #[test]
-    fn the_promised_history_is_kept_and_the_rest_goes(
+    fn retained_revisions_are_kept_and_older_ones_are_compacted(
         first in settings(),
         events in prop::collection::vec(event(), 1..60),
         last in settings(),

@@ -54,7 +54,7 @@ fn raises_the_alarm(own: &[u8], others: [&[u8]; 2]) -> bool {
 }
 
 #[test]
-fn a_member_asks_again_until_the_answers_settle_it() {
+fn comparison_is_repeated_until_the_responses_settle_it() {
     for (is_equal, questions) in [(true, 0), (false, 2)] {
         let mut asker = follower(b"a");
         asker.tick();
@@ -76,7 +76,7 @@ fn only_a_member_that_is_outvoted_raises_the_alarm() {
 }
 
 #[test]
-fn a_member_that_lags_behind_the_kept_digests_is_asked_in_return() {
+fn member_that_lags_behind_the_kept_digests_gets_a_request_in_return() {
     let is_question = |it: &PeerMessage| matches!(it, PeerMessage::Compare { .. });
     let mut ahead = follower(b"a");
     ahead.core.comparison = Comparison::new(false);

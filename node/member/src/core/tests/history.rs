@@ -14,7 +14,7 @@ fn acknowledge(lone: &mut TestCore, by: u64) {
 }
 
 #[test]
-fn a_leader_sends_a_history_only_while_the_others_can_do_without_that_member() {
+fn leader_sends_a_repair_snapshot_only_if_the_member_can_be_spared() {
     let asked = |lone: &mut TestCore| {
         let at_least = LogIndex(0);
         lone.core.input(Input::Messages {

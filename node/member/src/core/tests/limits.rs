@@ -35,7 +35,7 @@ fn unsynced(lone: &TestCore) -> u64 {
 }
 
 #[test]
-fn f12_applying_pauses_while_the_state_on_disk_is_behind_and_goes_on_after() {
+fn f12_applying_pauses_until_the_state_on_disk_catches_up() {
     let mut lone = TestCore::leading(TAIL_BYTES_MAX);
     let mut answers: Vec<_> = (0..64).map(|_| lone.propose(&[7; 1024])).collect();
     lone.turn();
@@ -116,7 +116,7 @@ fn acknowledged(sent: &[(u64, PeerMessage)]) -> Option<LogIndex> {
 }
 
 #[test]
-fn f12_a_follower_that_cannot_apply_takes_no_more_than_it_has_room_for() {
+fn f12_follower_that_cannot_apply_bounds_its_backlog() {
     let (mut lone, leader, mut last) = stuck_follower();
     // All entries share one allocation, because only their size is counted.
     let large = put(1, 2, &vec![7; 1 << 20]);
@@ -158,7 +158,7 @@ fn f12_a_follower_that_cannot_apply_takes_no_more_than_it_has_room_for() {
 }
 
 #[test]
-fn an_entry_that_cannot_be_read_stops_the_member_alike_every_time_and_changes_nothing() {
+fn unreadable_entry_is_always_fatal_and_leaves_the_state_unchanged() {
     for _ in 0..2 {
         let mut lone = TestCore::of(3, 1 << 20);
         let leader = lone.peers[0];
@@ -188,7 +188,7 @@ fn refusal(sent: &[(u64, PeerMessage)]) -> Option<(u64, ForwardRefusal, Vec<u64>
 }
 
 #[test]
-fn f14_what_followers_hand_over_is_bounded_and_refused_beyond() {
+fn f14_forwarded_proposals_over_the_limit_are_rejected() {
     let mut lone = TestCore::leading(1 << 40);
     let (term, last) = (lone.core.raft.term(), lone.core.raft.status().last);
     let large = put(1, 2, &vec![7; 1 << 20]);
@@ -218,7 +218,7 @@ fn f14_what_followers_hand_over_is_bounded_and_refused_beyond() {
 }
 
 #[test]
-fn a_command_that_may_not_reach_the_log_is_refused_to_its_sender() {
+fn rejected_forwarded_command_is_reported_to_its_sender() {
     let mut lone = TestCore::leading(1 << 40);
     let term = lone.core.raft.term();
     lone.take_sent();
@@ -236,7 +236,7 @@ fn a_command_that_may_not_reach_the_log_is_refused_to_its_sender() {
 }
 
 #[test]
-fn g16_only_the_member_that_was_asked_answers_a_call() {
+fn g16_call_reply_is_accepted_only_from_the_member_that_was_called() {
     let mut lone = TestCore::of(3, 1 << 20);
     let (leader, other) = (lone.peers[0], lone.peers[1]);
     append(&mut lone, leader, 1, Vec::new(), 1);
@@ -278,7 +278,7 @@ fn asked(lone: &mut TestCore, leader: u64) -> usize {
 }
 
 #[test]
-fn a_leader_that_refuses_is_asked_again_after_a_tick_and_its_successor_at_once() {
+fn rejected_request_is_resent_after_a_tick_or_on_a_leader_change() {
     let mut lone = TestCore::of(3, 1 << 20);
     let (leader, successor) = (lone.peers[0], lone.peers[1]);
     append(&mut lone, leader, 1, Vec::new(), 1);
@@ -320,7 +320,7 @@ fn a_leader_that_refuses_is_asked_again_after_a_tick_and_its_successor_at_once()
 }
 
 #[test]
-fn a_member_may_stop_when_enough_voters_are_left_that_have_answered_and_are_whole() {
+fn member_may_stop_only_if_a_healthy_quorum_remains() {
     let mut lone = TestCore::elected();
     let (follower, other) = (lone.peers[0], lone.peers[1]);
     let may_stop = |lone: &TestCore, id| lone.core.can_stop(id).unwrap().allowed;
@@ -350,7 +350,7 @@ fn a_member_may_stop_when_enough_voters_are_left_that_have_answered_and_are_whol
 }
 
 #[test]
-fn a_membership_is_shown_with_the_index_of_the_entry_that_brought_it() {
+fn membership_view_has_the_index_of_the_applied_membership() {
     let mut lone = TestCore::of(3, 1 << 20);
     let leader = lone.peers[0];
     append(&mut lone, leader, 1, Vec::new(), 1);
@@ -378,7 +378,7 @@ fn a_membership_is_shown_with_the_index_of_the_entry_that_brought_it() {
 }
 
 #[test]
-fn a_follower_refuses_more_addresses_than_fit_between_members_before_it_asks_its_leader() {
+fn follower_rejects_too_many_or_too_long_urls_without_forwarding() {
     let mut lone = TestCore::of(3, 1 << 20);
     let leader = lone.peers[0];
     append(&mut lone, leader, 1, Vec::new(), 1);
@@ -442,7 +442,7 @@ fn a_call_with_malformed_addresses_never_reaches_the_log() {
 }
 
 #[test]
-fn a_change_of_the_membership_says_who_asked_for_it() {
+fn membership_change_records_its_caller() {
     let mut lone = TestCore::leading(1 << 20);
     let last = lone.core.raft.status().last;
     let (reply, _answer) = Reply::channel();

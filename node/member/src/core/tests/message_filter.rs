@@ -4,7 +4,7 @@ use super::fixture::{TestCore, entry, put};
 use quorate_raft::{EntryId, LogIndex, Message, RoleKind, Term};
 
 #[test]
-fn a_term_far_ahead_is_believed_when_most_of_the_others_speak_of_it() {
+fn far_ahead_term_is_accepted_once_a_majority_of_peers_reports_it() {
     let mut lone = TestCore::of(3, 1 << 20);
     let peers = lone.peers.clone();
     let before = lone.core.raft.term();
@@ -22,7 +22,7 @@ fn a_term_far_ahead_is_believed_when_most_of_the_others_speak_of_it() {
 }
 
 #[test]
-fn b07_messages_that_cannot_be_true_are_dropped_and_the_member_goes_on() {
+fn b07_impossible_messages_are_dropped_and_the_member_keeps_running() {
     let mut lone = TestCore::of(3, 1 << 20);
     let peers = lone.peers.clone();
     let (good, bad) = (put(1, 1, b"x"), put(1, 2, b"y"));

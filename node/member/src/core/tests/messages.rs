@@ -44,7 +44,7 @@ fn confirm(lone: &mut TestCore, term: u64, read: ReadId) {
 }
 
 #[test]
-fn a_read_that_comes_during_a_round_begins_when_that_ends() {
+fn read_during_a_round_starts_as_soon_as_that_round_completes() {
     let mut lone = follower();
     let _first = read(&mut lone);
     let round = asked_round(&mut lone).unwrap();
@@ -111,7 +111,7 @@ fn write(lone: &mut TestCore) -> Vec<u64> {
 }
 
 #[test]
-fn in_a_run_of_writes_only_watched_followers_hear_of_commits_at_once() {
+fn write_burst_delays_commit_notices_to_followers_without_watchers() {
     let mut lone = TestCore::elected();
     let peers = lone.peers.clone();
     acknowledge(&mut lone);
@@ -126,7 +126,7 @@ fn in_a_run_of_writes_only_watched_followers_hear_of_commits_at_once() {
 }
 
 #[test]
-fn keep_alives_gather_unless_a_client_renews_in_a_loop() {
+fn keep_alive_batch_delay_is_shorter_if_a_client_renews_in_a_loop() {
     for (next, waits_us) in [(3, 10_000), (1, 1000)] {
         let mut lone = follower();
         let ask = |lone: &mut TestCore, id| {

@@ -13,7 +13,7 @@ fn refuse(lone: &mut TestCore, member: u64, by: u64, why: HelloRefusal) {
 }
 
 #[test]
-fn a_minority_that_says_removed_ends_nobody() {
+fn removal_reported_by_a_minority_does_not_stop_the_member() {
     let mut lone = TestCore::of(3, 1 << 20);
     let (me, peers) = (lone.core.id(), lone.peers.clone());
     refuse(&mut lone, 55, peers[0], HelloRefusal::Removed);
@@ -37,7 +37,7 @@ fn a_minority_that_says_removed_ends_nobody() {
 }
 
 #[test]
-fn w7_one_word_with_a_seal_proves_an_older_copy_and_a_hundred_without_do_not() {
+fn w7_only_a_rejection_with_a_valid_seal_makes_a_member_stale() {
     let mut lone = TestCore::of(3, 1 << 20);
     let (me, peer) = (lone.core.id(), lone.peers[0]);
     let forged = OwnIncarnation::new([9; 16], 1 << 40, 1).told_to(peer).start;
@@ -51,7 +51,7 @@ fn w7_one_word_with_a_seal_proves_an_older_copy_and_a_hundred_without_do_not() {
 }
 
 #[test]
-fn n9_a_member_whose_directory_a_voter_does_not_know_neither_speaks_nor_listens() {
+fn n9_doubted_member_neither_sends_nor_processes_peer_messages() {
     let mut lone = TestCore::of(3, 1 << 20);
     let (me, peers) = (lone.core.id(), lone.peers.clone());
     refuse(&mut lone, me, peers[0], HelloRefusal::OtherDirectory);

@@ -118,7 +118,7 @@ fn applied_after(base: &SimDisk, new: &NewMember, jobs_max: usize) -> (EntryId, 
 }
 
 #[test]
-fn a_process_that_ends_between_any_two_jobs_of_its_disk_applies_nothing_uncommitted() {
+fn exit_between_any_two_disk_jobs_applies_nothing_uncommitted() {
     let new = member();
     let base = deposed(&new);
     let (applied, jobs) = applied_after(&base, &new, usize::MAX);
@@ -138,7 +138,7 @@ fn a_process_that_ends_between_any_two_jobs_of_its_disk_applies_nothing_uncommit
 }
 
 #[test]
-fn f12_a_pause_of_the_process_is_not_held_against_its_disk() {
+fn f12_process_pause_does_not_count_toward_the_disk_timeout() {
     let new = member();
     let (mut driver, _owner, clock) = started(&deposed(&new), &new);
     driver.turn(&mut vec![replaced(&new)]).unwrap();
@@ -161,7 +161,7 @@ fn f12_a_pause_of_the_process_is_not_held_against_its_disk() {
 }
 
 #[test]
-fn f12_a_member_whose_log_finds_no_room_waits_for_it_and_does_not_end() {
+fn f12_member_with_a_full_disk_waits_for_space_instead_of_exiting() {
     let new = member();
     let (disk, clock) = (deposed(&new), Arc::new(HandClock::default()));
     let mut driver = driver_with(&disk, &new, clock.clone(), Vec::new());

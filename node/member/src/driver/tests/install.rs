@@ -369,7 +369,7 @@ fn install(
 }
 
 #[test]
-fn d03_d08_an_installation_cut_anywhere_leaves_the_old_or_the_new_state_log_and_core() {
+fn d03_d08_interrupted_installation_leaves_all_old_or_all_new_data() {
     let new = member();
     let (base, old_digest) = follower(&new);
     let (snapshot, meta, new_digest) = snapshot(&new);
@@ -459,7 +459,7 @@ fn finish_exchange(driver: &mut Driver) {
 }
 
 #[test]
-fn a_snapshot_whose_entries_have_come_meanwhile_leaves_the_log_alone() {
+fn snapshot_installs_even_if_its_entries_arrive_in_the_meantime() {
     let new = member();
     let disk = follower(&new).0;
     let (snapshot, meta, digest) = snapshot(&new);
@@ -486,7 +486,7 @@ fn a_snapshot_whose_entries_have_come_meanwhile_leaves_the_log_alone() {
 }
 
 #[test]
-fn f10_a_history_that_applying_needs_at_every_start_is_given_up_for_a_whole_one() {
+fn f10_damage_that_blocks_log_replay_abandons_the_revision_log() {
     let new = member();
     let (disk, _) = follower(&new);
     let mut driver = driver(&disk, &new);
@@ -535,7 +535,7 @@ fn snapshots(disk: &SimDisk) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_peer_that_cannot_be_reached_costs_one_snapshot_and_is_tried_less_and_less_often() {
+fn unreachable_peer_is_retried_with_backoff_and_the_same_snapshot() {
     let new = member();
     let (disk, _) = follower(&new);
     let mut driver = driver(&disk, &new);
@@ -625,7 +625,7 @@ fn installed_segments_are_trusted_only_while_behind_and_intact() {
 }
 
 #[test]
-fn d05_a_snapshot_of_another_than_the_leader_is_refused_before_anything_is_touched() {
+fn d05_snapshot_from_a_non_leader_is_rejected_and_changes_nothing() {
     let new = member();
     let (disk, digest) = follower(&new);
     let (snapshot, meta, _) = snapshot(&new);
@@ -678,7 +678,7 @@ fn d05_a_snapshot_is_offered_in_the_term_in_which_its_sender_led() {
 }
 
 #[test]
-fn n05_a_member_whose_history_does_not_become_durable_any_more_stops_with_the_reason() {
+fn n05_member_stops_with_the_reason_if_its_revision_log_cannot_flush() {
     let new = member();
     let (disk, _) = follower(&new);
     let mut driver = driver(&disk, &new);

@@ -160,7 +160,7 @@ fn d05_a_new_leader_sends_its_snapshot_although_the_old_one_hangs() {
 }
 
 #[test]
-fn d09_a_transfer_that_was_cut_goes_on_while_the_leader_does_and_nobody_else_interferes() {
+fn d09_interrupted_transfer_resumes_and_excludes_other_transfers() {
     let new = member();
     let (disk, _) = follower(&new);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

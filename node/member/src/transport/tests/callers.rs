@@ -5,7 +5,7 @@ use crate::peer::PeerMessage;
 use quorate_support::wait;
 
 #[test]
-fn a_peer_whose_name_leads_nowhere_is_found_where_it_calls_from() {
+fn peer_with_an_outdated_url_is_dialed_at_the_address_it_calls_from() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     b.identify(2, 7);
@@ -20,7 +20,7 @@ fn a_peer_whose_name_leads_nowhere_is_found_where_it_calls_from() {
 }
 
 #[test]
-fn a_call_of_a_new_life_ends_the_connection_to_the_old_one() {
+fn restarted_peer_replaces_old_connection() {
     let (mut a, mut old, mut new) = (Peer::start(), Peer::start(), Peer::start());
     a.identify(1, 7);
     old.identify_as(2, 7, 20);
@@ -46,7 +46,7 @@ fn a_call_of_a_new_life_ends_the_connection_to_the_old_one() {
 }
 
 #[test]
-fn a_new_life_that_calls_while_the_old_one_still_answers_is_the_one_dialled() {
+fn new_incarnation_calling_during_the_old_ones_handshake_is_dialed() {
     let (mut a, mut new) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     let old = std::net::TcpListener::bind(("127.0.0.9", new.address.port())).unwrap();

@@ -324,7 +324,7 @@ fn heard(hello: &Hello) -> Result<Option<Hello>, DecodeError> {
 }
 
 #[test]
-fn urls_beyond_what_a_member_may_have_are_refused() {
+fn too_many_or_too_long_peer_urls_are_rejected() {
     let most = vec!["u".repeat(URL_BYTES_MAX); URLS_MAX];
     let (mut longer, mut more) = (most.clone(), most.clone());
     longer[0].push('u');
@@ -394,7 +394,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_message_is_refused_or_another_message_but_never_a_panic(
+    fn decoding_a_damaged_message_never_panics(
         which in any::<prop::sample::Index>(),
         at in any::<prop::sample::Index>(),
         byte in any::<u8>(),

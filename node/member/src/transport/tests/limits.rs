@@ -20,7 +20,7 @@ fn is_timeout(read: &io::Result<usize>) -> bool {
 }
 
 #[test]
-fn f14_strangers_that_say_nothing_do_not_keep_a_peer_out() {
+fn f14_idle_unidentified_connections_do_not_lock_out_a_peer() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     b.identify(2, 7);
     // These exceed the connection limit, so the oldest are evicted for the latest.
@@ -36,7 +36,7 @@ fn f14_strangers_that_say_nothing_do_not_keep_a_peer_out() {
 }
 
 #[test]
-fn f14_a_stranger_may_not_announce_a_large_first_frame() {
+fn f14_oversized_first_frame_closes_the_connection() {
     let mut b = Peer::start();
     b.identify(2, 7);
     let mut stream = silent(&b);
@@ -53,7 +53,7 @@ fn f14_a_stranger_may_not_announce_a_large_first_frame() {
 }
 
 #[test]
-fn f14_a_frame_that_drips_in_for_ever_closes_its_connection() {
+fn f14_frame_that_arrives_too_slowly_closes_its_connection() {
     let mut b = Peer::start();
     b.identify(2, 7);
     let hello = b.local(1, 1, 7, 1).hello(2, Purpose::Messages);

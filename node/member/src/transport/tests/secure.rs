@@ -125,7 +125,7 @@ fn a_member_with_tls_dials_plaintext_only_after_that_peer_has_called() {
 }
 
 #[test]
-fn both_ends_say_why_a_certificate_was_refused() {
+fn both_ends_report_why_a_certificate_was_rejected() {
     let (ca, foreign) = (TestCa::new("ca"), TestCa::new("foreign"));
     let (good, metrics) = port(&ca.leaf("good", LOCAL), &ca);
     let mut good_peer = Peer::start_with(Some(Arc::clone(&good)));
@@ -211,7 +211,7 @@ fn garbage_at_the_handshake_closes_its_connection_and_nothing_else() {
 }
 
 #[test]
-fn callers_that_never_speak_make_room_for_those_that_do() {
+fn idle_connections_are_evicted_for_a_new_caller() {
     let ca = TestCa::new("ca");
     let (good, _) = port(&ca.leaf("good", LOCAL), &ca);
     let mut b = Peer::start_with(Some(Arc::clone(&good)));

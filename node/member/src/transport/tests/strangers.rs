@@ -41,7 +41,7 @@ fn two_members_that_never_met_find_each_other_at_their_known_addresses() {
 }
 
 #[test]
-fn a_caller_under_the_name_of_a_member_leaves_no_trace_and_learns_nothing() {
+fn impostor_is_rejected_learns_nothing_and_does_not_block_the_member() {
     let (mut a, mut b, impostor) = (wary(1), wary(2), Peer::start());
     b.dial(&a, 1);
     let local = impostor.local(1, 1, 7, 99);
@@ -70,7 +70,7 @@ fn a_caller_under_the_name_of_a_member_leaves_no_trace_and_learns_nothing() {
 }
 
 #[test]
-fn c15_a_caller_that_is_not_known_yet_is_believed_when_a_known_member_vouches_for_it() {
+fn c15_unknown_caller_is_admitted_once_a_known_member_lists_it() {
     let (new, mut old, leader) = (wary(3), wary(2), wary(1));
     // `new` has just joined and knows only a seed. `old` knows one member.
     let seeds = vec![leader.url()];
@@ -92,7 +92,7 @@ fn c15_a_caller_that_is_not_known_yet_is_believed_when_a_known_member_vouches_fo
 }
 
 #[test]
-fn f14_a_frame_that_does_not_end_holds_no_more_than_has_arrived() {
+fn f14_partial_frame_holds_at_most_its_own_length_in_memory() {
     let mut bytes = Vec::new();
     put_frame(&mut bytes, |to| to.resize(40 << 20, 7));
     let half = &bytes[..bytes.len() / 2];

@@ -136,7 +136,7 @@ fn f03_a_compaction_that_is_not_durable_removes_nothing() {
 }
 
 #[test]
-fn a_tombstone_does_not_go_before_what_it_hides() {
+fn tombstone_outlives_the_put_that_it_hides() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     // A segment that is not worth rewriting holds one obsolete version of a key ...
@@ -172,7 +172,7 @@ fn a_tombstone_does_not_go_before_what_it_hides() {
 }
 
 #[test]
-fn the_newest_row_of_each_kind_and_key_survives_and_a_removed_one_stays_away() {
+fn compaction_keeps_latest_rows_and_deleted_rows_stay_deleted() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.row(MetaKind::Membership, "", b"first");
@@ -212,7 +212,7 @@ fn a_row_whose_successor_is_not_durable_stays() {
 }
 
 #[test]
-fn a_pin_keeps_what_was_looked_up_readable() {
+fn pin_keeps_locations_readable_during_compaction() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     let location = machine.put("key-0", b"looked up under the pin");
@@ -236,7 +236,7 @@ fn a_pin_keeps_what_was_looked_up_readable() {
 }
 
 #[test]
-fn readers_go_on_while_segments_are_rewritten() {
+fn reads_succeed_while_segments_are_rewritten() {
     let options = Options {
         background: true,
         flush_delay_ms: 1,
@@ -300,7 +300,7 @@ fn no_space_for_the_new_segment_changes_nothing() {
 }
 
 #[test]
-fn readers_go_on_after_a_write_fails_at_any_point_of_a_compaction() {
+fn reads_succeed_after_a_write_fails_at_any_point_of_a_compaction() {
     let mut has_stopped_the_log = false;
     for operations in 0.. {
         let disk = SimDisk::new(0);

@@ -63,7 +63,7 @@ fn check(disk: &SimDisk, states: &States, synced: u64, what: &str) {
 }
 
 #[test]
-fn f07_f09_n10_a_crash_at_every_change_leaves_a_state_that_was() {
+fn f07_f09_n10_crash_at_any_write_recovers_the_state_at_a_mark() {
     let (whole, mut states, mut synced) = (SimDisk::new(0), States::new(), 0);
     work(&whole, &mut states, &mut synced).unwrap();
     for stop in 0..whole.operations() {
@@ -82,7 +82,7 @@ fn f07_f09_n10_a_crash_at_every_change_leaves_a_state_that_was() {
 }
 
 #[test]
-fn f09_n10_a_crash_at_every_change_of_the_recovery_changes_nothing() {
+fn f09_n10_crash_during_recovery_loses_no_synced_data() {
     let (whole, mut states, mut synced) = (SimDisk::new(0), States::new(), 0);
     work(&whole, &mut states, &mut synced).unwrap();
     for stop in (0..whole.operations()).step_by(3) {
@@ -108,7 +108,7 @@ fn f09_n10_a_crash_at_every_change_of_the_recovery_changes_nothing() {
 }
 
 #[test]
-fn work_goes_on_after_any_crash() {
+fn log_accepts_writes_after_any_crash() {
     let (whole, mut states, mut synced) = (SimDisk::new(0), States::new(), 0);
     work(&whole, &mut states, &mut synced).unwrap();
     for stop in (0..whole.operations()).step_by(5) {

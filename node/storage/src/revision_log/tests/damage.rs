@@ -107,7 +107,7 @@ fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
 }
 
 #[test]
-fn f05_a_file_cut_anywhere_is_found_or_was_never_synced() {
+fn f05_truncation_of_synced_data_is_detected() {
     let disk = SimDisk::new(0);
     let machine = filled(&disk);
     let mark = machine.applied;
@@ -150,7 +150,7 @@ fn with_unsynced_tail() -> (SimDisk, (Plain, u64), u64) {
 }
 
 #[test]
-fn f05_a_flipped_bit_in_the_unsynced_tail_cuts_it_there() {
+fn f05_flipped_bit_in_the_unsynced_tail_truncates_it() {
     let (disk, expected, synced) = with_unsynced_tail();
     let path = "log/00000001.rev";
     let (mut cut, mut refused) = (0, 0);
@@ -192,7 +192,7 @@ fn f05_the_unsynced_tail_may_end_anywhere() {
 }
 
 #[test]
-fn f06_what_was_cut_never_comes_back() {
+fn f06_truncated_records_never_reappear() {
     let (disk, ..) = with_unsynced_tail();
     disk.flip("log/00000001.rev", 300, 1);
     let mut machine = Machine::open(&disk).unwrap();
@@ -245,7 +245,7 @@ fn a_missing_segment_or_manifest_is_damage_and_not_an_empty_log() {
 }
 
 #[test]
-fn f11_a_write_that_landed_elsewhere_is_found() {
+fn f11_misdirected_write_is_detected() {
     let disk = SimDisk::new(0);
     let machine = filled(&disk);
     let mark = machine.applied;

@@ -118,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(30, 200), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_sequence_of_operations_ends_in_a_state_that_was(steps in steps()) {
+    fn any_sequence_of_operations_recovers_the_state_at_a_mark(steps in steps()) {
         let mut world = World::new();
         for step in &steps {
             world.step(step);

@@ -82,7 +82,7 @@ fn a_snapshot_becomes_the_log_with_its_mark_and_meta() {
 }
 
 #[test]
-fn a_snapshot_holds_what_is_durable_and_nothing_later() {
+fn snapshot_contains_only_durable_records() {
     let disk = SimDisk::new(0);
     let mut machine = filled(&disk);
     let (expected, synced) = (machine.index.plain(), machine.log.synced());
@@ -157,7 +157,7 @@ fn d05_a_chunk_of_another_transfer_is_refused() {
 }
 
 #[test]
-fn d09_a_transfer_goes_on_after_a_restart_with_what_survived() {
+fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -219,7 +219,7 @@ fn a_failed_sync_discards_everything_that_has_arrived() {
 }
 
 #[test]
-fn a_transfer_that_was_cut_goes_on_with_a_later_snapshot() {
+fn interrupted_transfer_resumes_with_a_later_snapshot() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (mut machine, first) = large(&source);
     let mut receiver = begin(&target, &first);
@@ -256,7 +256,7 @@ fn a_transfer_that_was_cut_goes_on_with_a_later_snapshot() {
 }
 
 #[test]
-fn whoever_waits_hears_of_every_chunk_read_and_may_end_it() {
+fn heartbeat_is_called_for_every_chunk_read_and_can_abort() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -290,7 +290,7 @@ fn an_incomplete_snapshot_is_not_installed() {
 }
 
 #[test]
-fn d03_d08_a_crash_at_every_change_of_an_install_leaves_the_old_or_the_new_state() {
+fn d03_d08_crash_during_install_leaves_the_old_or_new_state() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let machine = filled(&source);
     let snapshot = machine
@@ -438,7 +438,7 @@ fn a_snapshot_that_follows_another_reads_only_its_new_segments() {
 }
 
 #[test]
-fn a_snapshot_outlives_compaction_and_its_directory_goes_with_it() {
+fn snapshot_survives_compaction_and_drop_removes_its_directory() {
     let disk = SimDisk::new(0);
     let mut machine = filled(&disk);
     let expected = machine.index.plain();

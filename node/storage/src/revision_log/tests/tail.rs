@@ -43,7 +43,7 @@ fn appending_and_marking_touch_no_disk() {
 }
 
 #[test]
-fn w10_nothing_beyond_what_the_wal_holds_becomes_durable() {
+fn w10_revision_log_is_never_synced_ahead_of_the_wal() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     for round in 0..8u8 {
@@ -63,7 +63,7 @@ fn w10_nothing_beyond_what_the_wal_holds_becomes_durable() {
 }
 
 #[test]
-fn w10_what_may_become_durable_ends_earlier_once_the_log_is_cut() {
+fn w10_durability_limit_can_be_lowered() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.log.allow_durable(LogIndex(5));
@@ -77,7 +77,7 @@ fn w10_what_may_become_durable_ends_earlier_once_the_log_is_cut() {
 }
 
 #[test]
-fn f12_what_has_no_room_waits_in_memory_and_becomes_durable_later() {
+fn f12_batches_wait_in_memory_until_the_disk_has_space() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.put("before", b"1");
@@ -104,7 +104,7 @@ fn f12_what_has_no_room_waits_in_memory_and_becomes_durable_later() {
 }
 
 #[test]
-fn f12_the_log_opens_on_a_full_disk_wherever_the_end_of_a_segment_was_cut_short() {
+fn f12_log_opens_on_a_full_disk_after_an_interrupted_seal() {
     let work = |disk: &SimDisk| {
         let mut machine = Machine::open(disk)?;
         // Longer than a segment.
@@ -141,7 +141,7 @@ fn a_batch_without_a_mark_does_not_survive() {
 }
 
 #[test]
-fn a_full_tail_asks_for_a_pause_and_a_flush_ends_it() {
+fn full_tail_is_over_the_limit_until_flushed() {
     let options = Options {
         tail_bytes_max: 1000,
         ..small()
@@ -172,7 +172,7 @@ fn f04_a_failed_write_is_final() {
 }
 
 #[test]
-fn n05_a_segment_that_cannot_be_read_back_ends_the_log_and_its_owner_is_told() {
+fn n05_damage_found_while_sealing_stops_the_log_and_is_reported() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.put("a", &[1; 60]);
@@ -202,7 +202,7 @@ fn a_record_larger_than_a_segment_is_kept_whole() {
 }
 
 #[test]
-fn the_background_thread_flushes_what_is_allowed_before_it_ends() {
+fn flusher_writes_allowed_batches_before_it_exits() {
     let disk = SimDisk::new(0);
     let options = Options {
         background: true,

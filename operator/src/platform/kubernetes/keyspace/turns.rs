@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moves_get_their_turns_in_order_and_none_keeps_one_forever() {
+    fn moves_are_admitted_in_order_and_requeued_after_the_time_limit() {
         let (turns, name) = (Turns::default(), |it: &str| (String::new(), it.to_owned()));
         let take = |it, ms| turns.take(&name(it), UnixMs(ms));
         assert_eq!(
