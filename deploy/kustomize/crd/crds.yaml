@@ -6122,8 +6122,10 @@ spec:
                     description: "Bytes written per second, as in `256Ki`. Default: no limit."
                     maxLength: 16
                     nullable: true
-                    pattern: ^[0-9]+(\.[0-9]+)?([KMGT]i|[kMGT])?$
                     type: string
+                    x-kubernetes-validations:
+                    - message: must be a size, as in 256Ki or 1M
+                      rule: self.matches('^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$')
                 type: object
               partitions:
                 description: |-

@@ -117,10 +117,7 @@ pub struct RateLimits {
     pub requests_per_second: Option<u64>,
     /// Bytes written per second, as in `256Ki`. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(
-        length(max = 16),
-        regex(pattern = r"^[0-9]+(\.[0-9]+)?([KMGT]i|[kMGT])?$")
-    )]
+    #[schemars(length(max = 16))]
     pub write_bytes_per_second: Option<String>,
 }
 
@@ -253,6 +250,11 @@ pub(super) const KEYSPACE_RULES: &[CelRule] = &[
         &["spec", "partitions"],
         "self.all(it, !has(it.quota) || it.quota.matches('^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$'))",
         "quota must be a size, as in 512Mi or 2G",
+    ),
+    rule(
+        &["spec", "limits", "writeBytesPerSecond"],
+        "self.matches('^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$')",
+        "must be a size, as in 256Ki or 1M",
     ),
     rule(
         &["spec", "clientSecrets"],

@@ -285,7 +285,6 @@ fn expectation(pattern: &str) -> String {
             "[0-9a-f]{8}",
             "is not a lower-case UUID, as `status.clusterUUID` shows it",
         ),
-        ("[KMGT]i", "is not a size; write it as in `512Mi` or `512M`"),
         (
             "*/[a-z0-9]+$",
             "is not a resource; write it as in `/events` or `coordination.k8s.io/leases`",

@@ -179,3 +179,20 @@ fn users_added_during_an_outage_restore_by_time_or_the_restore_fails() {
         }
     }
 }
+
+#[test]
+fn the_moment_before_the_removal_of_a_keyspace_can_be_restored() {
+    let mut sh = Shell::new();
+    // With this interval, the put and the removal are in one log.
+    let site = start(&mut sh, "a", 1, "--backup-interval=1h --bcrypt-cost=4");
+    quorate_support::keyspaces::Admin::enable(site.endpoint(0)).unwrap();
+    let root = |line: &str| sh.ok(&format!("{line} --user=root:root"));
+    root("keyspace add shop --client=shop");
+    root("put keyspaces/shop/a 1");
+    let time = moment();
+    root("keyspace remove shop --delete-keys");
+    root("backup wait");
+    let identity = describe(&sh, "b", 1).identity(0);
+    let line = format!("snapshot restore {ARCHIVE} --at {time} {identity}");
+    assert_eq!(sh.json(&line)["keys"], 1);
+}

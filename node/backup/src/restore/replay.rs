@@ -130,8 +130,13 @@ fn until_time(
         .iter()
         .rposition(Option::is_some)
         .map_or(0, |at| at + 1);
-    // From feature level 4 on, auth and keyspace rows are followed by a row with their time.
-    let are_dated = later.is_some_and(|at| changed_at_ms(&records[at]).is_none());
+    // From feature level 4 on, a command that writes auth or keyspace rows ends with a row that has
+    // its time. Its changes of keys, as in the removal of a keyspace, come before that row.
+    let are_dated = later.is_some_and(|at| {
+        let rest = records[at..].iter();
+        rest.filter(|it| changed_at_ms(it).is_none())
+            .any(|it| dated_at_ms(it) == times[at])
+    });
     let grants_access = |it: &Record<'_>| {
         matches!(
             it,
