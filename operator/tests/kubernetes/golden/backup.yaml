@@ -369,7 +369,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   annotations:
-    quorate.dev/rendered: 5d3cee1f4e3018f2
+    quorate.dev/rendered: 0e6531265329528b
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -488,6 +488,7 @@ spec:
             name: quorate-backup-tmp
   schedule: 17 3 * * *
   successfulJobsHistoryLimit: 1
+  suspend: false
 ---
 # the set
 apiVersion: apps/v1
