@@ -187,6 +187,7 @@ fn the_moment_before_the_removal_of_a_keyspace_can_be_restored() {
     let site = start(&mut sh, "a", 1, "--backup-interval=1h --bcrypt-cost=4");
     quorate_support::keyspaces::Admin::enable(site.endpoint(0)).unwrap();
     let root = |line: &str| sh.ok(&format!("{line} --user=root:root"));
+    root("backup wait");
     root("keyspace add shop --client=shop");
     root("put keyspaces/shop/a 1");
     let time = moment();
