@@ -35,17 +35,17 @@ use tonic::{Code, Response, Status};
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `host:port`, `http://host:port`, `https://host:port` or `unix://PATH`, in the order to try.
-    /// Without a scheme TLS is spoken exactly when `tls` is given.
+    /// An endpoint without a scheme uses TLS if and only if `tls` is set.
     pub endpoints: Vec<String>,
     pub tls: Option<ClientTls>,
-    /// For one connection.
+    /// The timeout for establishing one connection.
     pub connect_timeout: Duration,
-    /// For one call on one endpoint.
+    /// The timeout for one call on one endpoint.
     pub request_timeout: Duration,
 }
 
 impl Default for Options {
-    /// The usual client port on this machine, 2 s to connect and 5 s for a call, as etcdctl has it.
+    /// Returns etcdctl's defaults: `127.0.0.1:2379`, 2 s to connect, and 5 s for a call.
     fn default() -> Self {
         Self {
             endpoints: vec!["127.0.0.1:2379".to_owned()],
@@ -67,7 +67,7 @@ pub enum Error {
     Unreachable {
         tried: Vec<(String, String)>,
     },
-    /// A member answered with an error. A write did not happen.
+    /// A member responded with an error. If the request was a write, it was not applied.
     Refused {
         endpoint: String,
         status: Box<Status>,
@@ -114,7 +114,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Endpoints with the connections made so far.
+/// A client for a list of endpoints. It connects on first use and reuses its connections.
 #[derive(Debug)]
 pub struct Client {
     targets: Vec<Target>,
@@ -129,7 +129,7 @@ struct Target {
 }
 
 impl Client {
-    /// Checks the endpoints; connects to none of them.
+    /// Validates the endpoints without connecting to them.
     pub fn new(options: &Options) -> Result<Self, Error> {
         if options.endpoints.is_empty() {
             return Err(Error::NoEndpoint);
@@ -147,7 +147,7 @@ impl Client {
         self.targets.iter().map(|target| target.name.as_str())
     }
 
-    /// Asks one endpoint after another until one answers with anything but "unavailable".
+    /// Tries a read on each endpoint in turn, until one succeeds or returns a non-retryable error.
     pub async fn read<T>(
         &self,
         call: impl AsyncFn(Channel) -> Result<Response<T>, Status>,
@@ -189,8 +189,8 @@ impl Client {
     /// Sends a write once, to the first endpoint that can be reached.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] and [`Error::Refused`]: it did not happen.
-    /// [`Error::OutcomeUnknown`]: it may have.
+    /// [`Error::Unreachable`] and [`Error::Refused`] mean that the write was not applied.
+    /// [`Error::OutcomeUnknown`] means that it may have been.
     pub async fn write<T>(
         &self,
         call: impl AsyncFnOnce(Channel) -> Result<Response<T>, Status>,
@@ -266,7 +266,7 @@ impl Target {
         }
         let endpoint = endpoint
             .connect_timeout(options.connect_timeout)
-            // Else a stream would never notice that its member is gone without a word.
+            // Without keepalives, a stream would never notice that its member silently died.
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5))
             .timeout(options.request_timeout)
@@ -297,13 +297,13 @@ impl Target {
         Ok(channel)
     }
 
-    /// The next call connects afresh, so that a dead peer is seen before anything is sent.
+    /// Drops the connection, so that the next call detects a dead member before it sends anything.
     fn forget(&self) {
         *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
 
-/// Declares functions that make stubs which accept answers of any size etcd's clients accept.
+/// Declares constructors for gRPC stubs with the same response size limit as etcd's clients.
 macro_rules! stubs {
     ($($name:ident: $stub:ident,)*) => {$(
         pub fn $name<T>(channel: T) -> $stub<T>
@@ -340,9 +340,9 @@ pub fn admin(channel: Channel) -> AdminClient<Channel> {
 pub const SUSPENDED_MESSAGE: &str =
     "quorate: this keyspace is suspended; ask the cluster's administrator to resume it";
 
-/// Whether a call that ended so may have been carried out. Members answer Unavailable,
-/// DeadlineExceeded or Canceled when they cannot tell; the transport adds Unknown and Internal
-/// for a connection that broke.
+/// Returns whether a call that failed with this status may have been applied. Members return
+/// `Unavailable`, `DeadlineExceeded` or `Canceled` if they do not know the outcome. The transport
+/// returns `Unknown` or `Internal` for a broken connection.
 pub fn may_have_happened(status: &Status) -> bool {
     let message = status.message();
     // The first is etcd's error for a membership change that was rejected before it began.
@@ -373,7 +373,7 @@ pub fn may_have_happened(status: &Status) -> bool {
     }
 }
 
-/// Why the member did not let us in: it has read nothing of what was sent.
+/// Returns the reason if the member rejected the TLS handshake. It has then not read the request.
 fn refused_by_tls(status: &Status) -> Option<String> {
     reason::verdict_within(&chain(status)).map(|failure| failure.text)
 }

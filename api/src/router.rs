@@ -16,8 +16,8 @@ pub struct Router {
 }
 
 impl Router {
-    /// Reads the table from any partition, as the client that the certificate in `options` names.
-    /// Without a table, every key goes to the endpoints in `options`.
+    /// Reads the routing table from any partition, authenticating with the certificate in
+    /// `options`. Without a table, every key goes to the endpoints in `options`.
     pub async fn connect(options: &Options) -> Result<Self, Error> {
         let read = async |channel| match client::keyspaces(channel).routes(RoutesRequest {}).await {
             Err(status) if status.code() == Code::Unimplemented => {
