@@ -10,7 +10,7 @@ use quorate_support::{conda, etcd, go, shell};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// Builds what is missing and returns the folder with all programs.
+/// Builds the missing binaries and returns the directory that holds all of them.
 pub fn build() -> Result<PathBuf> {
     let cache = go::cache()?;
     let bin = cache.join("bin");
@@ -30,7 +30,7 @@ pub fn build() -> Result<PathBuf> {
             missing.len()
         );
         eprintln!("{what}");
-        // Under a name of its own first: a run may be starting the one that is there.
+        // Write to a temporary name first, because a run may be starting the existing binary.
         let fresh = bin.join(name).with_extension("fresh");
         std::fs::create_dir_all(source_folder(&cache, program))?;
         if !take_packaged(program, &fresh)? {
@@ -43,7 +43,7 @@ pub fn build() -> Result<PathBuf> {
     Ok(bin)
 }
 
-/// One folder per module and version, so that a new version never meets an old stamp.
+/// Returns a directory per module and version, so that a new version never finds an old stamp.
 fn source_folder(cache: &Path, program: &Program) -> PathBuf {
     let module = match program.source {
         Source::Kubernetes { .. } => "kubernetes",
@@ -54,7 +54,7 @@ fn source_folder(cache: &Path, program: &Program) -> PathBuf {
         .join(format!("{module}-{}", program.version))
 }
 
-/// Copies the program out of its package, and returns whether there was one to be had.
+/// Copies the binary from its conda-forge package. Returns false if no package is available.
 fn take_packaged(program: &Program, target: &Path) -> Result<bool> {
     let Some(package) = program.packaged_in else {
         return Ok(false);
@@ -131,11 +131,11 @@ fn kubernetes_main(package: &str, constructor: &str) -> String {
     )
 }
 
-/// Writes the module around all Kubernetes programs, once. It pins the parts which the main module
-/// replaces by folders of its own repository to the releases that were published from them.
+/// Writes the Go module that wraps all Kubernetes binaries, unless it exists. Upstream replaces its
+/// staging modules with local directories, so this one pins them to their published releases.
 fn kubernetes_module(folder: &Path) -> Result<()> {
     let version = versions::KUBERNETES;
-    // All main packages must be there before `go mod tidy` looks at what they import.
+    // All main packages must exist before `go mod tidy` scans their imports.
     for program in PROGRAMS {
         if let Source::Kubernetes {
             package,
@@ -164,8 +164,8 @@ fn kubernetes_module(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The text of our `go.mod`, from the one of `k8s.io/kubernetes`: version 1.N.P of Kubernetes is
-/// version 0.N.P of every part.
+/// Derives our `go.mod` from that of `k8s.io/kubernetes`. Kubernetes 1.N.P corresponds to
+/// version 0.N.P of every staging module.
 fn wrapper_module(version: &str, theirs: &str) -> String {
     let part_version = version.replacen("1.", "0.", 1);
     let mut text =
@@ -180,7 +180,7 @@ fn wrapper_module(version: &str, theirs: &str) -> String {
     text
 }
 
-/// Without these, the API server reports version 0.0.0 and refuses to serve.
+/// Returns the linker flags without which the API server reports 0.0.0 and refuses to serve.
 fn kubernetes_version_flags() -> String {
     let version = versions::KUBERNETES;
     let mut numbers = version.split('.');

@@ -7,10 +7,10 @@ use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How often, 50 ms apart, a group is removed anew while its last processes are being buried.
+/// The number of attempts, 50 ms apart, to remove a group whose last processes are still exiting.
 const REMOVE_ATTEMPTS: usize = 100;
 
-/// Creates the group. The kubelet wants it in every hierarchy before it starts.
+/// Creates the group in every hierarchy, which the kubelet requires before it starts.
 pub fn create(name: &str) -> Result<()> {
     let all = hierarchies(&std::fs::read_to_string("/proc/mounts")?);
     let separate: Vec<_> = all.iter().filter(|tree| !tree.single).collect();
@@ -34,7 +34,7 @@ pub fn create(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Removes the group and all below it; a group that is not there is no error.
+/// Removes the group and its descendants. A missing group is not an error.
 pub fn remove(name: &str) -> Result<()> {
     for tree in hierarchies(&std::fs::read_to_string("/proc/mounts")?) {
         let group = tree.path.join(name);
@@ -55,7 +55,7 @@ pub fn remove(name: &str) -> Result<()> {
 
 struct Hierarchy {
     path: PathBuf,
-    /// The single tree of v2.
+    /// Whether this is the unified tree of cgroup v2.
     single: bool,
 }
 
@@ -82,7 +82,7 @@ fn make(group: &Path) -> Result<()> {
     })
 }
 
-/// Hands every controller that a group of the single tree has down to its children.
+/// Enables all controllers of a cgroup v2 group for its children.
 fn delegate(group: &Path) -> Result<()> {
     let controllers = std::fs::read_to_string(group.join("cgroup.controllers"))?;
     let wanted: Vec<String> = controllers

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 
-/// Path inside the run's folder, and text.
+/// The path in the run's directory and the template of each shared file.
 const FILES: &[(&str, &str)] = &[
     ("kubeconfig", include_str!("assets/kubeconfig.yaml")),
     ("coredns/Corefile", include_str!("assets/Corefile")),
@@ -16,7 +16,7 @@ const FILES: &[(&str, &str)] = &[
     ("user-ids.yaml", include_str!("assets/user-ids.yaml")),
 ];
 
-/// Path inside the directory of each node, and text.
+/// The path in a node's directory and the template of each per-node file.
 const NODE_FILES: &[(&str, &str)] = &[
     (
         "containerd/config.toml",
@@ -29,7 +29,7 @@ const NODE_FILES: &[(&str, &str)] = &[
     ("kubelet/config.yaml", include_str!("assets/kubelet.yaml")),
 ];
 
-/// Writes all files, a fresh administrator's token and the key that signs service accounts.
+/// Writes all files, a new admin token, and the signing key for service account tokens.
 pub fn write(run: &Run, topology: Topology) -> Result<()> {
     for folder in ["certs", "etcd", "tmp", "volumes"] {
         std::fs::create_dir_all(run.join(folder))?;
@@ -58,7 +58,8 @@ pub fn write(run: &Run, topology: Topology) -> Result<()> {
     )?;
     let key = run.join("certs/service-accounts.key");
     let key = key.to_string_lossy();
-    // In the older of two PEM forms: the API server does not read the newer one for this kind.
+    // This writes the older of the two PEM formats. The API server cannot read this key type in the
+    // newer one.
     let args = [
         "ecparam",
         "-name",

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// How long a holder may take to remove its run.
 const DOWN_MAX: Duration = Duration::from_secs(60);
 
-/// Ends one run, or all: also when one of them cannot be removed, the others are.
+/// Stops one run, or all runs. A failure to remove one run does not keep the others running.
 pub fn down(name: Option<&str>) -> Result<()> {
     let runs = match name {
         Some(name) => vec![Run::named(name)?],
@@ -30,9 +30,9 @@ pub fn down(name: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// Ends one run: through its holder, or without it when there is none any more.
+/// Stops one run through its holder, or directly if the holder is dead or does not respond.
 pub fn end(run: &Run) -> Result<()> {
-    // The connection itself is the word; the holder closes it by ending.
+    // Connecting is the shutdown request. The holder closes the connection when it exits.
     let connection = UnixStream::connect(run.control());
     if connection.is_ok() {
         let gone = wait::until("the run is gone", DOWN_MAX, || !run.exists());

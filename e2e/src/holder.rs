@@ -16,9 +16,9 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-/// What the starter writes when the run shall outlive it.
+/// The byte that the starting process sends to the holder if the run must outlive that process.
 pub const STAY: u8 = b'+';
-/// How long the first process may take to end before it is killed.
+/// How long the first process may take to exit before it is killed.
 const END_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -28,9 +28,9 @@ enum Reason {
     FirstProcessEnded,
 }
 
-/// Holds a run until there is a reason to end it, then removes every trace.
+/// Keeps a run alive until it must shut down, and then cleans up after it.
 pub fn hold(run: &Run) -> Result<()> {
-    // Out of the terminal's reach: its interrupt is for the starter, whose death we notice.
+    // Detach from the terminal. Ctrl-C must reach only the starter, whose exit the holder detects.
     let _ = rustix::process::setsid();
     let held = hold_until_end(run);
     if let Err(error) = &held {
@@ -45,7 +45,7 @@ fn hold_until_end(run: &Run) -> Result<()> {
         Ok(prepared) => prepared,
         Err(error) => {
             fail(run, &format!("{error:#}"));
-            // The starter reads why, and the logs, and then lets go.
+            // Wait until the starter has read the error and the logs, and closes the pipe.
             let _ = std::io::stdin().read_to_end(&mut Vec::new());
             return Err(error);
         }
@@ -108,7 +108,7 @@ fn watch_control(listener: UnixListener, reasons: SyncSender<Reason>) {
     });
 }
 
-/// Reports the end of the first process twice: as a reason, and to whoever waits for it.
+/// Reports the exit of the first process on both `reasons` and the returned channel.
 fn watch_first_process(
     mut first: Child,
     reasons: SyncSender<Reason>,
@@ -122,7 +122,7 @@ fn watch_first_process(
     waiter
 }
 
-/// Lets the first process go and waits until it, and with it every process of the run, is dead.
+/// Closes the first process's stdin and waits until it exits, which kills the rest of the run.
 fn end(run: &Run, lifeline: ChildStdin, ended: &std::sync::mpsc::Receiver<()>) -> Result<()> {
     drop(lifeline);
     if ended.recv_timeout(END_MAX).is_ok() {
@@ -135,7 +135,7 @@ fn end(run: &Run, lifeline: ChildStdin, ended: &std::sync::mpsc::Receiver<()>) -
     Ok(())
 }
 
-/// Kills the first process if it is still the one that was noted; the kernel kills the rest.
+/// Kills the recorded first process, unless its PID was reused. The kernel kills the rest.
 pub fn kill_first_process(run: &Run) -> Result<()> {
     let Some(first) = run.first_process().filter(|first| first.is_alive()) else {
         return Ok(());
@@ -146,10 +146,10 @@ pub fn kill_first_process(run: &Run) -> Result<()> {
         .context("cannot kill the first process")
 }
 
-/// Removes control groups and folder. All processes of the run are dead by now.
+/// Removes the run's control groups and directory. All of its processes must have exited.
 pub fn clean(run: &Run) -> Result<()> {
     cgroups::remove(&run.cgroup())?;
-    // The mounts went with the last process, and the host never saw them: only files are here.
+    // The mounts disappeared with the last process and were never visible on the host.
     let mut last = Ok(());
     for _ in 0..50 {
         last = match std::fs::remove_dir_all(run.path()) {
@@ -162,7 +162,7 @@ pub fn clean(run: &Run) -> Result<()> {
         crate::poll();
     }
     last.with_context(|| format!("cannot remove {}", run.shown()))?;
-    // Fails while other runs are there, as it should.
+    // This fails, as intended, while other runs exist.
     let _ = std::fs::remove_dir(Run::base());
     Ok(())
 }

@@ -17,11 +17,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long the API server and the node may take.
+/// The timeout for each startup step, such as the API server or a node becoming ready.
 const READY_MAX: Duration = Duration::from_secs(120);
 
-/// Settings of the whole machine that a kubelet changes where they are not as it wants them. It is
-/// shown files with what it wants, and leaves the machine alone.
+/// Host-wide sysctls, and the values that a kubelet would set. Files with these values are mounted
+/// over the real ones, so that the kubelet does not change the host.
 pub const KERNEL_SETTINGS: &[(&str, &str)] = &[
     ("kernel/keys/root_maxbytes", "25000000"),
     ("kernel/keys/root_maxkeys", "1000000"),
@@ -31,10 +31,10 @@ pub const KERNEL_SETTINGS: &[(&str, &str)] = &[
     ("vm/panic_on_oom", "0"),
 ];
 
-/// The first process: takes over the mounts, starts the supervisor, buries orphans. Ends when its
-/// standard input does, which the holder keeps open.
+/// Runs as PID 1: sets up the mounts, starts the supervisor, and reaps orphans. Exits when the
+/// holder closes its standard input.
 pub fn first_process(run: &Run) -> Result<()> {
-    // Still the host's /proc, in which this link names us by the host's number.
+    // `/proc` is still the host's, so this link gives our PID in the host's namespace.
     let pid = std::fs::read_link("/proc/self")?
         .to_string_lossy()
         .parse()
@@ -62,8 +62,8 @@ pub fn first_process(run: &Run) -> Result<()> {
     }
 }
 
-/// A /proc of this namespace, an empty /run, and a /var whose changes stay here. Mounts made from
-/// now on are seen by all processes of the run, as a kubelet and its pods need, and by no other.
+/// Mounts this namespace's `/proc`, an empty `/run`, and an overlay on `/var`. Later mounts are
+/// visible to all processes of the run, which a kubelet and its pods need, but not to the host.
 fn take_over_mounts() -> Result<()> {
     let none = MountFlags::empty();
     mount("proc", "/proc", "proc", none, None)?;
@@ -84,7 +84,7 @@ fn take_over_mounts() -> Result<()> {
     Ok(())
 }
 
-/// Brings everything up, notes how long it took, and keeps it up for as long as it is let.
+/// Starts all components, records the startup time, and keeps them running until the run stops.
 pub fn supervise(run: &Run) -> Result<()> {
     #[expect(clippy::disallowed_methods, reason = "a measurement for people")]
     let start = Instant::now();
@@ -101,7 +101,7 @@ pub fn supervise(run: &Run) -> Result<()> {
     loop {
         processes.restart_ended()?;
         if let Err(error) = provisioner::look(run) {
-            // Said once, not five times a second.
+            // Log a repeated error once, not five times a second.
             let trouble = format!("{error:#}");
             if trouble != last_trouble {
                 eprintln!("volumes: {trouble}");
@@ -165,7 +165,7 @@ fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
     })
 }
 
-/// Loads the placeholder image and those of the user, while the API server starts.
+/// Loads the pause image and the user's images while the API server starts.
 fn load_images(run: &Run) -> Result<()> {
     let options = run.options()?;
     for node in options.topology.nodes() {

@@ -63,14 +63,14 @@ impl Kube {
         self.local().1.pid
     }
 
-    /// A file of the run as its processes see it, with what they have mounted.
+    /// Returns a host path to a file as the run's processes see it, including their mounts.
     pub fn inside(&self, path: &Path) -> PathBuf {
         let mut inside = PathBuf::from(format!("/proc/{}/root", self.pid()));
         inside.extend(path.components().skip(1));
         inside
     }
 
-    /// What a person types to use it from another shell.
+    /// Returns the commands for using the run from another shell.
     pub fn how_to_enter(&self) -> String {
         format!(
             "  export KUBECONFIG={}\n  nsenter --net=/proc/{}/ns/net kubectl get nodes\n  \
@@ -81,8 +81,8 @@ impl Kube {
         )
     }
 
-    /// A command inside the run's network, with the run's tools first on the path and its
-    /// credentials; files and processes are the host's.
+    /// Returns a command in the run's network, with the run's credentials and its tools first on
+    /// the `PATH`. The command sees the host's files and processes.
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(if self.local.is_some() {
             "nsenter"
@@ -98,7 +98,7 @@ impl Kube {
         command
             .arg(format!("--net=/proc/{}/ns/net", first.pid))
             .args(["--", program]);
-        // What the tools remember belongs to the run and goes with it.
+        // Keep the tools' caches and settings in the run's directory, so that they are removed too.
         for variable in [
             "KUBECACHEDIR",
             "HELM_CACHE_HOME",
@@ -118,7 +118,7 @@ impl Kube {
         let network = File::open(format!("/proc/{}/ns/net", self.pid()));
         let network = network.context("the run's network no longer exists")?;
         Ok(std::thread::spawn(move || {
-            // Changes this thread alone; it never goes back, and ends with the work.
+            // This moves only the current thread, which stays in the namespace until it exits.
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
                 .context("cannot enter the run's network")?;
             work()
@@ -143,7 +143,7 @@ impl Kube {
         serde_json::from_str(&text).context("kubectl printed something that is not JSON")
     }
 
-    /// Runs kubectl with a text on standard input, whatever comes of it.
+    /// Runs kubectl with `input` on standard input. A nonzero exit status is not an error.
     pub fn try_kubectl(&self, args: &[&str], input: &str) -> Result<Output> {
         let mut child = self
             .command("kubectl")
@@ -153,7 +153,7 @@ impl Kube {
             .stderr(Stdio::piped())
             .spawn()
             .context("cannot start kubectl")?;
-        // Objects are small: they fit into the pipe, and kubectl reads all before it writes.
+        // This cannot deadlock: the input fits into the pipe, and kubectl reads it before writing.
         child
             .stdin
             .take()

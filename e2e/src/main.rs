@@ -42,7 +42,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
-// Under the name by which people call it: it stands in every usage line.
+// The command is named `cargo xtask`, because that name appears in every usage line.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "xtask", max_term_width = 100)]
 enum Cli {
@@ -133,7 +133,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Fails with the logs' last lines where a process of the run is to blame.
+/// Runs a `kube` subcommand. If a run fails to start, the error includes its last log lines.
 fn run(command: KubeCommand) -> Result<()> {
     match command {
         KubeCommand::Build => {
@@ -188,7 +188,7 @@ fn execute(kube: &Kube, command: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The run that was named, or the only one.
+/// Returns the named run, or the only run if no name is given.
 fn chosen(name: Option<String>) -> Result<Run> {
     if let Some(name) = name {
         return Run::named(&name);
@@ -201,7 +201,7 @@ fn chosen(name: Option<String>) -> Result<Run> {
     }
 }
 
-/// Runs a small tool to its end, silently unless it fails.
+/// Runs a tool to completion. Its output is shown only if it fails.
 fn shell_in(program: &str, args: &[&str]) -> Result<()> {
     let output = Command::new(program)
         .args(args)
@@ -218,7 +218,7 @@ fn shell_in(program: &str, args: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// A short pause between two looks at a real process.
+/// Sleeps for one polling interval.
 fn poll() {
     std::thread::sleep(Duration::from_millis(50));
 }

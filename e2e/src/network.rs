@@ -1,4 +1,4 @@
-//! The network of a run. Nothing leads out of it.
+//! The network of a run, which has no route to the outside.
 //!
 //! The first node and the control plane use the run's own namespace. Each extra node has a
 //! namespace that is linked to it, and the first node routes between them.

@@ -4,10 +4,10 @@ use anyhow::{Result, bail};
 use quorate_support::packages;
 use std::path::{Path, PathBuf};
 
-/// Folder of the network plug-ins, as Debian packs them.
+/// The directory in which Debian installs the CNI plugins.
 pub const CNI_FOLDER: &str = "/usr/lib/cni";
 
-/// A file that must be there, and the package that brings it.
+/// Each required file, and the package that provides it.
 const NEEDED: &[(&str, &str)] = &[
     ("containerd", "containerd"),
     ("ctr", "containerd"),
@@ -22,7 +22,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("nsenter", "util-linux"),
 ];
 
-/// Installs what is missing, by name, with `apt-get`.
+/// Installs the missing packages with `apt-get`.
 pub fn install() -> Result<()> {
     let missing = missing();
     if missing.is_empty() {
@@ -57,7 +57,7 @@ fn missing() -> Vec<&'static str> {
 
 fn find(file: &str) -> Option<PathBuf> {
     let on_path = std::env::var_os("PATH").unwrap_or_default();
-    // `sbin` is not on every user's path, and still has `ip` and `iptables`.
+    // `ip` and `iptables` are in `sbin`, which is not on every user's `PATH`.
     let extra = ["/usr/sbin", "/sbin"].map(PathBuf::from);
     std::env::split_paths(&on_path)
         .chain(extra)

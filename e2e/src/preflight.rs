@@ -8,7 +8,7 @@ use crate::{cgroups, packages};
 use anyhow::{Context, Result, bail};
 use std::process::{Command, Stdio};
 
-/// What a run does in its namespaces, as a shell does it, and what it is for.
+/// Each feature that a run needs in its namespaces, and a shell command that tests it.
 const TRIALS: &[(&str, &str)] = &[
     ("a separate PID namespace", "mount -t proc proc /proc"),
     (
@@ -59,7 +59,7 @@ pub fn check() -> Result<()> {
     Ok(())
 }
 
-/// Runs one trial after the other; the first that fails ends it and says what it was for.
+/// Returns a script that runs the trials in order, and exits with the name of the first failure.
 fn script(trials: &[(&str, &str)]) -> String {
     let line = |(what, command): &(&str, &str)| {
         format!("( {command} ) || {{ echo \"({what})\"; exit 1; }}\n")

@@ -18,11 +18,11 @@ struct Spec {
     node: Option<Node>,
     program: PathBuf,
     args: Vec<String>,
-    /// What is added to them from its second start on.
+    /// An argument that is added when the process is restarted.
     again: Option<&'static str>,
 }
 
-/// Running processes; each is started again when it ends.
+/// The running processes. Each is restarted when it exits.
 pub struct Processes {
     run: Run,
     running: Vec<(Spec, Child)>,
@@ -36,7 +36,7 @@ impl Processes {
         }
     }
 
-    /// Starts what the API needs: its store, itself, and the container runtimes.
+    /// Starts the store, the API server and the container runtimes.
     pub fn start_api(&mut self, options: &Options) -> Result<()> {
         if options.on_quorate {
             for member in MEMBERS {
@@ -63,7 +63,7 @@ impl Processes {
         self.start(kube_proxy(&self.run, options, node))
     }
 
-    /// Fails when one of them has ended: while the run comes up, none may.
+    /// Fails if any process has exited, which must not happen during startup.
     pub fn all_run(&mut self) -> Result<()> {
         for (spec, child) in &mut self.running {
             if let Some(status) = child.try_wait()? {
@@ -167,11 +167,11 @@ fn quorate(run: &Run, (name, port): (&'static str, u16)) -> Spec {
             port + 1
         ),
         format!("--initial-cluster={}", all.join(",")),
-        // As kubeadm has it: else the caches of quiet resources fall behind compaction.
+        // kubeadm sets this too. Without it, the caches of idle resources fall behind compaction.
         "--watch-progress-notify-interval=5s".to_owned(),
     ];
     Spec {
-        // One that has lost its directory joins, as the member that was added in its place.
+        // A member that has lost its data directory rejoins as the replacement that was added.
         again: Some("--initial-cluster-state=existing"),
         ..spec(name, run.join("quorate"), &args)
     }
@@ -209,7 +209,7 @@ fn api_server(run: &Run, options: &Options) -> Spec {
         "--allow-privileged=true".to_owned(),
         // Otherwise logs and exec look for the node's name in the host's DNS.
         "--kubelet-preferred-address-types=InternalIP".to_owned(),
-        // The end of a run is no reason to wait.
+        // Do not delay the shutdown of a run.
         "--shutdown-delay-duration=0s".to_owned(),
     ];
     if topology.assign_user_ids {
@@ -217,7 +217,7 @@ fn api_server(run: &Run, options: &Options) -> Spec {
         args.push("--runtime-config=admissionregistration.k8s.io/v1beta1=true".to_owned());
     }
     if options.on_quorate {
-        // So that the store compacts within a scenario, and itself serves one resource's lists.
+        // Make the store compact during a scenario, and serve ConfigMap lists without the cache.
         args.push("--etcd-compaction-interval=20s".to_owned());
         args.push("--watch-cache-sizes=configmaps#0".to_owned());
     }
@@ -231,7 +231,7 @@ fn controller_manager(run: &Run, options: &Options) -> Spec {
         format!("--service-account-private-key-file={folder}/certs/service-accounts.key"),
         format!("--root-ca-file={folder}/certs/apiserver.crt"),
         format!("--cert-dir={folder}/certs"),
-        // It creates this folder, by default below the host's /usr.
+        // The controller manager creates this directory, by default under the host's `/usr`.
         format!("--flex-volume-plugin-dir={folder}/kubelet/plugins"),
         "--use-service-account-credentials=true".to_owned(),
         "--leader-elect=false".to_owned(),
@@ -283,7 +283,7 @@ fn kube_proxy(run: &Run, options: &Options, node: Node) -> Spec {
         "--proxy-mode=iptables".to_owned(),
         format!("--hostname-override={}", node.name()),
         format!("--cluster-cidr={}", options.topology.each(Family::all_pods)),
-        // These settings are the whole machine's, not the namespace's: leave them alone.
+        // These settings apply to the whole host, so kube-proxy must not change them.
         "--conntrack-max-per-core=0".to_owned(),
         "--conntrack-min=0".to_owned(),
         "--conntrack-tcp-timeout-established=0".to_owned(),

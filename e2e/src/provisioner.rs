@@ -23,19 +23,19 @@ use std::time::Duration;
 
 /// The provisioner's name in the storage classes of `assets/storage.yaml`.
 const PROVISIONER: &str = "e2e.quorate.dev";
-/// How long the API may take to answer.
+/// The timeout for an API response.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// One change that a claim or a volume asks for.
+/// A change that a PVC or a volume needs.
 #[derive(Debug, PartialEq)]
 enum Action {
-    /// Make a folder and a volume for a new claim; `limit` is the size that it cannot exceed.
+    /// Create a directory and a volume for a new PVC. `limit` is the enforced size, if any.
     Create {
         folder: String,
         volume: Value,
         limit: Option<String>,
     },
-    /// Give volume and claim the size that the claim asks for.
+    /// Expand the volume and the PVC to the requested size.
     Grow {
         volume: String,
         namespace: String,
@@ -43,11 +43,11 @@ enum Action {
         size: String,
         is_limited: bool,
     },
-    /// Drop a volume whose claim is gone, with its folder.
+    /// Delete a released volume and its directory.
     Delete { volume: String },
 }
 
-/// Looks at all claims and volumes once, and does what they ask for.
+/// Reconciles all PVCs and volumes once.
 pub fn look(run: &Run) -> Result<()> {
     let classes = get("/apis/storage.k8s.io/v1/storageclasses")?;
     let claims = get("/api/v1/persistentvolumeclaims")?;
@@ -174,7 +174,8 @@ fn carry_out(action: &Action, folder: &Path) -> Result<()> {
             if *is_limited {
                 set_limit(&folder.join(volume), size)?;
             }
-            // The volume first: a claim never reports more than its volume has.
+            // Patch the volume first, so that a PVC never reports more capacity than its volume
+            // has.
             let size_of_volume = json!({"spec": {"capacity": {"storage": size}}});
             let path = format!("/api/v1/persistentvolumes/{volume}");
             request("PATCH", &path, Some(&size_of_volume))?;
@@ -197,7 +198,7 @@ fn carry_out(action: &Action, folder: &Path) -> Result<()> {
     }
 }
 
-/// Gives a folder a file system that ends at this size, or another end to the one it has.
+/// Mounts a tmpfs of this size on a directory, or resizes the tmpfs that is mounted there.
 fn set_limit(folder: &Path, size: &str) -> Result<()> {
     // The kernel's units are those of Kubernetes without the `i`.
     let options = CString::new(format!("size={}", size.trim_end_matches('i')))?;
@@ -210,7 +211,7 @@ fn set_limit(folder: &Path, size: &str) -> Result<()> {
     done.with_context(|| format!("{} cannot have {size}", folder.display()))
 }
 
-/// Whether another file system begins at a folder.
+/// Returns whether a directory is a mount point.
 fn is_mounted(folder: &Path) -> Result<bool> {
     let above = folder.parent().context("a volume lies in a folder")?;
     Ok(folder.metadata()?.dev() != above.metadata()?.dev())
@@ -220,8 +221,8 @@ fn get(path: &str) -> Result<Value> {
     request("GET", path, None)
 }
 
-/// One request as HTTP/1.0, so that the answer ends with the connection and is never chunked. A
-/// conflict or an object that is already there or already gone is no error: the next look sees it.
+/// Sends a request as HTTP/1.0, so that the response is never chunked and ends with the connection.
+/// 404 and 409 are not errors, because the next poll sees the current state.
 fn request(method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, PLAIN_API_PORT));
     let mut stream = TcpStream::connect_timeout(&address, ANSWER_MAX)?;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// Longest name of a run: it becomes part of socket paths, which Linux keeps under 108 bytes.
 const NAME_MAX: usize = 24;
-/// What the images and the volumes of a run take, with room to spare.
+/// The free disk space in bytes that a run needs for its images and volumes, with a margin.
 const SPACE: u64 = 6 << 30;
 
 #[derive(Clone, Debug)]
@@ -20,12 +20,12 @@ pub struct Run {
     path: PathBuf,
 }
 
-/// What the holder was told, once, before anything starts.
+/// The configuration of a run. It is written once, before any process starts.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Options {
-    /// Client URLs of the store behind the API server; empty: an etcd of the run's own.
+    /// Client URLs of the API server's store. If empty, the run starts a dedicated etcd.
     pub etcd_servers: String,
-    /// Instead, three members of the `quorate` in the run's folder.
+    /// Whether the store is three members of the `quorate` binary in the run's directory.
     pub on_quorate: bool,
     pub images: Vec<PathBuf>,
     pub bin: PathBuf,
@@ -36,18 +36,18 @@ pub struct Options {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct FirstProcess {
     pub pid: u32,
-    /// When it started, in clock ticks since boot: a process ID alone may be used again.
+    /// The start time in clock ticks since boot. It identifies the process if its PID is reused.
     pub start_ticks: u64,
 }
 
 impl FirstProcess {
-    /// Whether this very process still lives.
+    /// Returns whether the process is running, and is not another one with the same PID.
     pub fn is_alive(&self) -> bool {
         start_ticks(self.pid).is_some_and(|ticks| ticks == self.start_ticks)
     }
 }
 
-/// Start time of a process, from `/proc`; none when there is no such process, or only its remains.
+/// Returns the start time of a process from `/proc`, or `None` if it has exited or is a zombie.
 pub fn start_ticks(pid: u32) -> Option<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // Fields are counted after the command name, which may itself contain spaces: the state is the
@@ -59,8 +59,8 @@ pub fn start_ticks(pid: u32) -> Option<u64> {
     fields.get(19)?.parse().ok()
 }
 
-/// On a full disk members refuse writes, as they should, and each scenario would wait for one in
-/// vain.
+/// Fails if the disk is nearly full. Members would reject writes, and every scenario would time
+/// out.
 fn check_space(folder: &Path) -> Result<()> {
     let disk = rustix::fs::statvfs(folder)
         .with_context(|| format!("cannot read the free space of {}", folder.display()))?;
@@ -77,7 +77,7 @@ fn check_space(folder: &Path) -> Result<()> {
 }
 
 impl Run {
-    /// The folder of all runs: `QUORATE_KUBE_RUN`, or a folder of the system's temporary one.
+    /// Returns the parent directory of all runs: `QUORATE_KUBE_RUN`, or one in the temp directory.
     pub fn base() -> PathBuf {
         std::env::var_os("QUORATE_KUBE_RUN")
             .map_or_else(|| std::env::temp_dir().join("quorate-e2e"), PathBuf::from)
@@ -88,7 +88,7 @@ impl Run {
         std::fs::create_dir_all(Self::base())?;
         check_space(&Self::base())?;
         let base = Self::base().canonicalize()?;
-        // The run's processes see their own /run, and writes to /var stay with them.
+        // The run's processes have a private `/run` and an overlay on `/var`.
         if base.starts_with("/run") || base.starts_with("/var") {
             bail!(
                 "{} cannot hold a run: it is below /run or /var; set QUORATE_KUBE_RUN to another \
@@ -117,7 +117,7 @@ impl Run {
         })
     }
 
-    /// All runs that have left a folder, by name.
+    /// Returns all runs that have a directory, sorted by name.
     pub fn all() -> Vec<Self> {
         let entries = std::fs::read_dir(Self::base());
         let mut names: Vec<String> = entries
@@ -161,7 +161,7 @@ impl Run {
         self.join("kubeconfig")
     }
 
-    /// The socket on which the holder hears that the run shall end.
+    /// Returns the socket on which the holder receives the shutdown request.
     pub fn control(&self) -> PathBuf {
         self.join("control.sock")
     }
@@ -217,7 +217,7 @@ impl Run {
         Ok(serde_json::from_str(&text)?)
     }
 
-    /// Keeps who the first process is; written by that process.
+    /// Records the identity of the first process. That process calls it.
     pub fn write_first_process(&self, first: FirstProcess) -> Result<()> {
         let whole = self.join("first-process.json");
         let part = self.join("first-process.part");

@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Folders that Kubernetes, containerd and the network plug-ins use unless told otherwise.
+/// The default directories of Kubernetes, containerd and the CNI plugins.
 const USUAL_FOLDERS: &[&str] = &[
     "/etc/cni",
     "/etc/kubernetes",
@@ -75,7 +75,7 @@ impl Before {
     }
 }
 
-/// Settings that a kubelet likes to change, as lines.
+/// Returns a `name = value` line for each sysctl that a kubelet may change.
 fn kernel_settings() -> Vec<String> {
     let read = |(name, _): &(&str, &str)| {
         let value = std::fs::read_to_string(Path::new("/proc/sys").join(name));
@@ -94,7 +94,7 @@ pub fn processes_of(folder: &str) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc")? {
         let path = entry?.path();
-        // Processes that end meanwhile have no files any more.
+        // A process may exit during the scan, so ignore read errors.
         let command = std::fs::read(path.join("cmdline")).unwrap_or_default();
         let command = String::from_utf8_lossy(&command).replace('\0', " ");
         let at = std::fs::read_link(path.join("cwd")).unwrap_or_default();
@@ -115,7 +115,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let shown = folder.path().to_string_lossy().into_owned();
         assert_eq!(processes_of(&shown).expect("/proc"), Vec::<String>::new());
-        // Waits for its input, which ends with the test at the latest.
+        // `cat` waits on its standard input, so it exits with the test at the latest.
         let mut child = Command::new("cat")
             .current_dir(folder.path())
             .stdin(Stdio::piped())

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// How long a run may take to be ready, or to be gone again.
+/// How long a run may take to become ready.
 const UP_MAX: Duration = Duration::from_secs(180);
 
 /// Options of `up`.
@@ -36,7 +36,7 @@ pub struct Options {
     pub topology: Topology,
 }
 
-/// A run that ends with this value, or with this process.
+/// A started run. It stops when this value is dropped or this process exits.
 pub struct Started {
     pub kube: Kube,
     pub seconds: String,
@@ -50,7 +50,7 @@ impl Started {
         Ok(())
     }
 
-    /// Kills the holder, as nothing ought to, and leaves the rest to the kernel and to `down`.
+    /// Kills the holder to simulate a crash. The kernel and `down` must clean up the rest.
     pub fn kill_holder(mut self) -> Result<()> {
         self.holder.kill()?;
         self.holder.wait()?;
@@ -68,7 +68,7 @@ impl Started {
     }
 }
 
-/// Starts a run that stays, and says how to use it.
+/// Starts a run that outlives this process, and prints how to use it.
 pub fn stay(options: &Options) -> Result<()> {
     let started = start(options)?;
     println!("kube up: node Ready in {} s", started.seconds);
@@ -77,8 +77,8 @@ pub fn stay(options: &Options) -> Result<()> {
     started.stay()
 }
 
-/// Starts a run. It ends when the returned value or this process does; of one that does not start
-/// nothing is left.
+/// Starts a run, which stops when the returned value is dropped or this process exits. A run that
+/// fails to start is removed.
 pub fn start(options: &Options) -> Result<Started> {
     preflight::check()?;
     let bin = build::build()?;
@@ -115,7 +115,7 @@ fn create(options: &Options) -> Result<Run> {
     }
 }
 
-/// A name after this process, which may have started a run already.
+/// Returns an unused name based on the PID. This process may already have started a run.
 fn free_name(is_taken: impl Fn(&str) -> bool) -> String {
     let first = format!("run-{}", std::process::id());
     let mut name = first.clone();
@@ -127,8 +127,8 @@ fn free_name(is_taken: impl Fn(&str) -> bool) -> String {
     name
 }
 
-/// Puts a copy of this program into the run's folder: a build while the run lasts must not change
-/// what its processes start.
+/// Writes the run's options and copies this binary into its directory, so that a rebuild does not
+/// affect the processes that the run starts later.
 fn prepare(run: &Run, options: &Options, bin: PathBuf) -> Result<()> {
     let mut images = Vec::new();
     for image in &options.images {
@@ -173,7 +173,7 @@ fn wait_ready(run: &Run, holder: &mut Child) -> Result<()> {
     })?;
     match trouble {
         Some(trouble) => {
-            // The logs are written by processes that may still be at it.
+            // Give the processes a moment to finish writing their logs.
             poll();
             bail!("{trouble}")
         }

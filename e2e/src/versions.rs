@@ -7,7 +7,7 @@ pub const KUBERNETES: &str = "1.34.3";
 pub const HELM: &str = "4.2.0";
 /// The DNS server of the cluster.
 pub const COREDNS: &str = "1.12.4";
-/// Our own placeholder container; raise it when its text changes.
+/// The version of our pause container. Raise it when its source changes.
 pub const PAUSE: &str = "1";
 
 #[derive(Clone, Copy, Debug)]
@@ -17,27 +17,27 @@ pub struct Program {
     /// Its release, without `v`.
     pub version: &'static str,
     pub source: Source,
-    /// The package of conda-forge that has it ready.
+    /// The conda-forge package that has a prebuilt binary.
     pub packaged_in: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub enum Source {
-    /// A command of `k8s.io/kubernetes`, by the Go expression that makes it. The module replaces
-    /// its own parts by local folders, so that it cannot be installed by name.
+    /// A command of `k8s.io/kubernetes`, given by its Go constructor. `go install` cannot build it,
+    /// because the module replaces its dependencies with local directories.
     Kubernetes {
         /// Import path of the package that has the constructor.
         package: &'static str,
         /// The constructor call, with the package called `app`.
         constructor: &'static str,
     },
-    /// A main package of a module, both by name.
+    /// A main package of a published Go module.
     Published {
         module: &'static str,
         /// Import path of the main package.
         package: &'static str,
     },
-    /// Go text of our own; of one module or, without a name, of the standard library alone.
+    /// Our own Go source. It depends on `module`, or only on the standard library if that is empty.
     Ours {
         module: &'static str,
         /// The text of `main.go`.
@@ -62,7 +62,7 @@ const fn kubernetes(
     }
 }
 
-/// Every program but etcd, which `tools` builds; in the order in which they are wanted first.
+/// Every binary in the order of first use, except etcd, which `quorate_support::etcd` builds.
 pub const PROGRAMS: &[Program] = &[
     kubernetes(
         "kube-apiserver",

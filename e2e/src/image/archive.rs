@@ -69,7 +69,7 @@ impl File {
     }
 }
 
-/// Writes the archive; folders in the way to `output` are made.
+/// Writes the archive, and creates the parent directories of `output`.
 pub fn write(image: &Image, output: &Path) -> Result<()> {
     let bytes = archive(image)?;
     if let Some(folder) = output.parent() {
@@ -101,7 +101,7 @@ fn archive(image: &Image) -> Result<Vec<u8>> {
     ])
 }
 
-/// The config of the OCI image specification, in its Docker flavour: the same fields.
+/// Returns the image config in Docker's format, which has the same fields as the OCI format.
 fn config_json(config: &Config, layer_digest: &str) -> Value {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -135,8 +135,8 @@ fn config_json(config: &Config, layer_digest: &str) -> Value {
     })
 }
 
-/// Every folder on the way to a file comes before it, as an entry of its own: some readers give
-/// folders that are merely implied no access for users.
+/// Adds an entry for each parent directory before its files. Some readers create implied
+/// directories with permissions that lock out non-root users.
 fn with_parents(files: &[File]) -> Vec<File> {
     let mut seen = BTreeSet::new();
     let mut all = Vec::new();
@@ -210,7 +210,7 @@ mod tests {
         }
     }
 
-    /// What `tar` lists, in its own words: mode, owner, size and name of each entry.
+    /// Returns the listing of `tar -tv`: the mode, owner, size and name of each entry.
     fn listed(archive: &[u8]) -> String {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("a.tar");

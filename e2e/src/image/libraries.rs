@@ -37,8 +37,8 @@ pub fn with_libraries(built: &Path, name: &str) -> Result<(PathBuf, Vec<File>)> 
     Ok((small, libraries))
 }
 
-/// The files that `ldd` names, as in `libc.so.6 => /lib/libc.so.6 (0x…)`. What the kernel itself
-/// brings has no path.
+/// Returns the paths in the output of `ldd`, as in `libc.so.6 => /lib/libc.so.6 (0x…)`. The vDSO,
+/// which the kernel provides, has no path.
 fn loaded(ldd: &str) -> Result<Vec<String>> {
     let mut paths = Vec::new();
     for line in ldd.lines() {

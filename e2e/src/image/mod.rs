@@ -22,20 +22,20 @@ use quorate_support::releases::Release;
 use quorate_support::{notices, shell};
 use std::path::PathBuf;
 
-/// The user and group that the process runs as; pods that demand non-root need the number.
+/// The user and group of the process. `runAsNonRoot` requires numeric IDs.
 pub const USER: &str = "65532:65532";
 pub const PROGRAM: &str = "/usr/local/bin/quorate";
-/// The same program under the name by which it behaves as etcd.
+/// A link to the binary, which behaves as etcd when it is invoked by this name.
 pub const ETCD_LINK: &str = "/usr/local/bin/etcd";
-/// So that `kubectl exec POD -- quorate status` finds the program.
+/// Lets `kubectl exec POD -- quorate status` find the binary.
 pub const PATH_VARIABLE: &str = "PATH=/usr/local/bin";
 /// Client, peer, admin and metrics port.
 pub const PORTS: &[u16] = &[2379, 2380, 2381, METRICS_PORT];
-/// Where members serve health and metrics in the clear.
+/// The port on which members serve health checks and metrics without TLS.
 pub const METRICS_PORT: u16 = 2382;
 /// The image's repository name; the tag is the version.
 pub const REPOSITORY: &str = "quorate/quorate";
-/// What names, users and groups the image knows: `id` in a debug container shows a name.
+/// The image's `/etc/passwd`, which lets `id` in a debug container show a user name.
 const PASSWD: &str = "quorate:x:65532:65532:quorate:/:/sbin/nologin\n";
 const GROUP: &str = "quorate:x:65532:\n";
 
@@ -172,8 +172,8 @@ fn image(name: &str, version: &str, program: Vec<u8>) -> Image {
     }
 }
 
-/// Builds the program for the machine's own platform, statically linked. Naming the target keeps
-/// the flag away from build scripts and macros, which must stay dynamic.
+/// Builds a statically linked binary for the host platform. The explicit `--target` keeps the flag
+/// from applying to build scripts and procedural macros, which must stay dynamic.
 fn compile_static() -> Result<PathBuf> {
     let target = host_target()?;
     let args = [
@@ -186,7 +186,7 @@ fn compile_static() -> Result<PathBuf> {
         &target,
     ];
     shell::run_with("cargo", &args, &[("RUSTFLAGS", STATIC_FLAGS)])?;
-    // Next to the archive, as the program of the tests is.
+    // Store it next to the archive, like the test binary.
     let program = shell::target().join("image/quorate");
     std::fs::create_dir_all(shell::target().join("image"))?;
     std::fs::copy(
@@ -196,7 +196,7 @@ fn compile_static() -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Compiler flags of a program that loads nothing; the `Dockerfile` has the same.
+/// The compiler flags for static linking. The `Dockerfile` uses the same flags.
 pub const STATIC_FLAGS: &str = "-C target-feature=+crt-static";
 
 fn host_target() -> Result<String> {
@@ -227,7 +227,7 @@ pub fn version() -> Result<String> {
         .context("Cargo.toml has no version")
 }
 
-/// Whether an ELF file of this kind of machine asks for no interpreter.
+/// Returns whether this is a 64-bit little-endian ELF file that needs no dynamic loader.
 fn is_static(elf: &[u8]) -> bool {
     const INTERPRETER: u32 = 3;
     let number = |at: usize, bytes: usize| -> Option<u64> {

@@ -146,7 +146,8 @@ fn write_around_a_second(cluster: &Cluster) -> Result<String> {
     Ok(second.trim().to_owned())
 }
 
-/// An idle cluster is reconciled once a minute, and after every change of an annotation.
+/// Waits until `holds` accepts the KvCluster. It keeps changing an annotation to trigger a
+/// reconcile, because an idle cluster is otherwise reconciled only once a minute.
 fn wait_for_status(cluster: &Cluster, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
     let mut attempt = 0;
     let waited = wait::try_until(what, CONVERGED_MAX, || {

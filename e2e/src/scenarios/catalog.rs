@@ -9,7 +9,7 @@ use super::{
 use crate::kube::Kube;
 use anyhow::Result;
 
-/// One thing that must be true on a real Kubernetes.
+/// An end-to-end test that runs on a real Kubernetes cluster.
 pub struct Scenario {
     pub name: &'static str,
     pub shows: &'static str,
@@ -17,7 +17,7 @@ pub struct Scenario {
     pub run: fn(&Kube) -> Result<()>,
 }
 
-/// What must be there before a scenario can begin.
+/// The prerequisite of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Needs {
     Node,
@@ -26,7 +26,7 @@ pub enum Needs {
     Operator,
 }
 
-/// In the order in which they run: what everything else rests on comes first.
+/// The default scenarios in execution order. Those that others depend on come first.
 pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "crd",

@@ -21,7 +21,7 @@ fn schema_cases() -> impl Iterator<Item = (&'static str, bool)> {
     cel_fields::SCHEMA.iter().chain(cel_backup::SCHEMA).copied()
 }
 
-/// Tries every case, and looks for rules without one.
+/// Tries every case, and fails if a rule has no case.
 pub fn rules(kube: &Kube) -> Result<()> {
     manifests::install_crd(kube)?;
     let crd = kube.json(&["get", "crd", manifests::CRD_NAME])?;
@@ -151,7 +151,7 @@ fn check_change(
     judge(change(case.accepted)?, change(case.refused)?, case.message)
 }
 
-/// Creates an object without keeping it; the refusal, if it is refused.
+/// Creates an object as a server-side dry run. Returns the error message if it is rejected.
 fn try_create(kube: &Kube, namespace: &str, object: &Value) -> Result<Option<String>> {
     let args = [
         "create",
@@ -219,7 +219,7 @@ fn merge(target: &mut Value, patch: &Value) {
     }
 }
 
-/// Rules of the CRD, as the API server has it, for which no case exists; and cases without a rule.
+/// Returns the rules of the installed CRD that have no case, and the cases that have no rule.
 fn without_case(crd: &Value) -> Vec<String> {
     let mut rules = BTreeSet::new();
     for version in crd["spec"]["versions"].as_array().into_iter().flatten() {

@@ -3,12 +3,12 @@
 //!
 //! All cases are JSON merge patches on the smallest valid object.
 
-/// What a rule is about.
+/// A valid and an invalid example for one rule.
 pub struct Case {
-    /// Schema node at which the rule stands, by field names; empty for the root.
+    /// The field path of the schema node that has the rule. It is empty for the root.
     pub at: &'static str,
     pub message: &'static str,
-    /// The object that exists before, for rules about changes; none for rules about new objects.
+    /// The existing object for a rule about updates, or `None` for a rule about new objects.
     pub before: Option<Before>,
     pub accepted: &'static str,
     pub refused: &'static str,
@@ -60,7 +60,7 @@ const SECRET: &str = "secretName is required";
 const ISSUER: &str = "issuerRef is required";
 const USED: &str = "secretName and caSecretName need mode Secret or CertManager";
 
-/// From the root down, in the order of `operator/src/crd/rules.rs`.
+/// The cases from the root down, in the order of `operator/src/crd/rules.rs`.
 pub const CASES: &[Case] = &[
     new(
         "",

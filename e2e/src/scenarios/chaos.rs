@@ -13,10 +13,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 const KILLS: usize = 100;
-/// The shortest and the longest time between two kills: less than a pass, and most of a step.
+/// The bounds of the time between two kills: from less than a reconcile pass to most of a step.
 const PAUSE_MIN_MS: u64 = 200;
 const PAUSE_MAX_MS: u64 = 4_000;
-/// How many kills the short form waits for before it stops.
+/// The minimum number of kills in the short scenario.
 const KILLS_SHORT: usize = 5;
 
 /// Kills the operator while a cluster grows and shrinks.
@@ -28,13 +28,14 @@ pub fn many_kills(kube: &Kube) -> Result<()> {
     under_kills(kube, "hundred", KILLS)
 }
 
-/// The namespace is one of its own: that of another scenario may still be on its way out.
+/// Runs the lifecycle until `kills` operators were killed. Each caller needs its own namespace,
+/// because that of another scenario may still be terminating.
 fn under_kills(kube: &Kube, namespace: &str, kills: usize) -> Result<()> {
     without_lease(kube, 1, || {
         let load = UnderLoad::create(kube, namespace, &plain("kills", 3, QUICK), 3)?;
         let killer = Killer::start(kube)?;
         let start = now();
-        // Some of everything first, however few kills it takes.
+        // Always run the scaling steps once, even if few kills are needed.
         life::scale_all(&load)?;
         while killer.kills() < kills {
             load.step("change a resource", 3, Allowed::ONE_DOWN, life::update)?;
@@ -72,14 +73,14 @@ pub fn two_operators(kube: &Kube) -> Result<()> {
     })
 }
 
-/// Lets so many operators work without a Lease, and afterwards one with it.
+/// Runs `work` with this many operators and no leader election, and then restores the defaults.
 pub fn without_lease<T>(
     kube: &Kube,
     operators: usize,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
     chart::upgrade(kube, &["leaderElection.enabled=false"])?;
-    // The chart refuses this, and rightly.
+    // Scale the Deployment directly, because the chart rejects this unsafe configuration.
     chart::scale_operator(kube, operators)?;
     let result = work();
     let restored = chart::upgrade(kube, &[]);
@@ -104,7 +105,7 @@ impl Killer {
                 std::thread::sleep(moments.next());
                 let killed = victims::kill_operators(&kube)?;
                 if killed == 0 {
-                    // The next one is being started: it may live for a moment.
+                    // The next operator is still starting. Let it run for a moment.
                     poll();
                     continue;
                 }
@@ -124,7 +125,7 @@ impl Killer {
         self.kills.load(Ordering::Relaxed)
     }
 
-    /// Stops, waits for an operator that works, and returns how many were killed.
+    /// Stops killing, waits for a ready operator, and returns the number of kills.
     pub fn stop(self) -> Result<usize> {
         self.stop.store(true, Ordering::Relaxed);
         let ended = self.thread.join();
@@ -133,7 +134,7 @@ impl Killer {
     }
 }
 
-/// Pauses that follow no rhythm (a linear congruential generator; its low bits are poor).
+/// Generates random pauses. It is a linear congruential generator, so it discards the low bits.
 struct Moments(u64);
 
 impl Moments {

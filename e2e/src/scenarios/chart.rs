@@ -9,24 +9,24 @@ use std::time::Duration;
 
 pub const SYSTEM: &str = "quorate-system";
 const RELEASE: &str = "quorate";
-/// How long an operator that is Ready may take to its first pass: it may have to wait until the
-/// Lease of one that was killed has run out.
+/// How long a Ready operator may take until its first reconcile pass. It may have to wait for the
+/// Lease of a killed operator to expire.
 const PASS_MAX: Duration = Duration::from_secs(60);
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=quorate-operator";
 
-/// Installs the chart. A release that is there already, of a run that stayed, is brought to this
-/// tree's chart, and its operator to this tree's image.
+/// Installs the chart. If a reused run already has a release, upgrades it to this tree's chart and
+/// restarts the operator with this tree's image.
 pub fn ensure_installed(kube: &Kube) -> Result<()> {
     create_namespace(kube, SYSTEM)?;
     if helm(kube, &["status", RELEASE]).is_ok() {
         if upgrade(kube, &[]).is_ok() {
             return restart_operator(kube);
         }
-        // A helm that was interrupted has left a release that it refuses to change.
+        // An interrupted helm command has left a release that helm refuses to upgrade.
         uninstall(kube)?;
         return install(kube);
     }
-    // The chart brings the CRD and takes over none that others applied.
+    // The chart includes the CRDs, and does not adopt CRDs that were applied separately.
     kube.kubectl(&[
         "delete",
         "crd",
@@ -38,7 +38,7 @@ pub fn ensure_installed(kube: &Kube) -> Result<()> {
     install(kube)
 }
 
-/// `helm install`, and waits until the operator is Ready.
+/// Runs `helm install`, and waits until the operator is Ready.
 pub fn install(kube: &Kube) -> Result<()> {
     with_chart(kube, "install", &[], &[])
 }
@@ -68,9 +68,9 @@ pub fn take_over(kube: &Kube) -> Result<()> {
     with_chart(kube, "install", &flags, &[])
 }
 
-/// `helm upgrade` to the defaults and these values, as in `logLevel=debug`.
+/// Runs `helm upgrade` with the defaults and these values, such as `logLevel=debug`.
 pub fn upgrade(kube: &Kube, values: &[&str]) -> Result<()> {
-    // The number of operators may have been set past the chart, which has the last word here.
+    // `scale_operator` may have changed the replica count. The chart must override that.
     with_chart(kube, "upgrade", &["--force-conflicts"], values)
 }
 
@@ -141,7 +141,7 @@ fn helm(kube: &Kube, args: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Makes a namespace that enforces restricted pod security, unless it is there.
+/// Creates a namespace that enforces restricted pod security, unless it exists.
 pub fn create_namespace(kube: &Kube, name: &str) -> Result<()> {
     kube.apply(&format!(
         "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: {name}\n  labels:\n    \
@@ -170,7 +170,7 @@ pub fn wait_for_operator(kube: &Kube) -> Result<()> {
     waited.map_err(|error| error.context(operator_log(kube, 30)))
 }
 
-/// Sets the number of operator pods, past the chart, and waits until all are Ready.
+/// Scales the operator's Deployment without Helm, and waits until all pods are Ready.
 pub fn scale_operator(kube: &Kube, replicas: usize) -> Result<()> {
     let replicas = format!("--replicas={replicas}");
     let deployment = "deployment/quorate-operator";
@@ -178,7 +178,7 @@ pub fn scale_operator(kube: &Kube, replicas: usize) -> Result<()> {
     wait_for_operator(kube)
 }
 
-/// Waits until the operator has made a pass since it started, by its metrics.
+/// Waits until the operator's metrics show at least one reconcile pass.
 pub fn wait_for_passes(kube: &Kube) -> Result<()> {
     let path =
         format!("/api/v1/namespaces/{SYSTEM}/services/quorate-operator-metrics:8080/proxy/metrics");
@@ -193,8 +193,8 @@ pub fn wait_for_passes(kube: &Kube) -> Result<()> {
     .map_err(|error| error.context(operator_log(kube, 30)))
 }
 
-/// Removes the operator's pods from Kubernetes, and lets the Deployment make new ones. One that
-/// was killed would be started again too, but after a pause that doubles each time.
+/// Deletes the operator's pods, so that the Deployment creates new ones. The kubelet would also
+/// restart a killed container, but with exponential backoff.
 pub fn replace_pods(kube: &Kube) -> Result<()> {
     kube.kubectl(&[
         "delete",

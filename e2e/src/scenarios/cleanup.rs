@@ -7,11 +7,11 @@ use anyhow::{Result, ensure};
 use quorate_support::wait;
 use std::time::Duration;
 
-/// How long the kernel may take to kill what hung on the holder.
+/// How long the kernel may take to kill a run's processes after its holder dies.
 const DEATH_MAX: Duration = Duration::from_secs(20);
 
-/// Starts a second run with a pod in it, kills its holder, and finds that everything of it is dead,
-/// that `down` removes the rest, and that the first run has noticed nothing.
+/// Starts a second run with a pod, and kills its holder. Checks that all of its processes exit,
+/// that `down` removes the rest, and that the first run is unaffected.
 pub fn killed_holder(kube: &Kube) -> Result<()> {
     let node = ["get", "node", "node-1", "--output=jsonpath={.metadata.uid}"];
     let ours = kube.kubectl(&node)?;

@@ -14,11 +14,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// How long a change may take until the cluster is as it should be.
+/// How long the cluster may take to converge after a change.
 pub const CONVERGED_MAX: Duration = Duration::from_secs(180);
 
-/// A cluster of this many members, and nothing that differs from the defaults but encryption: the
-/// writer speaks plain HTTP.
+/// Returns the manifest of a cluster with 1Gi volumes and the spec fields in `more`. TLS is
+/// disabled, because the writer uses plain HTTP.
 pub fn plain(name: &str, replicas: usize, more: &str) -> String {
     format!(
         "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {{name: {name}}}\nspec:\n  \
@@ -27,7 +27,7 @@ pub fn plain(name: &str, replicas: usize, more: &str) -> String {
     )
 }
 
-/// A KvCluster and its pods, watched.
+/// A KvCluster under test, with watches on it and on its pods.
 pub struct Cluster {
     kube: Kube,
     namespace: String,
@@ -39,22 +39,23 @@ pub struct Cluster {
     has_faults: Cell<bool>,
 }
 
-/// Voters that were up and are not, as the pods showed it.
+/// Tracks which voters have gone down, based on pod events.
 #[derive(Default)]
 struct Down {
-    /// Pods that were Ready as voters and are not any more, by name: which life it was.
+    /// The UIDs of voter pods that were Ready and no longer are, by pod name.
     now: BTreeMap<String, String>,
-    /// Pods that are Ready, likewise.
+    /// The UIDs of Ready pods, by pod name.
     up: BTreeMap<String, String>,
-    /// The most at once since the last mark.
+    /// The largest number of voters that were down concurrently since the last `mark`.
     most: usize,
-    /// In which order pods went down since the last mark.
+    /// The order in which pods went down since the last `mark`.
     order: Vec<String>,
 }
 
 impl Down {
-    /// A pod changed. One whose member has left the membership is missed by nobody: its label says
-    /// so, a moment after the pod began to stop. The next pod of a voter has no label at first.
+    /// Handles a change of a pod. A pod whose member was removed does not count as down, but its
+    /// role label shows that only shortly after it starts to stop. A voter's replacement pod has no
+    /// role label at first, and still counts.
     fn see(&mut self, name: &str, pods: &Objects) {
         let pod = pods.get(name);
         let role = pod.map(|pod| text(&pod["metadata"]["labels"]["quorate.dev/role"]));
@@ -77,19 +78,19 @@ impl Down {
     }
 }
 
-/// A pod, reduced to what scenarios ask for.
+/// The fields of a pod that scenarios check.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pod {
-    /// Which life of the pod.
+    /// The UID, which changes when the pod is recreated.
     pub uid: String,
     pub restarts: i64,
-    /// Ready, and not about to go.
+    /// Whether the pod is Ready and not terminating.
     pub up: bool,
 }
 
 impl Cluster {
-    /// Applies a manifest in a namespace that is made for it, which enforces restricted pod
-    /// security, and watches what comes of it.
+    /// Creates a namespace that enforces restricted pod security, creates the KvCluster in it, and
+    /// starts to watch it.
     pub fn create(kube: &Kube, namespace: &str, manifest: &str) -> Result<Self> {
         create_namespace(kube, namespace)?;
         let more = if kube.topology.assign_user_ids {
@@ -157,7 +158,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The metrics of a pod, by way of the API server.
+    /// Returns the metrics of a pod through the API server's proxy.
     pub fn metrics(&self, pod: &str) -> Result<String> {
         let (namespace, port) = (&self.namespace, METRICS_PORT);
         let page = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
@@ -194,8 +195,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Changes the spec, by a merge patch of the object. Whoever looks at the object afterwards
-    /// sees the change.
+    /// Applies a merge patch to the KvCluster, and waits until [`Self::object`] shows the change.
     pub fn patch(&self, patch: &str) -> Result<()> {
         let patch = format!("--patch={patch}");
         let args = ["patch", "kvcluster", &self.name, "--type=merge", &patch];
@@ -217,7 +217,7 @@ impl Cluster {
         format!("{}-{slot}", self.name)
     }
 
-    /// Its pods as they were last seen.
+    /// Returns the cluster's pods as the watch last saw them.
     pub fn pods(&self) -> BTreeMap<String, Pod> {
         let pods = self.pods.objects();
         pods.iter()
@@ -231,7 +231,7 @@ impl Cluster {
         objects.remove(&self.name).unwrap_or_default()
     }
 
-    /// The leader's pod, as the status has it.
+    /// Returns the leader's pod according to the status.
     pub fn leader(&self) -> Result<String> {
         let object = self.object();
         let pod = text(&object["status"]["leader"]["pod"]);
@@ -249,7 +249,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the object is as it should.
+    /// Waits until `holds` is true for the KvCluster.
     pub fn wait(
         &self,
         what: &str,
@@ -263,7 +263,7 @@ impl Cluster {
             .map_err(|error| error.context(self.evidence()))
     }
 
-    /// Waits until the pods are as they should.
+    /// Waits until `holds` is true for the pods.
     pub fn wait_pods(
         &self,
         what: &str,
@@ -279,7 +279,7 @@ impl Cluster {
             .map_err(|error| error.context(self.evidence()))
     }
 
-    /// Waits until other pods have the names of these.
+    /// Waits until each of these pods has been replaced by a new pod with the same name.
     pub fn wait_replaced(&self, before: &BTreeMap<String, Pod>) -> Result<()> {
         self.wait_pods("the pods are replaced", CONVERGED_MAX, |pods| {
             let mut old = before.iter();
@@ -287,8 +287,8 @@ impl Cluster {
         })
     }
 
-    /// Waits until there are this many voters, all Ready in the pods that are there, the operator
-    /// has nothing left to do, and says so of the newest spec.
+    /// Waits until exactly this many pods exist and are Ready voters, and the status reports that
+    /// the latest spec is fully reconciled.
     pub fn wait_converged(&self, replicas: usize) -> Result<()> {
         self.wait_pods(
             &format!("{replicas} pods are Ready"),
@@ -316,7 +316,7 @@ impl Cluster {
         self.kubectl(&[&["exec", pod, "--", "quorate"], args].concat())
     }
 
-    /// Asks to evict a pod, as a drain does; false when the budget refuses.
+    /// Requests the eviction of a pod, as a drain does. Returns false if the PDB blocks it.
     pub fn evict(&self, pod: &str) -> Result<bool> {
         let path = format!("/api/v1/namespaces/{}/pods/{pod}/eviction", self.namespace);
         let eviction = serde_json::json!({
@@ -333,20 +333,20 @@ impl Cluster {
         Ok(output.status.success())
     }
 
-    /// Begins to count anew what goes down.
+    /// Resets the figures that [`Self::went_down`] returns.
     pub fn mark(&self) {
         let mut down = lock(&self.down);
         down.most = down.now.len();
         down.order.clear();
     }
 
-    /// Since the mark: the most voters that were down at once, and the order in which they went.
+    /// Returns the peak number of voters down since the last `mark`, and the order they went down.
     pub fn went_down(&self) -> (usize, Vec<String>) {
         let down = lock(&self.down);
         (down.most, down.order.clone())
     }
 
-    /// What a person would look at when it does not work.
+    /// Returns objects, conditions and logs for a failure message.
     pub fn evidence(&self) -> String {
         let objects = self.kubectl(&["get", "kvclusters,pods,pvc,statefulsets"]);
         let object = self.object();
@@ -363,8 +363,8 @@ impl Cluster {
         )
     }
 
-    /// Deletes the namespace with all that is in it, without waiting: the operator takes its part
-    /// of it while the next scenario begins. What failed is left for a person to look at.
+    /// Deletes the namespace without waiting, so the operator cleans up while the next scenario
+    /// starts. A failed scenario does not call this, which leaves its cluster for inspection.
     pub fn clear(self) -> Result<()> {
         self.check_promises()?;
         self.kube
@@ -391,7 +391,7 @@ pub fn condition<'o>(object: &'o Value, type_: &str) -> &'o Value {
     found.unwrap_or(&Value::Null)
 }
 
-/// Whether the status speaks of the newest spec and of these pods, with nothing left to do.
+/// Returns whether the status describes the latest spec and these pods, with no work pending.
 fn has_converged(object: &Value, pods: &BTreeMap<String, Pod>) -> bool {
     let status = &object["status"];
     let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
@@ -461,7 +461,7 @@ mod tests {
             let most = show(name, pod("1", "True", "voter"));
             assert_eq!(most, 0, "one that starts has not gone down");
         }
-        // The highest slot is emptied: its member leaves, then its pod.
+        // The highest ordinal is scaled away: its member is removed, and then its pod.
         show("d", pod("1", "False", "voter"));
         show("d", pod("1", "False", ""));
         assert_eq!(show("d", None), 1);
@@ -469,7 +469,7 @@ mod tests {
         assert_eq!(show("a", pod("2", "True", "voter")), 1);
         assert_eq!(show("b", pod("1", "False", "voter")), 1);
         show("b", None);
-        // The next pod of a voter is no voter's yet, and its member still counts.
+        // A voter's replacement pod has no role label yet, and its member still counts as down.
         show("b", pod("2", "False", ""));
         assert_eq!(show("c", pod("1", "False", "voter")), 2);
         assert_eq!(down.order, ["a", "b", "c"]);

@@ -9,24 +9,24 @@ use anyhow::{Context, Result, ensure};
 use quorate_support::wait;
 use std::time::Duration;
 
-/// How long the operator may take to say it. Kubelet needs some of it to give an image up.
+/// How long the operator may take to report a problem, including the kubelet's image pull attempts.
 const SAID_MAX: Duration = Duration::from_secs(90);
-/// Pods of these clusters stay small: a cordoned node must not be short of room as well.
+/// Small resource requests, so that a cordon is the only reason why a pod cannot be scheduled.
 const SMALL: &str = "  resources: {requests: {cpu: 1m, memory: 16Mi}}\n";
 
-/// What must be readable in one situation.
+/// The output that a user must see in one situation.
 struct Expected {
-    /// Type, status and reason of the condition that names it.
+    /// The type, status and reason of the condition that reports the problem.
     condition: [&'static str; 3],
     phase: &'static str,
     quorum: &'static str,
     /// Parts of what `kubectl describe` prints: what happens, and what to do.
     describe: &'static [&'static str],
-    /// The reason of an event; empty when there is none to expect.
+    /// The reason of the expected event, or empty if no event is expected.
     event: &'static str,
 }
 
-/// A volume that nobody provides.
+/// The StorageClass does not exist, so no volume is provisioned.
 fn pending_volume(kube: &Kube) -> Result<()> {
     let manifest = plain("nowhere", 3, SMALL).replace(
         "storage: {size: 1Gi}",
@@ -44,7 +44,7 @@ fn pending_volume(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// An image that nobody has. The registry is one that refuses connections, so that nothing leaves
+/// The image cannot be pulled. Its registry is a closed loopback port, so that no traffic leaves
 /// the machine.
 fn missing_image(kube: &Kube) -> Result<()> {
     let image = "  image: {repository: 127.0.0.1:1/absent}\n";
@@ -61,8 +61,8 @@ fn missing_image(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// Two of three members find no machine; nothing is done about it, and all is well when the
-/// machine is back.
+/// Two of three members cannot be scheduled. The operator must not intervene, and the cluster must
+/// recover when the node is uncordoned.
 fn lost_quorum(kube: &Kube) -> Result<()> {
     let cluster = Cluster::create_faulty(kube, "tells-quorum", &plain("lost", 3, SMALL))?;
     cluster.wait_converged(3)?;
@@ -116,7 +116,7 @@ fn stuck_learner(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// A spec that the API server cannot tell to be wrong.
+/// The spec is invalid in a way that the API server cannot detect.
 fn invalid_spec(kube: &Kube) -> Result<()> {
     let config = "  config: {heartbeat-interval: \"2000\", election-timeout: \"1000\"}\n";
     let manifest = plain("wrong", 1, &format!("{SMALL}{config}"));
@@ -129,12 +129,12 @@ fn invalid_spec(kube: &Kube) -> Result<()> {
         event: "InvalidSpec",
     };
     says(&cluster, &expected)?;
-    // What can neither be served nor be deleted would be a trap.
+    // A cluster with an invalid spec must still be deletable.
     cluster.kubectl(&["delete", "kvcluster", cluster.name(), "--timeout=60s"])?;
     cluster.clear()
 }
 
-/// A cluster that is left alone on request.
+/// Reconciliation is paused by `spec.paused`.
 fn paused(kube: &Kube) -> Result<()> {
     let cluster = Cluster::create(kube, "tells-pause", &plain("calm", 1, SMALL))?;
     cluster.wait_converged(1)?;
@@ -153,7 +153,7 @@ fn paused(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// All six.
+/// Checks all six situations.
 pub fn everything(kube: &Kube) -> Result<()> {
     pending_volume(kube)?;
     missing_image(kube)?;
@@ -163,7 +163,7 @@ pub fn everything(kube: &Kube) -> Result<()> {
     lost_quorum(kube)
 }
 
-/// Waits until the condition is there, then reads what a person would.
+/// Waits for the expected condition, and then checks the output of kubectl and the plugin.
 fn says(cluster: &Cluster, expected: &Expected) -> Result<()> {
     let [type_, status, reason] = expected.condition;
     let what = format!("{} reports {type_}={status} {reason}", cluster.name());
@@ -183,7 +183,7 @@ fn says(cluster: &Cluster, expected: &Expected) -> Result<()> {
         );
     }
     let describe = describe(cluster, expected.event)?;
-    // Long sentences are one line there: what is looked for is not torn apart.
+    // `kubectl describe` does not wrap lines, so the expected text is never split.
     for part in expected.describe {
         ensure!(
             describe.contains(part),
@@ -210,11 +210,11 @@ fn says(cluster: &Cluster, expected: &Expected) -> Result<()> {
     Ok(())
 }
 
-/// What `kubectl get kvc` prints: titles and values.
+/// Returns the title and the value of each column of `kubectl get kvc`.
 fn columns(cluster: &Cluster) -> Result<Vec<(String, String)>> {
     let table = cluster.kubectl(&["get", "kvc", cluster.name()])?;
     let (titles, values) = table.split_once('\n').context("kubectl get printed")?;
-    // An empty column is blanks: values are cut where the titles begin.
+    // An empty column has only spaces, so split the values at the offsets of the titles.
     let starts: Vec<usize> = titles
         .char_indices()
         .filter(|(at, letter)| {
@@ -235,7 +235,7 @@ fn columns(cluster: &Cluster) -> Result<Vec<(String, String)>> {
         .collect())
 }
 
-/// What `kubectl describe kvc` prints, once it has the event.
+/// Waits until `kubectl describe kvc` shows the event, and returns its output.
 fn describe(cluster: &Cluster, event: &str) -> Result<String> {
     let mut said = String::new();
     let there = |said: &str| {
@@ -255,7 +255,7 @@ fn describe(cluster: &Cluster, event: &str) -> Result<String> {
     Ok(said)
 }
 
-/// No pod finds a machine for as long as this lives.
+/// Keeps the node cordoned until this value is dropped.
 struct Cordon<'a> {
     kube: &'a Kube,
     node: String,

@@ -10,16 +10,17 @@ use std::time::Duration;
 const SINGLES: usize = 30;
 const TRIPLES: usize = 5;
 const NAMESPACE: &str = "fleet";
-/// How long all together may take to be Available.
+/// How long it may take until all clusters are Available.
 const AVAILABLE_MAX: Duration = Duration::from_secs(600);
 /// How long the operator may take to settle before it is measured.
 const SETTLED_MAX: Duration = Duration::from_secs(300);
 const REST: Duration = Duration::from_secs(60);
-/// The most memory of the operator, in MiB.
+/// The limit on the operator's resident memory, in MiB.
 const RESIDENT_MIB_MAX: u64 = 150;
-/// The most of a core that it may use at rest, in percent.
+/// The limit on the idle operator's CPU usage, in percent of a core.
 const CPU_PERCENT_MAX: f64 = 5.0;
-/// What the operator and the controllers that act on its word write. Leases are renewed by design.
+/// The resources that the operator writes, directly or through Kubernetes controllers. Leases are
+/// left out, because they are renewed by design.
 const KINDS: &[&str] = &[
     "configmaps",
     "events",
@@ -67,7 +68,7 @@ pub fn at_rest(kube: &Kube) -> Result<()> {
         !cluster::has(&stuck.object(), "Available", "True"),
         "a cluster without an image is Available"
     );
-    // Its kubelet writes for as long as it tries.
+    // Delete it first, because the kubelet keeps writing while it retries the image pull.
     stuck.kubectl(&["delete", "kvcluster", stuck.name(), "--timeout=60s"])?;
     measure(kube)?;
     kube.kubectl(&[
@@ -109,8 +110,8 @@ fn wait_for(
     .map_err(|error| error.context(format!("{last}\n{}", chart::operator_log(kube, 20))))
 }
 
-/// Waits for a minute without a write, at the longest until the deadline, and checks what the
-/// operator used in it.
+/// Waits for a minute without API writes, and checks the operator's CPU and memory usage during
+/// that minute. Fails if there is no such minute before the deadline.
 fn measure(kube: &Kube) -> Result<()> {
     let deadline = now() + SETTLED_MAX;
     loop {
@@ -155,7 +156,7 @@ fn measure(kube: &Kube) -> Result<()> {
     }
 }
 
-/// Requests that write, by kind, as the API server has counted them.
+/// Returns the number of write requests for each resource, from the API server's metrics.
 fn writes(kube: &Kube) -> Result<Vec<(&'static str, u64)>> {
     let metrics = kube.kubectl(&["get", "--raw", "/metrics"])?;
     let mut counts: Vec<(&str, u64)> = KINDS.iter().map(|kind| (*kind, 0)).collect();
@@ -180,7 +181,7 @@ fn writes(kube: &Kube) -> Result<Vec<(&'static str, u64)>> {
             }
         }
     }
-    // All these clusters were written a moment ago: else this counts nothing, and proves nothing.
+    // The clusters were just created, so a count of zero means that the metrics were misread.
     let clusters = counts.iter().find(|(kind, _)| *kind == "kvclusters");
     ensure!(
         clusters.is_some_and(|(_, count)| *count > 0),

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 pub type Objects = BTreeMap<String, Value>;
 
-/// Is told after every change: the name of the object that changed, and all objects.
+/// A callback for every change. It receives the name of the changed object, and all objects.
 pub type Each = Box<dyn FnMut(&str, &Objects) + Send>;
 
 pub struct Follow {
@@ -77,7 +77,7 @@ impl Follow {
         lock(&self.seen).objects.clone()
     }
 
-    /// Waits until the objects are as they should.
+    /// Waits until `holds` is true for the objects.
     pub fn wait(
         &self,
         what: &str,
@@ -110,12 +110,12 @@ impl Drop for Follow {
     }
 }
 
-/// A text of an object; empty when it has none.
+/// Returns a JSON string, or an empty string for any other value.
 pub fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// What is behind a mutex, also after a panic elsewhere: that fails the test by itself.
+/// Locks a mutex and ignores poisoning, because the panic that caused it already fails the test.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

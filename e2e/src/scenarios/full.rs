@@ -18,9 +18,9 @@ const VALUE_BYTES: usize = 200_000;
 /// How long a request is repeated until a member answers it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Fills small volumes, restarts every member on them, and makes them larger.
+/// Fills small volumes, restarts every member on them, and then expands the volumes.
 pub fn volumes(kube: &Kube) -> Result<()> {
-    // The volumes are the limit, and not the quota: it is far more than they hold.
+    // The quota is far larger than the volumes, so the volumes are the limit.
     let manifest = plain("full", 3, "  quotaBackendBytes: 2147483648\n")
         .replace("size: 1Gi", "size: 64Mi, storageClassName: sized");
     let cluster = Cluster::create_faulty(kube, "full", &manifest)?;
@@ -56,7 +56,7 @@ pub fn volumes(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// Takes what is left of each volume by a file that is none of the member's.
+/// Fills the remaining space of each volume with an unrelated file.
 fn fill_with_files(kube: &Kube, cluster: &Cluster) -> Result<()> {
     let claims = cluster.json(&["get", "pvc"])?;
     let claims = claims["items"].as_array().context("a list of claims")?;
@@ -74,7 +74,7 @@ fn fill_with_files(kube: &Kube, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Does something on a thread whose sockets are in the run's network.
+/// Runs `work` on a thread in the run's network namespace, and waits for its result.
 fn in_network<T: Send + 'static>(
     kube: &Kube,
     work: impl FnOnce() -> Result<T> + Send + 'static,
@@ -96,7 +96,7 @@ impl Client {
         }
     }
 
-    /// Asks until a member answers that `is_final`.
+    /// Repeats a request until `is_final` accepts the response.
     fn ask(
         &mut self,
         method: &str,
@@ -119,7 +119,7 @@ impl Client {
         }
     }
 
-    /// Writes one key after the other until there is no room; how many were acknowledged.
+    /// Writes keys until one is rejected for lack of space. Returns the number acknowledged.
     fn fill(&mut self) -> Result<usize> {
         let is_final = |status, text: &str| status == 200 || text.contains("space exceeded");
         for number in 0.. {

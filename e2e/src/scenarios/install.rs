@@ -1,4 +1,4 @@
-//! What a user does first: install the chart, apply the example, use the cluster, scale it.
+//! Tests a user's first steps: install the chart, apply the example, and use the cluster.
 
 use super::cluster::{self, Cluster};
 use super::{Kube, chart, now, seconds_since};
@@ -6,12 +6,12 @@ use anyhow::{Result, ensure};
 use quorate_support::shell;
 use std::time::Duration;
 
-/// How long the first cluster may take. A machine that does other work too is slower than the aim
-/// of 15 s, which a person reads off the printed figure.
+/// How long the first cluster may take to become Available. The target is 15 s, but a busy machine
+/// is slower, so the time is printed and not checked against the target.
 const AVAILABLE_MAX: Duration = Duration::from_secs(90);
 
-/// Applies the example and counts the seconds until it is Available and has three Ready voters;
-/// writes through one member, reads through each; `helm test` passes.
+/// Runs `helm test`, applies the example, and prints the time until it is Available and has three
+/// Ready voters. Then writes through one member and reads through each.
 pub fn first_cluster(kube: &Kube) -> Result<()> {
     chart::test(kube)?;
     let example = shell::read(&shell::root().join("deploy/examples/kvcluster.yaml"))?;
@@ -34,7 +34,7 @@ pub fn first_cluster(kube: &Kube) -> Result<()> {
             "ordinal {slot} has {got:?}"
         );
     }
-    // What the README tells people to wait for.
+    // The README tells users to wait for this condition.
     cluster.kubectl(&[
         "wait",
         "--for=condition=Ready",

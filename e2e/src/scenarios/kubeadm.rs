@@ -188,7 +188,7 @@ fn objects(kube: &Kube) -> Result<BTreeSet<String>> {
         .collect())
 }
 
-/// Needs the watches of the controllers, the scheduler and the kubelet.
+/// Scales a Deployment, which needs the watches of the controllers, the scheduler and the kubelet.
 fn scale(kube: &Kube, replicas: usize) -> Result<()> {
     let count = format!("--replicas={replicas}");
     kube.kubectl(&["scale", "deployment", "idle", &count])?;

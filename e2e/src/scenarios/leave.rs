@@ -11,15 +11,15 @@ use std::time::Duration;
 
 /// How long the garbage collector may take.
 const GONE_MAX: Duration = Duration::from_secs(90);
-/// Kinds of objects that a cluster has. Events are Kubernetes' own and expire by themselves.
+/// The resources that a cluster owns. Events are left out, because Kubernetes expires them.
 const KINDS: &str = "kvclusters,statefulsets,pods,pvc,services,configmaps,secrets,serviceaccounts,\
                      poddisruptionbudgets,networkpolicies,controllerrevisions,endpointslices,\
                      rolebindings,roles";
-/// What every namespace has.
+/// The objects that Kubernetes creates in every namespace.
 const OF_THE_NAMESPACE: &[&str] = &["configmap/kube-root-ca.crt", "serviceaccount/default"];
 
-/// Delete with Retain keeps every byte. A new cluster of that name does not touch it, and takes it
-/// over by the command that its condition prints.
+/// Checks that deletion with `Retain` keeps all data. A new cluster with the same name must not
+/// touch the data until the user runs the adoption command that its condition prints.
 pub fn retain(kube: &Kube) -> Result<()> {
     let manifest = plain("kept", 3, "");
     let cluster = Cluster::create(kube, "retain", &manifest)?;
@@ -65,7 +65,7 @@ pub fn retain(kube: &Kube) -> Result<()> {
         .map(drop)
 }
 
-/// Gives the command of the condition to a shell, as a person would.
+/// Runs the adoption command from the condition's message in a shell.
 fn adopt(kube: &Kube, message: &str) -> Result<()> {
     let command = message.split_once("To adopt the data: ");
     let command = command.and_then(|(_, rest)| rest.split_once(". To start empty"));
@@ -76,7 +76,7 @@ fn adopt(kube: &Kube, message: &str) -> Result<()> {
     Ok(())
 }
 
-/// Delete with Delete leaves nothing behind.
+/// Checks that deletion with `whenDeleted: Delete` leaves nothing behind.
 pub fn delete_all(kube: &Kube) -> Result<()> {
     let manifest = plain("gone", 3, "").replace("size: 1Gi", "size: 1Gi, whenDeleted: Delete");
     let cluster = Cluster::create(kube, "leave", &manifest)?;
@@ -103,7 +103,7 @@ fn delete(cluster: &Cluster) -> Result<()> {
     cluster.wait_pods("all pods are gone", GONE_MAX, |pods| pods.is_empty())
 }
 
-/// The claims: name and UID.
+/// Returns the name and the UID of each PVC.
 fn claims(cluster: &Cluster) -> Result<Vec<(String, String)>> {
     let list = cluster.json(&["get", "pvc"])?;
     let items = list["items"].as_array().context("a list of claims")?;
@@ -114,7 +114,7 @@ fn claims(cluster: &Cluster) -> Result<Vec<(String, String)>> {
     Ok(items.iter().map(of).collect())
 }
 
-/// Every file of the claims' volumes, with its size and the time of its last change.
+/// Lists every file on the PVCs' volumes, with its size and modification time.
 fn files(kube: &Kube, cluster: &Cluster) -> Result<Vec<String>> {
     let list = cluster.json(&["get", "pvc"])?;
     let mut found = Vec::new();
@@ -146,7 +146,7 @@ fn collect(folder: &Path, found: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
-/// What is in the cluster's namespace, but for what every namespace has.
+/// Lists the objects in the cluster's namespace, except those that every namespace has.
 fn objects(cluster: &Cluster) -> Result<Vec<String>> {
     let all = cluster.kubectl(&["get", KINDS, "--output=name"])?;
     let ours = |line: &&str| !OF_THE_NAMESPACE.contains(line);

@@ -10,10 +10,10 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a pod may take to be gone or to be there.
+/// How long a pod may take to terminate or to start.
 const POD_MAX: Duration = Duration::from_secs(60);
 
-/// Updates go on a second after a member is Ready, and not ten.
+/// Makes a rolling update continue one second after a member is Ready, instead of ten.
 pub const QUICK: &str = "  update: {minReadySeconds: 1}\n";
 
 /// Three members grow to five, shrink to one, grow again.
@@ -32,14 +32,14 @@ pub fn scale_all(load: &UnderLoad) -> Result<()> {
     Ok(())
 }
 
-/// Pods, a claim and the leader's process are taken away.
+/// Deletes pods and a PVC, and kills the leader's process.
 pub fn harm(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "harm", &plain("harm", 3, ""), 3)?;
     harm_all(kube, &load)?;
     load.clear()
 }
 
-/// Each pod is deleted, one with its claim, the leader is killed, all are evicted.
+/// Deletes each pod, deletes one pod with its PVC, kills the leader, and evicts all pods.
 pub fn harm_all(kube: &Kube, load: &UnderLoad) -> Result<()> {
     for slot in 0..3 {
         let name = format!("delete pod {slot}");
@@ -59,14 +59,14 @@ pub fn harm_all(kube: &Kube, load: &UnderLoad) -> Result<()> {
     load.step("drain by evictions", 3, Allowed::ONE_DOWN, drain)
 }
 
-/// Changes by the spec and by hand.
+/// Applies spec changes and manual edits.
 pub fn changes(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "changes", &plain("changes", 3, QUICK), 3)?;
     changes_all(&load)?;
     load.clear()
 }
 
-/// A rolling update, larger volumes, edits of the StatefulSet by hand, sleep.
+/// Tests a rolling update, live settings, volume expansion, StatefulSet edits and hibernation.
 pub fn changes_all(load: &UnderLoad) -> Result<()> {
     load.step("change a resource", 3, Allowed::ONE_DOWN, update)?;
     load.step("settings by file", 3, Allowed::NONE_DOWN, settings)?;
@@ -97,8 +97,8 @@ pub fn changes_all(load: &UnderLoad) -> Result<()> {
     })
 }
 
-/// A quota, a retention and a level that members take while they run: every one of them does, the
-/// history is cut by the new retention, and no pod ends.
+/// Changes the quota, the retention and the log level. Every member must apply the new quota and
+/// compact by the new retention, and no pod may restart.
 fn settings(cluster: &Cluster) -> Result<()> {
     let lives = |pods: &BTreeMap<String, Pod>| -> Vec<(String, i64)> {
         let each = pods.values();
@@ -129,7 +129,7 @@ fn settings(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Deletes a pod and waits until another has its name.
+/// Deletes a pod and waits until it has been recreated.
 pub fn delete_pod(cluster: &Cluster, pod: &str) -> Result<()> {
     let mut before = cluster.pods();
     before.retain(|name, _| name == pod);
@@ -138,7 +138,7 @@ pub fn delete_pod(cluster: &Cluster, pod: &str) -> Result<()> {
     cluster.wait_replaced(&before)
 }
 
-/// Takes a member's disk away. The member that comes back is another one, on another claim.
+/// Deletes a member's PVC and pod, and waits until a new member on a new PVC replaces it.
 pub fn delete_with_claim(cluster: &Cluster, slot: usize) -> Result<()> {
     cluster.expect_warnings()?;
     let (pod, claim) = (cluster.pod(slot), format!("data-{}", cluster.pod(slot)));
@@ -155,7 +155,7 @@ pub fn delete_with_claim(cluster: &Cluster, slot: usize) -> Result<()> {
     })
 }
 
-/// Kills the leader's process, which its container survives no more than a crash.
+/// Kills the leader's process to simulate a crash, and waits until its container restarts.
 pub fn kill_leader(kube: &Kube, cluster: &Cluster) -> Result<()> {
     cluster.expect_warnings()?;
     let leader = cluster.leader()?;
@@ -171,7 +171,7 @@ pub fn kill_leader(kube: &Kube, cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Asks again and again to evict each pod, as a drain does; the budget must refuse some of it.
+/// Retries the eviction of each pod, as a drain does. The PDB must block at least one attempt.
 fn drain(cluster: &Cluster) -> Result<()> {
     let before = cluster.pods();
     let mut left: BTreeSet<String> = before.keys().cloned().collect();
@@ -197,7 +197,7 @@ fn drain(cluster: &Cluster) -> Result<()> {
     cluster.wait_replaced(&before)
 }
 
-/// A changed resource restarts all members, one at a time, and who leads then comes last.
+/// Changes a resource request. All members must restart one at a time, with the leader last.
 pub fn update(cluster: &Cluster) -> Result<()> {
     let before = cluster.pods();
     let leader = cluster.leader()?;
@@ -215,7 +215,7 @@ pub fn update(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Every volume is made larger, while it is in use, under the pods that use it.
+/// Expands every volume online, and checks that no pod restarts.
 pub fn grow(cluster: &Cluster, size: &str) -> Result<()> {
     let before = cluster.pods();
     cluster.patch(&format!(r#"{{"spec":{{"storage":{{"size":"{size}"}}}}}}"#))?;
@@ -230,7 +230,7 @@ pub fn grow(cluster: &Cluster, size: &str) -> Result<()> {
             && claims.iter().all(has_grown)
             && wanted["requests"]["storage"] == size)
     };
-    // Between the old set and the new one there is none.
+    // The StatefulSet is briefly missing while it is recreated, so ignore errors.
     wait::until(
         "the volumes and their template have grown",
         CONVERGED_MAX,
@@ -242,7 +242,7 @@ pub fn grow(cluster: &Cluster, size: &str) -> Result<()> {
     Ok(())
 }
 
-/// Somebody changes the template; it is set back and nobody restarts.
+/// Edits the pod template directly. The operator must revert it without restarting a member.
 fn edit_template(cluster: &Cluster) -> Result<()> {
     let set = ["get", "statefulset", cluster.name()];
     let template = |cluster: &Cluster| -> Result<String> {

@@ -7,30 +7,30 @@ use super::{Kube, now, seconds_since};
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
-/// One election timeout, which is etcd's default, and a second.
+/// The longest allowed write gap: one election timeout at etcd's default, plus one second.
 pub const GAP_MAX: Duration = Duration::from_millis(1_000 + 1_000);
-/// How long the first write may take after the cluster is there.
+/// How long the first write may take after the cluster has converged.
 const FIRST_WRITE_MAX: Duration = Duration::from_secs(30);
 
 /// A cluster with clients that write to it all the time.
 pub struct UnderLoad {
     pub cluster: Cluster,
     writer: Writer,
-    /// What was there from the beginning and may not change: the identity of the history.
+    /// The cluster's UUID and ID at creation, which must never change.
     cluster_id: String,
 }
 
-/// What one step is allowed to do.
+/// The disruption that one step may cause.
 #[derive(Clone, Copy, Debug)]
 pub struct Allowed {
-    /// The longest time without an acknowledged write; none: a quorum is taken away.
+    /// The longest time without an acknowledged write, or `None` if the step removes the quorum.
     pub gap_max: Option<Duration>,
     /// The most voters that may be down at once.
     pub down_max: usize,
 }
 
 impl Allowed {
-    /// What clients hardly notice: one voter at a time.
+    /// One voter at a time may be down, which clients barely notice.
     pub const ONE_DOWN: Self = Self {
         gap_max: Some(GAP_MAX),
         down_max: 1,
@@ -39,15 +39,15 @@ impl Allowed {
         gap_max: Some(GAP_MAX),
         down_max: 0,
     };
-    /// The quorum is taken away on purpose; nothing may be lost all the same.
+    /// The step removes the quorum on purpose. It must still lose no write.
     pub const OUTAGE: Self = Self {
         gap_max: None,
         down_max: usize::MAX,
     };
 }
 
-/// Whether a gap beyond its bound is a failure. On a machine that others slow down a gap says
-/// little about us: with `QUORATE_KUBE_GAPS=shown` it is printed, and only what is lost is judged.
+/// Returns whether a write gap above its limit fails the test. Gaps mean little on a busy machine,
+/// so `QUORATE_KUBE_GAPS=shown` only prints them. Lost writes always fail the test.
 pub(super) fn gaps_judged() -> bool {
     std::env::var_os("QUORATE_KUBE_GAPS").is_none_or(|how| how != "shown")
 }
@@ -66,9 +66,9 @@ impl UnderLoad {
         })
     }
 
-    /// Does one thing, waits until the cluster has converged to so many voters, and checks: all
-    /// that was acknowledged is there, the membership has no other members, the history is the
-    /// same one, and no more was disturbed than allowed.
+    /// Runs `work` and waits until the cluster has converged to `replicas` voters. Then checks that
+    /// no acknowledged write was lost, that there are no extra members, that the cluster identity
+    /// is unchanged, and that the disruption stayed within `allowed`.
     pub fn step(
         &self,
         name: &str,
@@ -125,7 +125,7 @@ impl UnderLoad {
         self.no_ghosts(replicas)
     }
 
-    /// The members are as many as there should be, by their own account, and of the same history.
+    /// Checks that `member list` shows `replicas` members, and that the identity is unchanged.
     fn no_ghosts(&self, replicas: usize) -> Result<()> {
         let pod = self.cluster.pod(0);
         let members = self.cluster.quorate(&pod, &["member", "list"])?;
@@ -143,7 +143,7 @@ impl UnderLoad {
         Ok(())
     }
 
-    /// Ends the clients for a while in which they would not be served.
+    /// Stops the clients, for a period in which the cluster would reject them.
     pub fn pause(&mut self) {
         self.writer.stop();
     }
@@ -163,7 +163,7 @@ impl UnderLoad {
     }
 }
 
-/// Identity of the history, in the operator's words and in the members'.
+/// Returns the cluster UUID, which the operator assigns, and the members' cluster ID.
 fn identity(cluster: &Cluster) -> String {
     let status = &cluster.object()["status"];
     format!("{} {}", status["clusterUUID"], status["clusterId"])

@@ -17,7 +17,7 @@ const SOON: Duration = Duration::from_secs(60);
 pub fn install_crd(kube: &Kube) -> Result<()> {
     let path = shell::root().join("deploy/crds.yaml");
     let path = path.to_string_lossy();
-    // On the server's side: an object of this size does not fit into the annotation of the other.
+    // Use server-side apply, because the CRD is too large for the last-applied annotation.
     let args = [
         "apply",
         "--server-side",
@@ -34,7 +34,7 @@ pub fn install_crd(kube: &Kube) -> Result<()> {
     })
 }
 
-/// The CRD is accepted and offers what it promises.
+/// Checks that the CRD is accepted, and serves its status and scale subresources.
 pub fn crd(kube: &Kube) -> Result<()> {
     install_crd(kube)?;
     let crd = kube.json(&["get", "crd", CRD_NAME])?;
@@ -80,7 +80,7 @@ pub fn examples(kube: &Kube) -> Result<()> {
     ensure!(!examples.is_empty(), "deploy/examples has no YAML file");
     in_namespace(kube, "examples", |namespace| {
         for path in &examples {
-            // The API server knows this namespace only, whichever an example names.
+            // Only the test namespace exists, so replace any namespace that the example names.
             let text = shell::read(path)?;
             let here = |line: &str| match line.strip_prefix("  namespace: ") {
                 Some(_) => format!("  namespace: {namespace}\n"),
@@ -107,7 +107,7 @@ pub fn examples(kube: &Kube) -> Result<()> {
     })
 }
 
-/// A pod of one member. The image must come from this tree and never from a registry.
+/// Returns the manifest of a single-member pod. It uses this tree's image, never a registry's.
 fn member(volume: &str) -> Result<String> {
     let image = format!(
         "docker.io/{}:{}",
@@ -147,7 +147,7 @@ fn in_member(kube: &Kube, namespace: &str, command: &[&str]) -> Result<String> {
     kube.kubectl(&[&args, command].concat())
 }
 
-/// The image starts under restricted pod security, keeps a key, and runs as who it should.
+/// Checks that the image runs under restricted pod security, stores a key, and reports its version.
 pub fn image(kube: &Kube) -> Result<()> {
     in_namespace(kube, "image", |namespace| {
         start_member(kube, namespace, "emptyDir: {}")?;
@@ -161,7 +161,7 @@ pub fn image(kube: &Kube) -> Result<()> {
     })
 }
 
-/// A claim is bound, written without root, grown online, and goes with all that was in it.
+/// Checks that a PVC is bound, writable without root, expanded online, and deleted with its data.
 pub fn volumes(kube: &Kube) -> Result<()> {
     in_namespace(kube, "volumes", |namespace| {
         let claim = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\n\

@@ -30,7 +30,7 @@ const PAGES: &[&str] = &[
     "docs/upgrades.md",
     "docs/users.md",
 ];
-/// The clusters that the pages speak of, and their namespace.
+/// The clusters that the pages refer to, and their namespace.
 const CLUSTERS: &[&str] = &["demo", "orders", "example"];
 const NAMESPACE: &str = "data";
 const QUICKSTART: &str = "docs/quickstart-kubernetes.md";
@@ -42,9 +42,9 @@ const DONE: &[&str] = &["docker ", "kind ", "helm "];
 const CHANGES: &[&str] = &[
     "annotate", "apply", "delete", "drain", "label", "patch", "scale",
 ];
-/// Verbs that only look, and end by themselves.
+/// Read-only verbs that exit without user input.
 const LOOKS: &[&str] = &["describe", "get"];
-/// What needs a member that runs, or an API server without the chart; other checks do it.
+/// Commands that need a running member or a cluster without the chart. Other checks cover them.
 const ELSEWHERE: &[&str] = &[
     "deploy/install.yaml",
     "describe pod",
@@ -61,7 +61,7 @@ const ELSEWHERE: &[&str] = &[
 pub fn commands(kube: &Kube) -> Result<()> {
     follow_quickstart(kube)?;
     create_namespace(kube, NAMESPACE)?;
-    // Nobody has to run for this: paused clusters have no pods.
+    // The objects only need to exist, and paused clusters have no pods.
     for name in CLUSTERS {
         let manifest = plain(name, 1, "  paused: true\n");
         let args = ["create", "--namespace", NAMESPACE, "--filename=-"];
@@ -93,7 +93,7 @@ pub fn commands(kube: &Kube) -> Result<()> {
     kube.kubectl(&args).map(drop)
 }
 
-/// Lines of blocks and code within sentences that are commands of kubectl.
+/// Returns the kubectl commands in a page's code blocks and inline code.
 fn commands_of(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut block = false;
@@ -106,12 +106,12 @@ fn commands_of(text: &str) -> Vec<String> {
             found.extend(line.split('`').skip(1).step_by(2).map(str::to_owned));
         }
     }
-    // `kubectl describe` alone names the command and is none.
+    // Two words, such as `kubectl describe`, only mention a command and cannot be run.
     found.retain(|code| code.starts_with("kubectl ") && code.split(' ').count() > 2);
     found
 }
 
-/// A command as it can be tried: without what makes it wait, and without a change.
+/// Rewrites a command so that it neither blocks nor changes anything. Returns `None` to skip it.
 fn to_try(command: &str, node: &str) -> Option<String> {
     let command = command.split("  #").next().unwrap_or(command).trim();
     let command = command.trim_end_matches('&').trim_end();
@@ -126,7 +126,7 @@ fn to_try(command: &str, node: &str) -> Option<String> {
             .any(|verb| command.split(' ').any(|word| word == *verb))
     };
     match (has(CHANGES), has(LOOKS)) {
-        // Here the chart has made the same objects before.
+        // The chart has already created the same objects, so the fields would conflict.
         (true, _) if command.contains("--server-side") => {
             Some(format!("{command} --force-conflicts --dry-run=server"))
         }
@@ -136,7 +136,7 @@ fn to_try(command: &str, node: &str) -> Option<String> {
     }
 }
 
-/// Credentials whose commands are about a namespace.
+/// Writes a kubeconfig with this default namespace, and returns its path.
 fn in_namespace(kube: &Kube, namespace: &str) -> Result<PathBuf> {
     let config = kube
         .run()
@@ -148,7 +148,7 @@ fn in_namespace(kube: &Kube, namespace: &str) -> Result<PathBuf> {
     Ok(config)
 }
 
-/// A line as a person's shell runs it.
+/// Returns a command that runs `line` in a shell, as a user would type it.
 fn typed(kube: &Kube, config: &Path, folder: &Path, line: &str) -> Command {
     let mut command = kube.command("sh");
     command.args(["-c", line]).env("KUBECONFIG", config);
@@ -168,7 +168,7 @@ fn run(mut command: Command) -> Result<()> {
 fn follow_quickstart(kube: &Kube) -> Result<()> {
     create_namespace(kube, NEWCOMER)?;
     let config = in_namespace(kube, NEWCOMER)?;
-    // Files that the commands write do not belong into the tree.
+    // Keep the files that the commands write out of the source tree.
     let folder = kube.run().join("tmp").join(NEWCOMER);
     std::fs::create_dir_all(&folder)?;
     if !folder.join("deploy").exists() {

@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 
 /// The label by which the cluster's parts are found.
 const LABEL: &str = "app.kubernetes.io/instance";
-/// Nothing of this kind may be made any more.
+/// A ResourceQuota that rejects every new NetworkPolicy.
 const QUOTA: &str = "apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: none}\nspec:\n  hard: \
                      {count/networkpolicies.networking.k8s.io: \"0\"}\n";
 /// The role of the operator that the chart installs.
 const ROLE: &str = "quorate-operator";
 
-/// Labels are taken off, an object is refused while a member is lost, all claims are deleted.
+/// Removes labels, blocks an object's creation while a member is lost, and deletes all PVCs.
 pub fn by_hand(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "mishaps", &plain("mishaps", 3, ""), 3)?;
     load.cluster.expect_warnings()?;
@@ -29,7 +29,7 @@ pub fn by_hand(kube: &Kube) -> Result<()> {
     load.clear()
 }
 
-/// By ordinal: the member and its claim.
+/// Returns the member ID and the PVC UID for each ordinal.
 fn members(object: &Value) -> BTreeMap<String, (String, String)> {
     let rows = object["status"]["members"].as_array();
     let row = |row: &Value| {
@@ -39,7 +39,7 @@ fn members(object: &Value) -> BTreeMap<String, (String, String)> {
     rows.into_iter().flatten().map(row).collect()
 }
 
-/// From all claims and from a pod: the labels come back, and the members are the same.
+/// Removes a label from all PVCs and one pod. It must be restored, and no member may be replaced.
 fn unlabel(cluster: &Cluster) -> Result<()> {
     let before = members(&cluster.object());
     let off = format!("{LABEL}-");
@@ -60,7 +60,7 @@ fn unlabel(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A NetworkPolicy cannot be made again: that is said, and a lost member is replaced all the same.
+/// Blocks the NetworkPolicy's creation. The status must report it, and repairs must still work.
 fn refuse(cluster: &Cluster) -> Result<()> {
     cluster.apply(QUOTA)?;
     cluster.kubectl(&["delete", "networkpolicy", "--all"])?;
@@ -75,7 +75,7 @@ fn refuse(cluster: &Cluster) -> Result<()> {
         .map(drop)
 }
 
-/// They go with their pods only, and before that their members have moved to others.
+/// Deletes all PVCs. Each exists until its pod is deleted, so members can move to new PVCs first.
 fn delete_claims(cluster: &Cluster) -> Result<()> {
     let before = members(&cluster.object());
     cluster.kubectl(&["delete", "pvc", "--all", "--wait=false"])?;
@@ -89,8 +89,8 @@ fn delete_claims(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// An operator that may not read Secrets cannot ask encrypted members: it says so, and does not
-/// speak of a lost quorum.
+/// Revokes the operator's access to Secrets, so that it cannot query members over TLS. It must
+/// report an unknown state, not a lost quorum.
 pub fn blind(kube: &Kube) -> Result<()> {
     let manifest = plain("unseen", 3, "").replace("Disabled", "OperatorManaged");
     let cluster = Cluster::create_faulty(kube, "blind", &manifest)?;

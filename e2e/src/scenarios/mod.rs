@@ -93,7 +93,7 @@ pub struct Options {
     list: bool,
 }
 
-/// Runs the scenarios, all of them, and fails in the end if one has.
+/// Runs all selected scenarios, and fails at the end if any of them failed.
 pub fn test(options: &Options) -> Result<()> {
     let chosen = choose(options);
     if options.list || chosen.is_empty() {
@@ -248,7 +248,7 @@ fn seconds_since(start: Instant) -> f64 {
     (now() - start).as_secs_f64()
 }
 
-/// Copies the logs of a run that is about to vanish to where a person finds them.
+/// Copies a run's logs to `target/kube` before the run is removed.
 fn keep_logs(kube: &Kube) {
     let to = shell::root().join("target/kube").join(kube.run().name());
     match copy_files(&kube.run().join("log"), &to) {
@@ -267,9 +267,9 @@ fn copy_files(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Makes a namespace that enforces restricted pod security, gives it to `work`, and deletes it.
+/// Creates a namespace that enforces restricted pod security, runs `work`, and deletes it.
 fn in_namespace(kube: &Kube, name: &str, work: impl FnOnce(&str) -> Result<()>) -> Result<()> {
-    // One of an earlier scenario or test may still be on its way out.
+    // A namespace with this name from an earlier scenario may still be terminating.
     kube.kubectl(&[
         "delete",
         "namespace",

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const SETTLED_MAX: Duration = Duration::from_secs(120);
 
-/// What a booted Kubernetes does not have by itself.
+/// Additional objects, of kinds that a new Kubernetes cluster does not have.
 const MORE: &str = include_str!("../assets/objects.yaml");
 
 pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
@@ -32,7 +32,7 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
         "deployment/shown",
         "--timeout=2m",
     ])?;
-    // Leases change every few seconds, so an object may need another look.
+    // Leases change every few seconds, so a comparison may have to be repeated.
     let (mut equal, mut left) = (BTreeMap::new(), Vec::new());
     let settled = wait::try_until("each is seen at the same version", SETTLED_MAX, || {
         let stored = stored(kube)?;
@@ -85,9 +85,9 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
 fn served(kube: &Kube) -> Result<Vec<Value>> {
     let resources = kube.kubectl(&["api-resources", "--verbs=list", "--output=name"])?;
     let resources = Vec::from_iter(resources.lines()).join(",");
-    // As JSON, so that a fault of our YAML parser cannot hide on both sides.
+    // Request JSON, so that a bug in our YAML parser cannot affect both sides equally.
     let mut list = kube.json(&["get", "--all-namespaces", &resources])?;
-    // The one default that the API server adds when it reads.
+    // Remove the only defaults that the API server adds on read.
     let items = list["items"].as_array_mut().into_iter().flatten();
     let claims =
         items.filter_map(|it| it.pointer_mut("/spec/volumeClaimTemplates")?.as_array_mut());
@@ -97,7 +97,7 @@ fn served(kube: &Kube) -> Result<Vec<Value>> {
     serde_json::from_value(list["items"].take()).context("no items")
 }
 
-/// The YAML of every key that a member can make one of, read back.
+/// Returns each key under `/registry/`, with the parsed YAML that a member renders for it.
 fn stored(kube: &Kube) -> Result<Vec<(String, Value)>> {
     let to = SocketAddr::from(([127, 0, 0, 1], MEMBERS[0].1));
     let reading = kube.in_network(move || {
@@ -121,7 +121,7 @@ fn stored(kube: &Kube) -> Result<Vec<(String, Value)>> {
         for child in children {
             let key = String::from_utf8(STANDARD.decode(text(&child["key"]))?)?;
             let rendered = call("render", serde_json::json!({"key": child["key"]}))?;
-            // It may have gone meanwhile.
+            // Code 5 is `NotFound`: the key was deleted after it was listed.
             if rendered["code"] != 5 && key.starts_with("/registry/") {
                 let yaml = rendered["yaml"]
                     .as_str()

@@ -50,7 +50,7 @@ impl<'a> Plugin<'a> {
         command
     }
 
-    /// Returns all that it has said.
+    /// Runs the plugin, checks its exit status and that it prints `part`, and returns its output.
     pub fn says(&self, line: &str, succeeds: bool, part: &str) -> Result<String> {
         let output = self.command(line).stdin(Stdio::null()).output()?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -154,7 +154,7 @@ fn client_secrets(cluster: &Cluster, plugin: &Plugin<'_>) -> Result<()> {
         .map(drop)
 }
 
-/// The page is served to whoever has the ticket, and to no other origin.
+/// Checks that the console requires the ticket and rejects other origins.
 fn console(plugin: &Plugin<'_>) -> Result<()> {
     let mut serving = plugin.command("console").stdout(Stdio::piped()).spawn()?;
     let said = BufReader::new(serving.stdout.take().context("no output")?);

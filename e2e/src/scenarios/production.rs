@@ -19,7 +19,7 @@ const CLASS: &str = "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata
     provisioner: e2e.quorate.dev\nreclaimPolicy: Delete\nallowVolumeExpansion: true\n\
     volumeBindingMode: WaitForFirstConsumer\n";
 
-/// What the example says, and what it says here.
+/// Each text in the example that is replaced for this machine, and its replacement.
 const FITTED: &[(&str, &str)] = &[
     ("  namespace: data\n", "  namespace: production\n"),
     (
@@ -52,7 +52,7 @@ pub fn example(kube: &Kube) -> Result<()> {
     let client = Client::new()?;
     let to = cluster.client_address()?;
     client.succeed(kube, &to, &credentials, &["put", "a", "b"])?;
-    // A member whose volume is gone comes back with another identity, by way of the peer port.
+    // A member that loses its volume rejoins with a new ID, which exercises the peer port.
     delete_with_claim(&cluster, MEMBERS - 1)?;
     cluster.wait_converged(MEMBERS)?;
     wait_encrypted(&cluster)?;

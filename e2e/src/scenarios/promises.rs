@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 use std::sync::{Arc, Mutex};
 
-/// What was not in effect when a generation became ready.
+/// The parts of the spec that were not yet in effect when a generation became Ready.
 pub type Broken = Arc<Mutex<Vec<String>>>;
 
 /// Returns a callback for the watch of a KvCluster, which compares the live objects with the spec

@@ -16,16 +16,16 @@ use std::time::Duration;
 
 /// How long a quorum must be missing in this scenario before a recovery begins.
 const OUTAGE: Duration = Duration::from_secs(10);
-/// How long a step may take that waits for pods to end and to begin.
+/// The timeout for a step that waits for pods to stop and start.
 const STEP_MAX: Duration = Duration::from_secs(120);
-/// Writes that are acknowledged before the harm is done.
+/// The number of writes that are acknowledged before the volumes are destroyed.
 const WRITES: u64 = 200;
-/// The slot whose volume stays.
+/// The ordinal whose volume survives.
 const SURVIVOR: usize = 1;
 
-/// Two of three claims are destroyed with their pods: that is said with evidence, and nothing is
-/// done. The command in the condition recovers all that the survivor holds, and the cluster is
-/// three voters again. A data directory of the old epoch that comes back stays out.
+/// Deletes two of three PVCs with their pods. The operator must report the evidence and not act.
+/// The command in the condition must recover all of the survivor's data and restore three voters. A
+/// data directory from the old epoch must then be fenced.
 pub fn lost_quorum(kube: &Kube) -> Result<()> {
     let more = format!("  recovery: {{minOutage: {}s}}\n", OUTAGE.as_secs());
     let cluster = Cluster::create_faulty(kube, "recover", &plain("recover", 3, &more))?;
@@ -35,7 +35,7 @@ pub fn lost_quorum(kube: &Kube) -> Result<()> {
         writer.figures().acknowledged >= WRITES
     })?;
     writer.stop();
-    // A linearizable read through the survivor: it holds all that was acknowledged.
+    // A linearizable read ensures that the survivor has every acknowledged write.
     cluster.quorate(&cluster.pod(SURVIVOR), &["get", "w0-000000000"])?;
     let old = OldDirectory::copy(kube, &cluster, 2)?;
 
@@ -59,7 +59,7 @@ pub fn lost_quorum(kube: &Kube) -> Result<()> {
             "Only recover-0, recover-2 could hold"
         )?
     );
-    // The plugin asks for what the condition names, and for the survivor that it has shown.
+    // The plugin must send the condition's request, with the survivor that it has displayed.
     let asked = request.1.trim().replace("auto", &SURVIVOR.to_string());
     plugin.says("recover-quorum --yes", true, &asked)?;
     cluster.wait("epoch 2 has begun", STEP_MAX, |object| {
@@ -86,8 +86,8 @@ pub fn lost_quorum(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// Deletes claims and their pods at one stroke: paused, so that no replacement begins while there
-/// still is a quorum.
+/// Deletes PVCs and their pods while reconciliation is paused, so that no replacement starts while
+/// there still is a quorum.
 fn destroy(cluster: &Cluster, slots: &[usize]) -> Result<()> {
     cluster.patch(r#"{"spec":{"paused":true}}"#)?;
     let mut before = cluster.pods();
@@ -100,7 +100,7 @@ fn destroy(cluster: &Cluster, slots: &[usize]) -> Result<()> {
     cluster.patch(r#"{"spec":{"paused":false}}"#)
 }
 
-/// Waits until the lost quorum is said with what is known of each voter; returns the words.
+/// Waits until the condition reports the lost quorum and each voter's state. Returns its message.
 fn evidence(cluster: &Cluster) -> Result<String> {
     let words = |object: &Value| text(&condition(object, "QuorumHealthy")["message"]);
     cluster.wait("the lost quorum is reported", STEP_MAX, |object| {
@@ -114,7 +114,7 @@ fn evidence(cluster: &Cluster) -> Result<String> {
     Ok(said)
 }
 
-/// For longer than the outage has to last, nothing is done about it.
+/// Checks that the operator does not act on its own, even after `minOutage` has passed.
 fn nothing_happens(cluster: &Cluster) -> Result<()> {
     let start = now();
     // A replacement may have begun while there still was a quorum. It waits.
@@ -136,7 +136,7 @@ fn nothing_happens(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A copy of a member's data directory, as somebody may find it on a disk.
+/// A stale copy of a member's data directory.
 struct OldDirectory {
     kube: Kube,
     slot: usize,
@@ -154,7 +154,7 @@ impl OldDirectory {
         Ok(old)
     }
 
-    /// Where the slot's data directory lies now.
+    /// Returns the current path of this ordinal's data directory.
     fn place(&self, cluster: &Cluster) -> Result<PathBuf> {
         let claim = format!("data-{}", cluster.pod(self.slot));
         let claim = cluster.json(&["get", "pvc", &claim])?;
@@ -163,8 +163,8 @@ impl OldDirectory {
         Ok(self.kube.run().join("volumes").join(volume).join("data"))
     }
 
-    /// Put in the place of the member's own: its node stays out, the others serve, and the member
-    /// is whole when it has its own back.
+    /// Swaps this copy in for the member's data directory. The member must be fenced while the
+    /// others keep serving, and must recover once its own directory is restored.
     fn comes_back(&self, cluster: &Cluster) -> Result<()> {
         let (place, pod) = (self.place(cluster)?, cluster.pod(self.slot));
         let aside = place.with_file_name("data.aside");

@@ -53,7 +53,8 @@ pub fn under_kubernetes(outer: &Kube) -> Result<()> {
     })
 }
 
-/// On a Kubernetes of its own, with the store of `outer` if that is Quorate.
+/// Runs `work` on a new Kubernetes cluster on Quorate. It reuses the store binary of `outer`, if
+/// any.
 pub fn on_quorate(outer: &Kube, work: fn(&Kube) -> Result<()>) -> Result<()> {
     let program = if outer.run().options()?.on_quorate {
         outer.run().join("quorate")
@@ -111,7 +112,7 @@ fn phases(kube: &Kube) -> Result<Vec<String>> {
     Ok(phases.split_whitespace().map(str::to_owned).collect())
 }
 
-/// What a client of the store prints.
+/// Runs the `quorate` CLI against the member on `port`, and returns its output.
 pub fn quorate(kube: &Kube, port: u16, args: &[&str]) -> Result<String> {
     let output = kube
         .command(&kube.run().join("quorate").to_string_lossy())
@@ -129,7 +130,7 @@ fn page(kube: &Kube, port: u16, path: &'static str) -> Result<(u16, String)> {
     asked.join().map_err(|_| anyhow!("the caller panicked"))?
 }
 
-/// The rest of the line of a member's metrics that begins so.
+/// Returns the rest of the member's first metrics line that has the prefix `start`.
 fn metric(kube: &Kube, port: u16, start: &str) -> Result<String> {
     let (_, metrics) = page(kube, port, "/metrics")?;
     let rest = metrics.lines().find_map(|line| line.strip_prefix(start));
@@ -162,7 +163,7 @@ fn replace_member(kube: &Kube) -> Result<()> {
         Ok(rest.split('"').take(1).collect())
     };
     let (old, url) = (id()?, format!("--peer-urls=http://127.0.0.1:{}", port + 1));
-    // Refused while connections are young.
+    // Retry, because membership changes are rejected while peer connections are new.
     for change in [
         &["member", "remove", &old][..],
         &["member", "add", "--voter", &url],
@@ -215,7 +216,7 @@ fn write_maps(writer: usize) -> Result<()> {
                 connection = None;
                 return Ok(false);
             };
-            // An earlier try may have made it.
+            // 409 means that an earlier attempt created it.
             ensure!(matches!(status, 201 | 409), "{status}: {text}");
             Ok(true)
         })?;
@@ -236,7 +237,7 @@ fn by_pages(kube: &Kube) -> Result<Vec<String>> {
     Ok(kube.kubectl(&args)?.split(' ').map(str::to_owned).collect())
 }
 
-/// A watch that begins with what there is, and says with a bookmark when that is all.
+/// Lists the names with a watch that sends initial events, and a bookmark after the last one.
 fn as_stream(kube: &Kube) -> Result<Vec<String>> {
     let path = format!(
         "{MAPS_PATH}?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan\

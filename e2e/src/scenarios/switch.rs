@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 
 const REPLICAS: usize = 3;
 
-/// On, clients without TLS refused, both allowed again, off.
+/// Enables TLS, rejects plaintext clients, allows them again, and disables TLS.
 pub fn client_tls(kube: &Kube) -> Result<()> {
     let manifest = plain("changing", REPLICAS, "");
     let mut load = UnderLoad::create(kube, "switched", &manifest, REPLICAS)?;

@@ -25,19 +25,20 @@ use std::time::Duration;
 
 const NAMESPACE: &str = "encrypted";
 const NAME: &str = "safe";
-/// How long a change of certificates may take: each phase waits for kubelets, which look at mounted
-/// Secrets now and then.
+/// How long a certificate rotation may take. Each phase waits for the kubelets, which refresh
+/// mounted Secrets only periodically.
 const CHANGED_MAX: Duration = Duration::from_secs(600);
-/// How old the files of the writer may be. Less than the grace of the change below.
+/// How long the writer caches its certificates. It is shorter than the CA rotation's grace period.
 const FILES_MAX: Duration = Duration::from_secs(5);
-/// How long a refusal may take to be in the log.
+/// How long a rejection may take to appear in the log.
 const LOGGED_MAX: Duration = Duration::from_secs(20);
 
-/// Everything at its default.
+/// A cluster with the default TLS settings.
 const MANIFEST: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\n\
     metadata: {name: safe}\nspec:\n  replicas: 3\n  storage: {size: 1Gi}\n";
 
-/// The whole life of the certificates of one cluster.
+/// Checks the rejection of invalid clients, and then rotates leaf certificates and CAs under
+/// writes.
 pub fn encrypted(kube: &Kube) -> Result<()> {
     let cluster = Cluster::create(kube, NAMESPACE, MANIFEST)?;
     cluster.wait_converged(3)?;
@@ -64,7 +65,7 @@ pub fn encrypted(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// Waits until the condition says that all is encrypted, and this holds.
+/// Waits until `TLSReady` is true, no rotation is in progress, and `holds` is true.
 pub(super) fn wait_ready(cluster: &Cluster, holds: impl Fn(&Value) -> bool) -> Result<()> {
     cluster.wait("TLSReady is True/Ready", CHANGED_MAX, |object| {
         let tls = condition(object, "TLSReady");
@@ -87,7 +88,7 @@ fn secret(cluster: &Cluster, name: &str, key: &str) -> Result<String> {
     cluster.kubectl(&["get", "secret", name, &template])
 }
 
-/// Asks for new certificates and waits until every member has them; no write may fail meanwhile.
+/// Requests a rotation and waits until every member has the new certificates. No write may fail.
 fn change(
     cluster: &Cluster,
     writer: &Writer,
@@ -121,9 +122,9 @@ pub(super) fn address(cluster: &Cluster, slot: usize) -> Result<IpAddr> {
     address.parse().context("the pod has no address")
 }
 
-/// Plain HTTP to each port: no answer but a refusal, and a line in the log.
+/// Sends plain HTTP to each port, and checks that it is rejected and logged.
 fn refuses_plaintext(kube: &Kube, cluster: &Cluster) -> Result<()> {
-    // A port each, because one kind of failure is logged once in ten seconds.
+    // Use a different member for each port, because a kind of failure is logged once in 10 s.
     for (slot, port, number) in [(0, "client", 2379), (1, "peer", 2380), (2, "admin", 2381)] {
         let to = SocketAddr::new(address(cluster, slot)?, number);
         let asked = kube.in_network(move || {
@@ -131,7 +132,7 @@ fn refuses_plaintext(kube: &Kube, cluster: &Cluster) -> Result<()> {
             stream.set_read_timeout(Some(Duration::from_secs(15)))?;
             stream.write_all(b"GET /key/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")?;
             let mut answer = Vec::new();
-            // A reset is a refusal as well.
+            // A connection reset also counts as a rejection.
             let _ = stream.read_to_end(&mut answer);
             Ok(String::from_utf8_lossy(&answer).into_owned())
         })?;
@@ -146,7 +147,7 @@ fn refuses_plaintext(kube: &Kube, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Waits for the line of a refusal in a member's log.
+/// Waits until a member logs a rejected handshake of this kind on this port.
 fn logged(cluster: &Cluster, slot: usize, port: &str, kind: &str) -> Result<()> {
     let pod = cluster.pod(slot);
     let has = |line: &str, key: &str, value: &str| line.contains(&format!("\"{key}\":\"{value}\""));
@@ -165,8 +166,8 @@ fn logged(cluster: &Cluster, slot: usize, port: &str, kind: &str) -> Result<()> 
     .with_context(|| format!("{pod}: {kind} on the {port} port is not in the log:\n{log}"))
 }
 
-/// Callers without a certificate, with one of somebody else, with one that has expired, and one
-/// that is good for another port.
+/// Checks that members reject a missing certificate, one from another CA, an expired one, and one
+/// that is valid only for another port.
 fn refuses_strangers(kube: &Kube, cluster: &Cluster, client: &Client, folder: &Path) -> Result<()> {
     let genuine = Files::of(cluster, folder, &credentials(cluster), "genuine")?;
     let foreign_key = KeyPair::generate()?;
@@ -181,7 +182,7 @@ fn refuses_strangers(kube: &Kube, cluster: &Cluster, client: &Client, folder: &P
         identity: None,
         ..genuine.clone()
     };
-    // Members of this cluster for certain: they know its authority, and that is not enough.
+    // A member's certificate is from the right CA, but that alone must not open the admin port.
     let member = Files::of(cluster, folder, "safe-peer-tls", "member")?;
     let misused = Files {
         trusted: member.trusted.clone(),
@@ -191,7 +192,7 @@ fn refuses_strangers(kube: &Kube, cluster: &Cluster, client: &Client, folder: &P
         (0, ("client", 2379), &foreign, "unknown_authority"),
         (1, ("client", 2379), &expired, "expired"),
         (2, ("client", 2379), &nobody, "no_certificate"),
-        // What opens the client port opens the operator's as little as anybody's.
+        // The admin port rejects a client certificate like any other from an unknown CA.
         (0, ("admin", 2381), &misused, "unknown_authority"),
         (1, ("admin", 2381), &member, "not_allowed"),
     ];
@@ -230,7 +231,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// What is in a Secret of the operator's at the moment.
+    /// Writes the current contents of an operator-managed Secret to files in `folder`.
     pub(super) fn of(cluster: &Cluster, folder: &Path, secret: &str, stem: &str) -> Result<Files> {
         let object = cluster.json(&["get", "secret", secret])?;
         Files::from(&object, folder, stem)
@@ -250,7 +251,7 @@ impl Files {
         })
     }
 
-    /// The same trust, another certificate.
+    /// Returns files with the same CA, and another certificate and key.
     fn with(&self, folder: &Path, stem: &str, pair: &(String, String)) -> Result<Files> {
         let certificate = put(folder, &format!("{stem}.crt"), pair.0.as_bytes())?;
         let key = put(folder, &format!("{stem}.key"), pair.1.as_bytes())?;
@@ -267,7 +268,7 @@ fn put(folder: &Path, name: &str, content: &[u8]) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Base64, as Secrets have it.
+/// Decodes the Base64 of a Secret's value.
 fn decoded(text: &str) -> Result<Vec<u8>> {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let (mut bytes, mut bits, mut count) = (Vec::new(), 0u32, 0);
@@ -284,7 +285,7 @@ fn decoded(text: &str) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The program of this tree as a client.
+/// This tree's `quorate` binary, used as a client.
 #[derive(Clone)]
 pub(super) struct Client(String);
 
@@ -317,7 +318,7 @@ impl Client {
         command.output().context("cannot start the client")
     }
 
-    /// What it prints; fails when it does.
+    /// Runs a command and returns its output. Fails if the command fails.
     pub(super) fn succeed(
         &self,
         kube: &Kube,
@@ -367,7 +368,7 @@ impl Writer {
         let (writing, inside) = (client.clone(), kube.clone());
         let (mine, namespace) = (folder.to_owned(), cluster.namespace().to_owned());
         let secret = credentials(cluster);
-        // As kubectl shows them now.
+        // Reads the current credentials from the Secret.
         let credentials = move |kube: &Kube| {
             let object = kube.json(&["get", "secret", "--namespace", &namespace, &secret])?;
             Files::from(&object, &mine, "writer")
@@ -404,20 +405,20 @@ impl Writer {
         })
     }
 
-    /// Writes that were acknowledged, and those that failed.
+    /// Returns the numbers of acknowledged and failed writes.
     pub(super) fn figures(&self) -> (u64, u64) {
         let seen = lock(&self.seen);
         (seen.acknowledged, seen.failed)
     }
 
-    /// Why the last of them failed.
+    /// Returns the error of the last failed write.
     pub(super) fn trouble(&self) -> String {
         lock(&self.seen).trouble.clone()
     }
 
     pub(super) fn wait_for_a_write(&self) -> Result<()> {
         let (before, start) = (self.figures().0, now());
-        // One may have been on its way.
+        // Wait for two, because one write may already have been in flight.
         while self.figures().0 < before + 2 {
             if now() - start > CONVERGED_MAX {
                 bail!("no write was acknowledged: {}", self.trouble());
@@ -427,7 +428,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Stops, and finds everything again that was acknowledged.
+    /// Stops writing, and checks that every acknowledged write can be read back.
     pub(super) fn end(self, cluster: &Cluster) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         let ended = self.thread.join();

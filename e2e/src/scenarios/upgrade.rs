@@ -5,8 +5,8 @@ use super::load::{Allowed, UnderLoad};
 use super::{Kube, chart, manifests};
 use anyhow::{Result, ensure};
 
-/// `helm upgrade` with a changed value, `helm uninstall`, `helm install`; the same after `kubectl
-/// apply`.
+/// Runs `helm upgrade` with a changed value, `helm uninstall` and `helm install`. Then lets Helm
+/// take over an installation from `kubectl apply`.
 pub fn helm(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "upgrade", &plain("upgrade", 3, ""), 3)?;
     let undisturbed = |name: &str, work: &dyn Fn(&Cluster) -> Result<()>| {

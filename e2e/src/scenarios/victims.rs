@@ -36,7 +36,7 @@ pub fn power_off(kube: &Kube, node: Node) -> Result<()> {
 /// Kills every operator of the run with SIGKILL, and returns how many there were.
 pub fn kill_operators(kube: &Kube) -> Result<usize> {
     let found = all(kube, |_, command| command.contains(OPERATOR))?;
-    // One that has ended meanwhile is as dead as one that was killed.
+    // A process that has already exited is not an error, and is not counted.
     Ok(found.into_iter().filter(|pid| kill(*pid).is_ok()).count())
 }
 
@@ -53,7 +53,7 @@ pub struct Usage {
     pub resident_bytes: u64,
 }
 
-/// What the only operator has used.
+/// Returns the CPU time and the memory of the operator. Exactly one must be running.
 pub fn operator_usage(kube: &Kube) -> Result<Usage> {
     let pid = find(kube, |_, command| command.contains(OPERATOR))?;
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
@@ -75,9 +75,9 @@ pub fn operator_usage(kube: &Kube) -> Result<Usage> {
     })
 }
 
-/// How the operator's command line begins, behind the program.
+/// The operator's binary name and first arguments, as they appear in `/proc/PID/cmdline`.
 const OPERATOR: &str = "quorate\0operator\0run";
-/// Where the image has the program.
+/// The path of the binary in the image.
 const PROGRAM: &str = crate::image::PROGRAM;
 
 fn find(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<u32> {
@@ -86,7 +86,7 @@ fn find(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<u32> {
     found.first().copied().context("no such process")
 }
 
-/// Processes of the run and of its containers that fit, by control group and command line.
+/// Returns the run's processes, including containers, whose control group and command line match.
 fn all(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<Vec<u32>> {
     let (ours, folder) = (kube.run().cgroup(), kube.run().shown() + "/");
     let mut found = Vec::new();
@@ -94,7 +94,7 @@ fn all(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<Vec<u32>> {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let Ok(pid) = name.parse() else { continue };
-        // Processes that end meanwhile have no files any more.
+        // A process may exit during the scan, so ignore read errors.
         let read = |file: &str| std::fs::read(path.join(file)).unwrap_or_default();
         let group = String::from_utf8_lossy(&read("cgroup")).into_owned();
         let command = String::from_utf8_lossy(&read("cmdline")).into_owned();

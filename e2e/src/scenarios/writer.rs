@@ -18,45 +18,45 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const CLIENTS: usize = 3;
-/// Between an acknowledgement and a client's next write: the load is a witness, not a benchmark.
+/// The pause between an acknowledgment and a client's next write. The load is not a benchmark.
 const PACE: Duration = Duration::from_millis(20);
-/// How long a client waits for a connection or an answer before it tries another.
+/// How long a client waits for a connection or a response before it reconnects.
 const ANSWER_MAX: Duration = Duration::from_millis(600);
-/// How long the reader that looks for lost keys may take to find a member that answers.
+/// How long verification may take to find a member that responds.
 const READ_MAX: Duration = Duration::from_secs(20);
-/// Keys of one page of that reader.
+/// The number of keys that verification reads per page.
 const PAGE: usize = 2_000;
-/// The largest answer that is read.
+/// The size limit of a response body.
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
-/// What the writer has seen since it was last asked to begin anew.
+/// The writer's statistics since the last call of [`Writer::mark`].
 #[derive(Clone, Copy, Debug)]
 pub struct Figures {
     pub acknowledged: u64,
-    /// Attempts that were refused, broke off or took too long.
+    /// The number of attempts that were rejected, interrupted or timed out.
     pub failed: u64,
     /// The longest time without an acknowledgement.
     pub gap: Duration,
-    /// When that ended, from the mark on.
+    /// When the longest gap ended, relative to the mark.
     pub gap_end: Duration,
 }
 
 struct Shared {
-    /// Of each client: how many of its keys were acknowledged.
+    /// The number of acknowledged keys of each client.
     acknowledged: [u64; CLIENTS],
     failed: u64,
     last: Instant,
     mark: Instant,
     gap: Duration,
     gap_end: Duration,
-    /// Totals when the figures were last begun anew.
+    /// The totals of acknowledged and failed writes at the last mark.
     before: (u64, u64),
     /// Why the last attempt failed.
     trouble: String,
 }
 
 impl Shared {
-    /// Notes how long it has been silent until now, if that is the longest time.
+    /// Records the time since the last acknowledgment, if it is the longest gap so far.
     fn look(&mut self) {
         let silence = now() - self.last;
         if silence > self.gap {
@@ -76,7 +76,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Begins to write to this address of the run's network, which must speak HTTP.
+    /// Starts writing to this address in the run's network. It must serve plain HTTP.
     pub fn start(kube: &Kube, address: SocketAddr) -> Result<Self> {
         let mut writer = Self {
             kube: kube.clone(),
@@ -98,7 +98,7 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Begins to write, or goes on where it stopped.
+    /// Starts the clients. Each continues after its last acknowledged key.
     pub fn resume(&mut self) -> Result<()> {
         self.stop = Arc::default();
         for client in 0..CLIENTS {
@@ -113,7 +113,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Ends the clients; what was acknowledged stays known.
+    /// Stops the clients, and keeps the record of acknowledged writes.
     pub fn stop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
@@ -145,7 +145,7 @@ impl Writer {
     pub fn wait_for_a_write(&self, longest: Duration) -> Result<()> {
         let before = self.figures().acknowledged;
         let deadline = now() + longest;
-        // Those that were on their way may have been acknowledged before.
+        // One write per client may already have been in flight, so wait for more than that.
         while self.figures().acknowledged <= before + CLIENTS as u64 {
             if now() > deadline {
                 let trouble = lock(&self.shared).trouble.clone();
@@ -201,7 +201,7 @@ fn write(client: usize, address: SocketAddr, stop: &AtomicBool, shared: &Mutex<S
         if let Some(problem) = problem {
             seen.failed += 1;
             seen.trouble = problem;
-            // The Service leads a new connection to another member, perhaps.
+            // Reconnect, so that the Service may choose another member.
             connection = None;
         } else {
             number += 1;
@@ -251,7 +251,7 @@ fn find_all(address: SocketAddr, client: usize, count: u64) -> Result<()> {
     Ok(())
 }
 
-/// One request of HTTP/1.1 over a connection that is made if there is none; status and body.
+/// Sends an HTTP/1.1 request, connecting first if necessary. Returns the status and the body.
 pub fn ask(
     connection: &mut Option<BufReader<TcpStream>>,
     address: SocketAddr,
@@ -317,7 +317,7 @@ mod tests {
     use super::*;
     use std::net::TcpListener;
 
-    /// Answers one list of keys and closes.
+    /// Starts a fake member that responds to one request with `keys`.
     fn member(keys: &'static str) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback");
         let address = listener.local_addr().expect("bound");
