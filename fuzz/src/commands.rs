@@ -29,7 +29,7 @@ pub fn encode(op: Op) -> Arc<[u8]> {
     Command::new(RequestId { member, counter }, op).encode()
 }
 
-/// Applies a command if it passes the gate.
+/// Applies a command if `admit` accepts it.
 pub fn propose(store: &mut Store, command: &Arc<[u8]>) {
     if admit(command, MEMBER, usize::MAX).is_ok() {
         let entry = EntryId {
@@ -43,8 +43,8 @@ pub fn propose(store: &mut Store, command: &Arc<[u8]>) {
     }
 }
 
-/// Proposes the commands that `next` makes of the input. The store must be the same after a
-/// restart.
+/// Proposes the commands that `next` derives from the input, and checks that a restart does not
+/// change the store.
 fn run(bytes: &[u8], next: fn(&Store, &mut Input) -> Option<Arc<[u8]>>) {
     let (disk, mut input) = (SimDisk::new(1), Input(bytes));
     let mut store = open(&disk).expect("an empty disk");
@@ -67,7 +67,7 @@ fn run(bytes: &[u8], next: fn(&Store, &mut Input) -> Option<Arc<[u8]>>) {
     assert_eq!(state(open(&disk).expect("the store opens again")), before);
 }
 
-/// Requests as they come from the wire.
+/// Fuzzes protobuf client requests.
 pub fn requests(bytes: &[u8]) {
     run(bytes, |store, input| request(store, input).map(encode));
 }
@@ -117,7 +117,7 @@ fn request(store: &Store, input: &mut Input) -> Option<Op> {
     })
 }
 
-/// Commands as a peer forwards them.
+/// Fuzzes encoded commands, as a peer forwards them.
 pub fn encoded(bytes: &[u8]) {
     run(bytes, |_, input| {
         let command: Arc<[u8]> = input.piece().into();

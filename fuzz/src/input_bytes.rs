@@ -16,7 +16,7 @@ impl<'a> Input<'a> {
         usize::from(u16::from_le_bytes([self.byte(), self.byte()])) % limit.max(1)
     }
 
-    /// Returns as many bytes as the next byte says.
+    /// Reads a length byte, and returns up to that many of the following bytes.
     pub fn piece(&mut self) -> &'a [u8] {
         let len = usize::from(self.byte()).min(self.0.len());
         self.0.split_off(..len).unwrap_or_default()

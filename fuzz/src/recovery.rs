@@ -42,7 +42,7 @@ fn damage(disk: &SimDisk, input: &mut Input) {
     }
 }
 
-/// The write-ahead log.
+/// Fuzzes recovery of the write-ahead log.
 pub fn wal(bytes: &[u8]) {
     let (disk, mut input, mut written) = (SimDisk::new(1), Input(bytes), Vec::new());
     let open = |incarnation| {
@@ -93,7 +93,7 @@ pub fn wal(bytes: &[u8]) {
     }
 }
 
-/// The revision log.
+/// Fuzzes recovery of the revision log.
 pub fn history(bytes: &[u8]) {
     let (disk, mut input) = (SimDisk::new(1), Input(bytes));
     let state = |store: &Store| {

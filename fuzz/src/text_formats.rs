@@ -29,7 +29,8 @@ static KEYS: LazyLock<(Jwt, hmac::Key)> = LazyLock::new(|| {
     )
 });
 
-/// A forged token, and a signed one whose header and claims are the first line and the rest.
+/// Verifies the input as a forged token, which must fail. Then signs and verifies a token whose
+/// header is the first line of the input and whose claims are the rest.
 pub fn jwt(bytes: &[u8]) {
     let (jwt, key) = &*KEYS;
     let verify = |token: &str| jwt.verify(token, 1000 * u64::from(NOW_S));
@@ -45,7 +46,7 @@ pub fn jwt(bytes: &[u8]) {
     }
 }
 
-/// The input of `quorate txn`.
+/// Fuzzes the parser for the input of `quorate txn`.
 pub fn txn(bytes: &[u8]) {
     match crate::txn_script::parse(bytes) {
         Ok(txn) => assert_eq!(TxnRequest::decode(&txn.encode_to_vec()[..]), Ok(txn)),
