@@ -11,7 +11,7 @@ use quorate_support::shell;
 use std::fs;
 use std::path::Path;
 
-/// Every file that is compiled, relative to `api/proto`; imports come along by themselves.
+/// The files to compile, relative to `api/proto`. Their imports are included automatically.
 const PROTOS: [&str; 12] = [
     "mvccpb/kv.proto",
     "authpb/auth.proto",
@@ -30,8 +30,8 @@ const PROTOS: [&str; 12] = [
 /// Packages that need server traits. etcd's services are routed by `node/src/server/grpc/mod.rs`.
 const SERVED_BY_TONIC: [&str; 1] = ["quorate.admin.v1"];
 
-/// Fields whose etcd spelling turns into an unreadable Rust name, and the name Rust sees. The wire
-/// carries numbers, and the descriptors keep the original for reflection and JSON.
+/// Fields whose etcd spelling gives an unreadable Rust name, and their Rust names. The wire format
+/// uses field numbers, and the descriptors keep the original names for reflection and JSON.
 const RENAMED: [(&str, &str); 2] = [("peerURLs", "peer_urls"), ("clientURLs", "client_urls")];
 
 fn main() -> Result<()> {
@@ -66,7 +66,7 @@ fn generate(protos: &Path, out: &Path) -> Result<()> {
     let set = compiler.file_descriptor_set();
 
     let mut descriptors = set.clone();
-    // Nothing of it is served.
+    // Members serve no OTLP service, so its descriptors are not needed.
     descriptors.file.retain(|file| file.package() != "otlp");
     for file in &mut descriptors.file {
         file.source_code_info = None;

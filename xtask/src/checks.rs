@@ -8,7 +8,7 @@ use quorate_support::{go, shell, wait};
 /// The version of the Go modules of Kubernetes 1.37.
 pub const KUBERNETES_MODULES: &str = "v0.37.4";
 
-/// Runs the static checks, and writes nothing. The short form leaves out the last two.
+/// Runs the static checks, and writes nothing. The short form skips the last two stages.
 pub fn ci(is_short: bool) -> Result<()> {
     stage("format", || {
         shell::run("cargo", &["fmt", "--all", "--check"])
@@ -47,7 +47,7 @@ fn clippy(selection: &[&str]) -> Result<()> {
     shell::run("cargo", &args.concat())
 }
 
-/// Formats and regenerates what is generated.
+/// Regenerates the generated files and formats the sources.
 pub fn fix() -> Result<()> {
     codegen(false)?;
     manifests(false)?;
@@ -57,8 +57,8 @@ pub fn fix() -> Result<()> {
     shell::run("cargo", &["fmt", "--all"])
 }
 
-/// The simulator has a profile of its own: optimised as a release, but a panic of the code under
-/// test is a finding and not the end of the run.
+/// The cargo arguments that run the simulator. Its profile is optimized like a release build, but a
+/// panic in the code under test is reported as a finding and does not abort the run.
 const SIMULATOR: &[&str] = &[
     "run",
     "--profile",
@@ -68,13 +68,13 @@ const SIMULATOR: &[&str] = &[
     "quorate-sim",
 ];
 
-/// Runs the simulator, optimised.
+/// Runs an optimized build of the simulator.
 pub fn simulate(args: &[&str]) -> Result<()> {
     simulator(&[], args)
 }
 
-/// The same simulator, built from the copy of the workspace that has the planted bugs. It has a
-/// target folder of its own: cargo takes crates of the copy for ours, and would mix the two.
+/// Runs the simulator from the workspace copy that has the injected bugs. It needs a separate
+/// target directory, because cargo would confuse the copy's crates with the originals.
 pub fn simulate_planted(args: &[&str]) -> Result<()> {
     let copy = planted::workspace()?.join("Cargo.toml");
     let target = shell::target().join("planted");
@@ -92,7 +92,7 @@ fn simulator(options: &[&str], args: &[&str]) -> Result<()> {
     shell::with_progress("simulator", || shell::run("cargo", &all))
 }
 
-/// Compiles the protocol definitions, or says whether what is committed is what would come out.
+/// Compiles the protocol definitions. With `check`, only verifies that the output is up to date.
 pub fn codegen(check: bool) -> Result<()> {
     let args: &[&str] = if check { &["--check"] } else { &[] };
     shell::run(&built("--example", "codegen")?, args)

@@ -9,8 +9,8 @@ use quorate_support::shell;
 
 const BASE_PORT: u16 = 24_790;
 
-/// Folder, the program that it needs, Debian's packages of that, and how it is run. `$0` is a
-/// scratch folder.
+/// For each example: its directory, the required program, that program's Debian packages, and the
+/// shell command that runs it. `$0` is a scratch directory.
 #[rustfmt::skip]
 const EXAMPLES: [[&str; 4]; 4] = [
     ["go", "go", "golang-go", "go run ."],
@@ -21,7 +21,7 @@ const EXAMPLES: [[&str; 4]; 4] = [
     ["node", "npm", "npm", "npm ci --silent --ignore-scripts && node main.mjs"],
 ];
 
-/// What each of them prints.
+/// The output that every example must print.
 const EXPECTED: &str = "read: hello\nswapped: true\nswapped again: false\nwatched: hello, world\n\
                         keys after the lease: 0\n";
 

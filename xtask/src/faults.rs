@@ -23,13 +23,13 @@ pub struct Options {
 /// The document that lists the proofs.
 const DOCUMENT: &str = "docs/fault-matrix.md";
 
-/// Seeds that are tried before a bug counts as not found by chance.
+/// The number of seeds to try before giving up on finding a bug with the random tests.
 const SEEDS_MAX: u32 = 200;
 
-/// Runs the proofs, or looks for seeds.
+/// Runs the proofs, or searches for seeds.
 ///
 /// # Errors
-/// The operator does not build, or a test passes although its guard is gone; each is named.
+/// The operator does not build, or tests pass with their guard disabled. The error names them.
 pub fn run(options: &Options) -> Result<()> {
     let listed = print_matrix(&["--proofs"])?;
     let mut proofs: Vec<Proof> = listed.lines().filter_map(Proof::read).collect();
@@ -73,7 +73,7 @@ pub fn run(options: &Options) -> Result<()> {
 /// Compares the document with the table, or writes it.
 ///
 /// # Errors
-/// With `check`: the document is not what the table says.
+/// With `check`: the document is out of date.
 pub fn document(check: bool) -> Result<()> {
     let text = print_matrix(&[])?;
     let path = shell::root().join(DOCUMENT);
@@ -90,7 +90,7 @@ fn print_matrix(more: &[&str]) -> Result<String> {
     shell::output(&checks::built("--example", "fault_matrix")?, more)
 }
 
-/// One line of the list: while this bug lives, this test must fail.
+/// One proof from the fault matrix: this test must fail while this bug is enabled.
 struct Proof {
     hazard: String,
     bug: String,
@@ -105,10 +105,10 @@ impl Proof {
     }
 }
 
-/// A test: its full name, and the variable that limits it.
+/// A test's full name, and the environment variable that selects its seed or script.
 type Place = (String, Option<(&'static str, String)>);
 
-/// The operator's tests with all bugs in them.
+/// The operator's test binary, built with all injected bugs.
 struct Build {
     /// The copy of `operator/` that it was built from.
     folder: PathBuf,
@@ -121,7 +121,7 @@ impl Build {
         eprintln!("faults: building the operator's tests with injected bugs");
         let mut command = shell::command("cargo");
         command.current_dir(&workspace);
-        // What others have built of dependencies is used again.
+        // Share the target directory, to reuse the dependencies that are already built.
         command.env("CARGO_TARGET_DIR", shell::target());
         command.args([
             "test",
@@ -148,7 +148,7 @@ impl Build {
         })
     }
 
-    /// Whether the test fails while the bug lives.
+    /// Returns whether the test fails while the bug is enabled.
     fn fails(&self, proof: &Proof) -> Result<bool> {
         let (name, variable) = Self::locate(&proof.test)?;
         let mut command = Command::new(&self.program);
@@ -164,7 +164,7 @@ impl Build {
         Ok(text.contains("test result: FAILED"))
     }
 
-    /// Name and variable of a test as the matrix names it.
+    /// Converts a test reference from the fault matrix into a test name and its variable.
     fn locate(test: &str) -> Result<Place> {
         if let Some(seed) = test.strip_prefix("plan ") {
             let seed = Some(("QUORATE_PLAN_SEED", seed.to_owned()));
@@ -200,7 +200,7 @@ const PLANS: &str = "tests::convergence::cluster_converges_after_any_mix_of_faul
 const HISTORIES: &str =
     "tests::kubernetes::histories::cluster_on_kubernetes_converges_after_any_mix_of_faults";
 
-/// What a test program says while a bug lives.
+/// Runs a test binary with a bug enabled, and returns its stdout and stderr.
 fn said(mut command: Command, bug: &str) -> Result<String> {
     command
         .env("QUORATE_PLANTED", bug)
@@ -211,7 +211,7 @@ fn said(mut command: Command, bug: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Prints the rows of `SEEDS`, as they go into the table.
+/// Searches for a seed that finds each bug, and prints rows for the matrix's `SEEDS` table.
 fn look_for_seeds(build: &Build, proofs: &[Proof]) -> Result<()> {
     let mut bugs: Vec<&str> = proofs.iter().map(|proof| proof.bug.as_str()).collect();
     bugs.dedup();

@@ -6,7 +6,7 @@ use quorate_support::shell;
 use quorate_support::{cluster, packages};
 use std::path::Path;
 
-/// The system's own, which the user that PostgreSQL runs as can read.
+/// The system's Python, which is readable by the user that PostgreSQL runs as.
 const PYTHON: &str = "/usr/bin/python3";
 
 #[derive(clap::Args)]
@@ -56,7 +56,7 @@ fn try_all(venv: &str, program: &str, options: &Options) -> Result<()> {
         )
     };
     trial("tooz")?;
-    // They mostly wait, so both run at once.
+    // Both trials mostly wait, so run them concurrently.
     std::thread::scope(|scope| {
         let secure = scope.spawn(|| trial("secure"));
         trial("plain").and(secure.join().expect("it only waits for a process"))

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 use std::env::consts::OS;
 use std::fs;
 
-/// `url`: the folder in which the archive is going to be published.
+/// Builds the archive and the manifest. `url` is the directory where the archive will be published.
 pub fn run(url: &str) -> Result<()> {
     let (folder, version) = (shell::target().join("krew"), env!("CARGO_PKG_VERSION"));
     let machine = dist::architecture();

@@ -6,20 +6,20 @@ use anyhow::{Error, Result};
 use quorate_support::shell;
 use std::os::unix::process::CommandExt;
 
-/// Becomes that program: its exit code is ours, and so is the signal that ends it. Returns only if
-/// it cannot be built or started.
+/// Replaces this process with the `e2e` binary, so that its exit code and signals pass through.
+/// Returns only if the binary cannot be built or started.
 pub fn exec(command: &str, args: &[String]) -> Error {
     let program = match built("--bin", "e2e") {
         Ok(program) => program,
         Err(error) => return error,
     };
     let mut program = shell::command(&program);
-    // Paths among the arguments are meant from where the caller stands.
+    // Paths in the arguments are relative to the caller's working directory.
     let failed = program.arg(command).args(args).current_dir(".").exec();
     Error::new(failed).context("cannot start e2e")
 }
 
-/// Runs that program as a step of something longer.
+/// Runs the `e2e` binary as a child process, and waits for it.
 pub fn run(args: &[&str]) -> Result<()> {
     shell::run(&built("--bin", "e2e")?, args)
 }

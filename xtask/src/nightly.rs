@@ -167,7 +167,7 @@ fn processes() -> Result<()> {
     shell::run_with("cargo", &args, &[("QUORATE_TEST_ROUNDS", "20")])
 }
 
-/// Every fault at every write of an operator, more histories, and every guard taken out in turn.
+/// Injects every fault at every operator write, runs more seeds, and disables each guard in turn.
 fn faults() -> Result<()> {
     let all = [
         ("QUORATE_ALL_FAULTS", "1"),

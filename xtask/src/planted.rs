@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::SystemTime;
 
-/// Where the changes are: bugs of the operator, and of Raft and the log.
+/// The patch files: bugs for the operator, and bugs for Raft and the log.
 const CHANGES: [&str; 2] = ["operator/injected-bugs.txt", "sim/injected-bugs.txt"];
 
-/// Lines of one file, and what takes their place.
+/// One patch: the old lines of a file, and their replacement.
 #[derive(PartialEq, Eq, Debug)]
 struct Change<'a> {
     path: &'a str,
@@ -22,7 +22,7 @@ struct Change<'a> {
     new: String,
 }
 
-/// The changes, in their order.
+/// Parses the patches, in file order.
 fn read(text: &str) -> Vec<Change<'_>> {
     let mut changes = Vec::new();
     let mut path = "";
@@ -51,7 +51,7 @@ fn read(text: &str) -> Vec<Change<'_>> {
     changes
 }
 
-/// The text with the change in it; `None` unless the old lines are there exactly once.
+/// Applies a patch to `text`. Returns `None` unless the old lines occur exactly once.
 fn change(text: &str, change: &Change) -> Option<String> {
     let ends = text.match_indices('\n').map(|(end, _)| end + 1);
     let lines = std::iter::once(0).chain(ends);
@@ -63,7 +63,7 @@ fn change(text: &str, change: &Change) -> Option<String> {
     Some([&text[..at], &change.new, rest].concat())
 }
 
-/// Every file with its changes, by path; and the changes that do not fit.
+/// Returns the patched files by path, and a message for each patch that does not apply.
 fn changed(
     text: &str,
     file: &dyn Fn(&str) -> Result<String>,
@@ -93,16 +93,16 @@ fn in_this_tree() -> Result<(BTreeMap<String, String>, Vec<String>)> {
     changed(&texts?.join("\n"), &file)
 }
 
-/// The changes that do not fit the sources any more.
+/// Returns a message for each patch that does not apply to the current sources.
 pub fn misfits() -> Result<Vec<String>> {
     Ok(in_this_tree()?.1)
 }
 
-/// Copies the workspace with all bugs in it, and returns where it is. Files that have not changed
-/// since the last copy keep their times, so that cargo builds only what has.
+/// Copies the workspace, applies all patches, and returns the copy's path. Unchanged files keep
+/// their modification times, so that cargo rebuilds only what has changed.
 ///
 /// # Errors
-/// A change does not fit.
+/// A patch does not apply.
 pub fn workspace() -> Result<PathBuf> {
     let (mut changed, misfits) = in_this_tree()?;
     if !misfits.is_empty() {
@@ -119,7 +119,7 @@ pub fn workspace() -> Result<PathBuf> {
     let listed = ["ls-files", "--cached", "--others", "--exclude-standard"];
     for name in shell::output("git", &listed)?.lines() {
         let (source, copy) = (from.join(name), to.join(name));
-        // One that was removed is still listed until that is committed.
+        // git still lists a deleted file until the deletion is committed.
         let Ok(mut at) = modified(&source) else {
             continue;
         };
@@ -139,8 +139,8 @@ pub fn workspace() -> Result<PathBuf> {
     Ok(to)
 }
 
-/// Lets each bug live for which `sim/injected-bugs.txt` names a test, and demands that this fails,
-/// and passes without it.
+/// For each bug in `sim/injected-bugs.txt` that names a test, checks that the test fails with the
+/// bug and passes without it.
 pub fn prove_scenarios() -> Result<()> {
     let (copy, target) = (workspace()?, shell::target().join("planted"));
     let result_of = |test: &str, row: &str| -> Result<String> {

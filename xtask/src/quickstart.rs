@@ -21,7 +21,7 @@ const TEST: &str = "cargo xtask test";
 const INSTALL: &str = "cargo install --locked --path cli";
 /// The default ports may belong to a cluster of the developer.
 const BASE_PORT: u16 = 24_690;
-/// Includes compiling.
+/// How long the cluster may take to start, including compilation.
 const START_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The limit for each later command, as an argument of `timeout`.
 const COMMAND_TIMEOUT: &str = "120s";

@@ -21,7 +21,7 @@ pub fn run() -> Result<()> {
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
-    // In the layout of the repository, so that links mean the same in both.
+    // Keep the repository's layout, so that relative links work in both places.
     for part in [
         "docs",
         "deploy",
@@ -62,7 +62,7 @@ pub fn run() -> Result<()> {
     Ok(())
 }
 
-/// Every page is in the table of contents, and every link leads somewhere.
+/// Checks that every page is in the table of contents, and that every relative link resolves.
 fn check_pages(source: &Path, summary: &str) -> Result<()> {
     for page in shell::files(&source.to_string_lossy(), ".md")? {
         let name = page.file_name().unwrap_or_default().to_string_lossy();

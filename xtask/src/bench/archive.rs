@@ -112,7 +112,7 @@ fn loss(stage: &Stage) -> Result<Vec<String>> {
     const RATE: f64 = 1000.0;
     let archive = Archive::start(stage)?;
     let mut cluster = archive.cluster(stage)?;
-    // It ends just before the third upload, which is the worst moment.
+    // The load ends just before the third upload, which is the worst case.
     let (time, endpoints) = (Duration::from_millis(14_500), cluster.endpoints());
     stage.load(
         &cluster,

@@ -40,7 +40,7 @@ fn save(stage: &Stage) -> Result<Vec<String>> {
     let rate = puts("--for=5s")?.per_second() / 2.0;
     let (busy, saved) = std::thread::scope(|scope| {
         let saved = scope.spawn(|| timed(|| shell::output(&quorate, &args)));
-        // The file gets its name last.
+        // The snapshot file is renamed into place last, so the load runs until it is complete.
         let busy = puts(&format!("--rate={rate} --for=10m --until={file}"));
         (busy, saved.join().expect("the thread does not panic"))
     });
@@ -127,7 +127,7 @@ fn migrate(stage: &Stage) -> Result<Vec<String>> {
     ensure!(ended.is_none(), "the migration exited early");
     let finish = [&args[..], &["--finish"]].concat();
     let (_, seconds) = timed(|| shell::output(&quorate, &finish))?;
-    // A tenth at a time, and not by the program whose work this is.
+    // Compare a tenth at a time, with etcdctl instead of the binary under test.
     let mut keys = 0;
     for tenth in 0..10 {
         let prefix = format!("k/000000{tenth}");

@@ -7,7 +7,7 @@ use super::stats::Ratio;
 
 /// Where `--publish` writes the chart, relative to the repository.
 pub const PATH: &str = "docs/pictures/benchmarks.svg";
-/// The same for the rows about disks.
+/// Where `--publish` writes the chart of the disk workloads.
 pub const DISKS_PATH: &str = "docs/pictures/slow-disks.svg";
 
 const TITLE: &str = "Quorate's figure divided by etcd's (lower is better)";

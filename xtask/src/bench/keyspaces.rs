@@ -15,9 +15,9 @@ pub const ALL: &[Trial] = &[
     ("keyspace: 300 idle and 300 removed", leftovers),
 ];
 
-/// Keyspaces may multiply the CPU time by this.
+/// The highest allowed ratio of CPU time with keyspaces to CPU time without them.
 const CPU_GOAL: f64 = 1.2;
-/// A flood may multiply the neighbor's p99 by this.
+/// The highest allowed ratio of the neighbor's p99 during a flood to its usual p99.
 const P99_GOAL: f64 = 2.0;
 
 fn start(stage: &Stage) -> Result<(Cluster, Admin)> {

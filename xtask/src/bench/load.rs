@@ -9,14 +9,14 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// A name, and what returns the goals that were missed.
+/// A trial's name, and the function that runs it and returns the missed goals.
 pub type Trial = (&'static str, fn(&Stage) -> Result<Vec<String>>);
 
 pub const ETCD: u16 = 0;
 pub const QUORATE: u16 = 1;
 
 pub struct Stage<'a> {
-    /// By [`ETCD`] and [`QUORATE`], followed by the binary of `--before`, if any.
+    /// The servers at the indexes [`ETCD`] and [`QUORATE`], and then the `--before` binary, if any.
     pub servers: &'a [Server],
     pub tools: &'a Tools,
     pub dir: &'a Path,
@@ -24,16 +24,17 @@ pub struct Stage<'a> {
 }
 
 pub struct Measured {
-    /// Requests, or events.
+    /// The number of requests or events.
     pub count: f64,
     pub seconds: f64,
     pub p50_ms: f64,
     pub p99_ms: f64,
-    /// Of all members, for each of `count`.
+    /// The CPU time of all members per request or event, in microseconds.
     pub cpu_us: f64,
     /// How much the memory of all members grew while the load was set up.
     pub setup_bytes: f64,
-    /// The same from then until its end.
+    /// How much the memory of all members grew between the end of the setup and the end of the
+    /// load.
     pub run_bytes: f64,
 }
 
@@ -69,7 +70,8 @@ impl Stage<'_> {
         Ok(results)
     }
 
-    /// A new cluster: what an earlier load has left in memory would hide what the next one takes.
+    /// Starts a new cluster. In a reused one, leftover memory would hide the usage of the next
+    /// load.
     pub fn start(&self, which: u16) -> Result<Cluster> {
         self.start_with(which, "")
     }
@@ -146,7 +148,7 @@ pub fn figures<const N: usize>(line: &str) -> Result<[f64; N]> {
     parse().with_context(|| format!("unexpected output from the load generator: {line:?}"))
 }
 
-/// Says so if a figure is above its goal.
+/// Returns a message if a figure is above its goal.
 pub fn above(what: &str, figure: f64, goal: f64) -> Option<String> {
     (figure > goal).then(|| format!("{what} is {figure:.2}; the goal is at most {goal:.2}"))
 }

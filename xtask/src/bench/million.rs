@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// A million keys of 256 bytes: how fast a member comes back, and what a key costs in memory.
+/// Loads a million keys with 256-byte values, and measures restart time and memory per key.
 pub fn run(
     quorate: &Server,
     tools: &etcd::Tools,
@@ -65,11 +65,11 @@ pub fn run(
     Ok(found)
 }
 
-/// Deletes a million keys at once while others write, compacts, and looks at what a member keeps.
+/// Deletes a million keys in one request under writes, compacts, and checks the members' memory.
 fn delete_all(tools: &etcd::Tools, cluster: &Cluster) -> Result<Vec<String>> {
     const PUT_MS_MAX: f64 = 100.0;
     const RESIDENT_MIB_MAX: u64 = 150;
-    /// Until then memory that nobody needs must be back with the system.
+    /// How long a member may take to return unused memory to the system.
     const SETTLED: Duration = Duration::from_secs(30);
     let mut puts = Command::new(&tools.benchmark);
     puts.arg(format!("--endpoints={}", cluster.endpoints()))

@@ -18,7 +18,7 @@ pub const ALL: &[Trial] = &[
     ("keyspace: a move under load", moving),
 ];
 
-/// Three clusters must take this many times the puts of one.
+/// The minimum ratio of the put throughput of three clusters to that of one.
 const SCALING_GOAL: f64 = 2.4;
 /// Each member gets this share of a core, so that nine members and the load fit on two cores.
 const CPU_PERCENT: u32 = 10;

@@ -25,7 +25,7 @@ struct Row {
     total: u32,
     command: &'static [&'static str],
     at: At,
-    /// Quorate's CPU per request may be this share of etcd's.
+    /// The goal: the highest allowed ratio of Quorate's CPU per request to etcd's.
     cpu_share_max: f64,
 }
 
@@ -43,12 +43,12 @@ const TXN_PUT: &[&str] = &[
     "--key-space-size=100000",
     "--txn-ops=8",
 ];
-/// A request is an event: each put makes one for every watcher.
+/// This load counts events as requests. Each put produces one event for every watcher.
 const WATCH: &[&str] = &["watch", "--streams=10", "--watch-per-stream=100"];
 const WATCHERS: u32 = 1000;
 const LINEARIZABLE: &[&str] = &["range", KEY, "--consistency=l"];
 const SERIALIZABLE: &[&str] = &["range", KEY, "--consistency=s"];
-/// A key that the put rows have written: eight bytes of number, eight of zeros.
+/// The key that the read rows get. It is written before the first row runs.
 const KEY: &str = "bench-key-000001";
 
 const KEEP_ALIVE: &[&str] = &["lease-keepalive"];
@@ -179,7 +179,7 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
     if rejected > 0 {
         println!("  an overloaded server rejected {rejected} of {total} requests in one round");
     }
-    // A summary of creating watchers comes before that of their events.
+    // The watch load prints a summary for creating watchers first, so use the last summary.
     let text = &text[text.rfind("Summary:").unwrap_or(0)..];
     Ok(Sample {
         per_second: number(text, "Requests/sec:")?,

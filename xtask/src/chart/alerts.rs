@@ -14,7 +14,7 @@ const RUNBOOK: &str = "docs/runbook.md";
 /// One alert: its name, its expression, its runbook entry.
 pub struct Alert {
     pub name: String,
-    /// When it fires, in PromQL.
+    /// The PromQL condition under which it fires.
     pub expression: String,
     /// The name of its file.
     pub file: String,

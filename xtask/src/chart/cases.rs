@@ -4,7 +4,7 @@ use super::chart;
 use super::tools::Tools;
 use anyhow::{Result, bail};
 
-/// What is set, and what the message must contain.
+/// Each invalid `--set` argument, and the text that its error must contain.
 const BAD: &[(&str, &str)] = &[
     ("replica=2", "replica"),
     ("replicas=two", "replicas"),
@@ -43,7 +43,7 @@ const BAD: &[(&str, &str)] = &[
     ("networkPolicy.apiServerPorts[0]=70000", "apiServerPorts"),
     ("networkPolicy.metricsFrom[0].pods=x", "metricsFrom"),
     ("policies.deletionProtection=1", "deletionProtection"),
-    // Combinations, refused by the templates.
+    // Invalid combinations, which the templates reject.
     (
         "replicas=2,leaderElection.enabled=false",
         "leaderElection.enabled",
@@ -54,7 +54,7 @@ const BAD: &[(&str, &str)] = &[
     ),
 ];
 
-/// Renders the chart with each bad value; every one must be refused by name.
+/// Renders the chart with each invalid value, and checks that the error names the value.
 pub fn refuses_bad_values(tools: &Tools) -> Result<()> {
     let chart = chart().to_string_lossy().into_owned();
     for (set, word) in BAD {

@@ -69,14 +69,14 @@ pub fn queries() -> Result<Vec<Query>> {
     Ok(found)
 }
 
-/// The queries of etcd's own dashboard and alerts: what is shown, and the query.
+/// Returns the name and the expression of each query in etcd's own dashboard and alerts.
 pub fn mixin() -> Vec<(&'static str, &'static str)> {
     let lines = include_str!("mixin.txt").lines();
     let lines = lines.filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split_once(" | ")).collect()
 }
 
-/// Which series are used, and where first.
+/// Returns each series selector that is in use, and the first place that uses it.
 fn used() -> Result<BTreeMap<Selector, String>> {
     let mut used = BTreeMap::new();
     let mut add = |expression: &str, place: String| {
@@ -111,7 +111,7 @@ fn used() -> Result<BTreeMap<Selector, String>> {
     Ok(used)
 }
 
-/// Who reports a metric. `up` and `ALERTS` are Prometheus' own.
+/// Returns the component that reports a metric. Prometheus itself generates `up` and `ALERTS`.
 fn reporter(name: &str) -> &'static str {
     match name {
         "up" | "ALERTS" => "prometheus",
@@ -139,8 +139,8 @@ struct Family {
     histogram: bool,
 }
 
-/// The families that node and operator declare; tests of those crates compare the lists with what
-/// is served.
+/// Returns the metric families that members and the operator declare. The tests of those crates
+/// compare the declarations with the served metrics.
 fn declared() -> Result<BTreeMap<String, Family>> {
     let mut families = BTreeMap::new();
     for path in [
@@ -161,7 +161,7 @@ fn declared() -> Result<BTreeMap<String, Family>> {
             );
         }
     }
-    // What every process tells, and what Prometheus makes itself.
+    // The standard process metrics, and the series that Prometheus generates.
     for (name, labels) in [
         ("process_cpu_seconds_total", [].as_slice()),
         ("process_max_fds", &[]),
@@ -179,9 +179,8 @@ fn declared() -> Result<BTreeMap<String, Family>> {
     Ok(families)
 }
 
-/// A tidy rule: node or operator declares every family that is used, and every label that is asked
-/// of it. What a running process reports is compared by the tests of those crates, and by
-/// `--states` and `--live`.
+/// A tidy rule: every metric family and label that a query uses is declared by the member or the
+/// operator. Their own tests, `--states` and `--live` check what a running process reports.
 pub fn metrics_are_listed_and_exist() -> Result<Vec<Finding>> {
     let families = declared()?;
     let mut found = Vec::new();
@@ -210,7 +209,7 @@ pub fn metrics_are_listed_and_exist() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// A tidy rule: what makes a panel readable is there, and panels do not overlap.
+/// A tidy rule: panels have a title, description, unit, data source and query, and do not overlap.
 pub fn panels_are_complete() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for (path, dashboard) in dashboards()? {
@@ -274,7 +273,7 @@ pub fn panels_are_complete() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Where a panel lies, in units of the grid.
+/// A panel's position, in grid units.
 struct Place {
     left: u64,
     right: u64,
@@ -301,7 +300,7 @@ impl Place {
     }
 }
 
-/// Lets promtool parse every query: each becomes a rule of a file that is thrown away.
+/// Checks the syntax of every query, by passing them to promtool as temporary recording rules.
 pub fn parse(tools: &Tools) -> Result<()> {
     let mut rules = Vec::new();
     for (number, query) in queries()?.into_iter().enumerate() {

@@ -1,5 +1,5 @@
-//! The documents that people read when something is wrong name what exists: every reason of every
-//! condition, every file, every command of this repository.
+//! Checks that the troubleshooting page covers every condition reason, and that the repository
+//! paths in the operations guides exist.
 
 use crate::surface::variant_names;
 use crate::tidy::{Finding, without_tests};
@@ -8,7 +8,7 @@ use quorate_support::shell;
 use std::collections::BTreeSet;
 
 const TROUBLESHOOTING: &str = "docs/troubleshooting.md";
-/// Where conditions get their reasons.
+/// The source files that set condition reasons.
 const SOURCES: [&str; 4] = [
     "operator/src/status/pending.rs",
     "operator/src/status/conditions.rs",
@@ -41,8 +41,8 @@ const DOCUMENTS: [&str; 23] = [
     "charts/quorate-operator/README.md",
 ];
 
-/// A tidy rule: every reason that a main condition can carry has an entry, and every entry is of a
-/// reason that the operator gives.
+/// A tidy rule: every reason of a main condition has a troubleshooting entry, and every entry names
+/// a reason that the operator reports.
 pub fn every_reason_is_explained() -> Result<Vec<Finding>> {
     let read = |path: &str| shell::read(&shell::root().join(path));
     // The names differ from their variants only in case.
@@ -67,7 +67,7 @@ pub fn every_reason_is_explained() -> Result<Vec<Finding>> {
     Ok(missing.chain(unknown).collect())
 }
 
-/// A tidy rule: a path of this repository that a document names exists.
+/// A tidy rule: every repository path that these documents mention exists.
 pub fn documents_name_what_exists() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for document in DOCUMENTS {

@@ -33,7 +33,7 @@ fn generated() -> Result<Vec<(String, String)>> {
     ];
     for (from, suffix) in [("deploy/dashboards", ".json"), ("deploy/alerts", ".yaml")] {
         for path in shell::files(from, suffix)? {
-            // Tests of the alerts are no part of the chart.
+            // Skip subdirectories: the alert tests are not part of the chart.
             if path.parent() != Some(shell::root().join(from).as_path()) {
                 continue;
             }
@@ -49,13 +49,13 @@ fn generated() -> Result<Vec<(String, String)>> {
     Ok(files)
 }
 
-/// Writes every generated file; needs no program of another project.
+/// Writes every generated file. It needs no third-party tool.
 pub fn write_generated() -> Result<()> {
     write_parts()?;
     super::settle(render::INSTALL, &render::install()?, true, FIX)
 }
 
-/// Writes what the chart is rendered from.
+/// Writes the generated files that are inputs for rendering the chart.
 pub(super) fn write_parts() -> Result<()> {
     for (path, text) in generated()? {
         super::settle(&path, &text, true, FIX)?;
@@ -63,7 +63,7 @@ pub(super) fn write_parts() -> Result<()> {
     Ok(())
 }
 
-/// A tidy rule: generated files are what would be generated.
+/// A tidy rule: the committed generated files are up to date.
 pub fn generated_files_are_current() -> Result<Vec<Finding>> {
     let files = generated()?;
     let mut found = Vec::new();
@@ -100,7 +100,7 @@ fn chart_yaml() -> Result<String> {
         .collect())
 }
 
-/// The CustomResourceDefinitions as a template: helm never upgrades what lies in `crds/`.
+/// Returns the CRDs as a template, because Helm never upgrades the files in `crds/`.
 fn crd_template() -> Result<String> {
     let crds = shell::read(&shell::root().join("deploy/crds.yaml"))?;
     let documents: Result<Vec<String>> = crds.split("\n---\n").map(crd_document).collect();
@@ -123,7 +123,7 @@ fn crd_document(crd: &str) -> Result<String> {
         .filter(|line| !line.starts_with('#'))
         .map(|line| format!("{line}\n"))
         .collect();
-    // What helm would take for its own is written as a literal.
+    // Escape `{{`, so that Helm does not interpret it.
     let body = body.trim_end().replace("{{", "{{ \"{{\" }}");
     Ok(format!(
         "{head}\

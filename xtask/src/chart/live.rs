@@ -17,11 +17,10 @@ use std::time::Duration;
 const PROMETHEUS_PORT: u16 = 35_190;
 const OPERATOR_PORT: u16 = 35_180;
 const METRICS_PORT: u16 = 2382;
-/// The namespace that the queries ask for.
+/// The namespace that the dashboard queries select.
 const NAMESPACE: &str = "local";
 
-/// Builds the image and does the rest `inside` a test cluster: the one that is named, or one that
-/// lasts as long as the check.
+/// Builds the image, and runs `inside` in the test cluster named by `on`, or in a temporary one.
 pub fn live(on: Option<&str>, profile: &str) -> Result<()> {
     let image = shell::target().join("image/live.tar");
     let image = image.to_string_lossy();
@@ -37,7 +36,8 @@ pub fn live(on: Option<&str>, profile: &str) -> Result<()> {
     }
 }
 
-/// Starts an operator and a cluster, which then grows. Its bucket is a closed port of each pod.
+/// Starts an operator and a cluster, scales it up, and checks the panels and alerts. The backup
+/// endpoint is a closed loopback port in each pod.
 pub fn inside(tools: &Tools) -> Result<()> {
     let dir = shell::target().join(format!("live-{}", std::process::id()));
     std::fs::create_dir_all(&dir)?;
@@ -69,7 +69,7 @@ fn kubectl(args: &[&str]) -> Result<String> {
 }
 
 fn install_crd() -> Result<()> {
-    // On the server's side: an object of this size does not fit into the annotation of the other.
+    // Use server-side apply, because the CRD is too large for the last-applied annotation.
     let apply = ["apply", "--server-side", "--force-conflicts"];
     kubectl(&[&apply[..], &["--filename", "deploy/crds.yaml"]].concat())?;
     // Not `kubectl wait`: it fails on an object that has no conditions yet.
@@ -81,7 +81,7 @@ fn install_crd() -> Result<()> {
     )
 }
 
-/// A cluster of three and the operator that looks after it; both end with the value.
+/// A three-member cluster and its operator process. Dropping this value removes both.
 struct LiveCluster(Child);
 
 impl LiveCluster {
@@ -135,7 +135,7 @@ impl Drop for LiveCluster {
     }
 }
 
-/// Names of the members' pods, and the address of one of their ports.
+/// Returns the name of each member's pod, and its address with this port.
 fn pods(port: u16) -> Result<Vec<(String, String)>> {
     let template =
         "--output=jsonpath={range .items[*]}{.metadata.name} {.status.podIP}{\"\\n\"}{end}";

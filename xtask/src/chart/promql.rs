@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-/// Words of the language that are followed by a list of labels.
+/// PromQL keywords that are followed by a list of labels.
 const LABEL_LISTS: [&str; 6] = [
     "by",
     "without",
@@ -14,11 +14,11 @@ const LABEL_LISTS: [&str; 6] = [
     "group_left",
     "group_right",
 ];
-/// Words of the language that stand alone.
+/// PromQL keywords that take no label list.
 const WORDS: [&str; 8] = [
     "and", "or", "unless", "offset", "bool", "inf", "nan", "atan2",
 ];
-/// Aggregations: their parenthesis may come after the labels.
+/// Aggregation operators. Their argument list may come after a `by` or `without` clause.
 const AGGREGATIONS: [&str; 12] = [
     "sum",
     "min",
@@ -34,7 +34,7 @@ const AGGREGATIONS: [&str; 12] = [
     "count_values",
 ];
 
-/// One selection of series: a name, and what is asked of labels.
+/// A series selector: a metric name and its label matchers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Selector {
     pub name: String,
@@ -42,7 +42,7 @@ pub struct Selector {
     pub matchers: Vec<(String, String, String)>,
 }
 
-/// The selections of series in `expression`.
+/// Returns the series selectors in `expression`.
 pub fn selectors(expression: &str) -> BTreeSet<Selector> {
     let mut found = BTreeSet::new();
     let mut rest = expression;
@@ -55,7 +55,7 @@ pub fn selectors(expression: &str) -> BTreeSet<Selector> {
                 let (word, after) = word(rest);
                 let follows = after.trim_start();
                 if LABEL_LISTS.contains(&word) {
-                    // `group_left` may stand without labels.
+                    // The label list of `group_left` is optional.
                     match follows.starts_with('(') {
                         true => after_group(follows, '(', ')'),
                         false => after,
@@ -77,7 +77,7 @@ pub fn selectors(expression: &str) -> BTreeSet<Selector> {
                     after
                 }
             }
-            // A number with its unit, or a variable of Grafana.
+            // Skip a number with its unit, or a Grafana variable.
             _ if first.is_ascii_digit() || first == '$' => word(&rest[1..]).1,
             _ => &rest[first.len_utf8()..],
         };
@@ -85,7 +85,7 @@ pub fn selectors(expression: &str) -> BTreeSet<Selector> {
     found
 }
 
-/// Takes `label="value", other=~"value"` apart.
+/// Parses label matchers such as `label="value", other=~"value"`.
 fn matchers(group: &str) -> Vec<(String, String, String)> {
     let mut found = Vec::new();
     let mut rest = group.trim_start_matches([' ', ',', '\n']);

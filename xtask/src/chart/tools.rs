@@ -23,7 +23,7 @@ pub struct Tools {
 }
 
 impl Tools {
-    /// Finds or makes every program.
+    /// Finds every tool, and installs the missing ones.
     pub fn ready() -> Result<Self> {
         let cache = go::cache()?;
         std::fs::create_dir_all(cache.join("bin"))?;
@@ -74,7 +74,7 @@ impl Tools {
         Ok(text)
     }
 
-    /// Runs helm; whether it succeeded, and its output or its errors.
+    /// Runs helm. Returns whether it succeeded, and its output, which includes stderr on failure.
     pub fn try_helm(&self, args: &[&str]) -> Result<(bool, String)> {
         let output = Command::new(&self.helm)
             .args(args)
@@ -126,8 +126,8 @@ fn find_or_conda(
     )
 }
 
-/// Builds a Go program inside its downloaded module: `replace` lines of its own then hold, which
-/// `go install` refuses.
+/// Builds a Go program inside its downloaded module. That honors the module's `replace` directives,
+/// which `go install` rejects.
 fn build(cache: &Path, name: &str, module: &str, version: &str, package: &str) -> Result<PathBuf> {
     let what = format!("building {name} {version} from its Go module, once");
     println!("{what}");
@@ -153,7 +153,7 @@ fn build(cache: &Path, name: &str, module: &str, version: &str, package: &str) -
     Ok(target)
 }
 
-/// Takes the two programs out of Debian's package, without installing a service.
+/// Extracts promtool and Prometheus from Debian's package, without installing a service.
 fn unpack_prometheus(cache: &Path) -> Result<(PathBuf, PathBuf)> {
     let folder = cache.join("deb");
     std::fs::create_dir_all(&folder)?;

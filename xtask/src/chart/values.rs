@@ -25,8 +25,8 @@ fn schema() -> Result<Value> {
     serde_json::from_str(&text).context("values.schema.json is not valid JSON")
 }
 
-/// Reads keys and the comments above them; the file uses nothing of YAML but nested keys at two
-/// spaces, which the comparison with the parsed file proves.
+/// Returns the keys that have a comment above them. It supports only nested keys indented by two
+/// spaces, and `values_are_described` checks the result against the parsed YAML.
 fn described(text: &str) -> Vec<Described> {
     let (mut found, mut path, mut comment) = (Vec::new(), Vec::<String>::new(), Vec::new());
     for line in text.lines() {
@@ -98,7 +98,7 @@ pub fn values_are_described() -> Result<Vec<Finding>> {
         .into_iter()
         .flat_map(|all| all.keys())
     {
-        // Helm itself hands `global` to charts inside charts.
+        // Helm passes `global` to subcharts, so it needs no default.
         if name != "global" && values.get(name).is_none() {
             found.push(format!(
                 "values.yaml: `{name}` is in the schema and has no default"
@@ -121,7 +121,7 @@ fn leaves(value: &Value, path: &mut Vec<String>, visit: &mut impl FnMut(&[String
     }
 }
 
-/// A tidy rule: no object of the schema takes a key that it does not name, but maps of text.
+/// A tidy rule: every object in the schema rejects unknown keys, except for maps of strings.
 pub fn schema_is_closed() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     open_objects(&schema()?, &mut String::from("#"), &mut found);
@@ -132,7 +132,7 @@ fn open_objects(node: &Value, path: &mut String, found: &mut Vec<Finding>) {
     if let Some(map) = node.as_object() {
         let rest = &node["additionalProperties"];
         let closed = *rest == Value::Bool(false) || rest["type"] == "string";
-        // Helm itself hands `global` to charts inside charts.
+        // Helm passes `global` to subcharts, with arbitrary keys.
         if node["type"] == "object" && !closed && path != "#/properties/global" {
             found.push(format!(
                 "values.schema.json: {path} accepts unknown keys: add \

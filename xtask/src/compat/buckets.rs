@@ -47,7 +47,7 @@ struct Bucket<'a> {
     url: &'a str,
     /// The content of the credentials file.
     credentials: String,
-    /// The flag, unless the credentials name the endpoint.
+    /// The value of `--backup-endpoint`, or `None` if the credentials name the endpoint.
     endpoint: Option<&'a str>,
 }
 
@@ -113,7 +113,7 @@ fn start_moto(endpoint: &str) -> Result<Emulator> {
     }
     let port = SERVER_PORT.to_string();
     let moto = Emulator::start(Command::new(server).args(["-H", "127.0.0.1", "-p", &port]))?;
-    // Google's tokens mean nothing to moto, so the bucket is public.
+    // moto cannot verify Google's tokens, so make the bucket public.
     let resources = ["arn:aws:s3:::backups", "arn:aws:s3:::backups/*"];
     let statement =
         json!({"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": resources});

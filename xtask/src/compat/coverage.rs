@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use quorate_support::shell;
 use std::path::Path;
 
-/// What is not compared, by how it begins.
+/// The prefixes of the commands and flags that are not compared, each with its reason.
 #[rustfmt::skip]
 const LEFT_OUT: &[(&str, &str)] = &[
     ("check", "it is a load test; see `cargo xtask bench`"),
@@ -45,7 +45,8 @@ pub fn check(etcdctl: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What the help shows at and below a command, as `lease grant ` and `get --rev`.
+/// Collects a command's subcommands and flags from its help, such as `lease grant ` and
+/// `get --rev`.
 fn collect(etcdctl: &str, command: &[&str], uses: &mut Vec<String>) -> Result<()> {
     let help = shell::output(etcdctl, &[command, &["--help"]].concat())?;
     let (mut heading, mut flags, before) = (String::new(), Vec::new(), uses.len());

@@ -23,7 +23,7 @@ const FLAGS: &[&str] = &[
     "--bcrypt-cost=4",
     "--watch-progress-notify-interval=100ms",
 ];
-/// Auth is switched after so many requests.
+/// Auth is enabled or disabled each time this many requests have been sent.
 const ROUND: usize = 500;
 
 #[derive(clap::Args)]
@@ -74,7 +74,7 @@ fn compare(
     });
     let _ = std::fs::remove_dir_all(&dir);
     let (theirs, ours) = (theirs?, ours?);
-    // Later requests depend on earlier answers: once they differ, nothing can be compared.
+    // Later requests depend on earlier responses, so stop comparing once the requests differ.
     let comparable = theirs.iter().zip(&ours).take_while(|(a, b)| a.0 == b.0);
     let different: Vec<_> = comparable.filter(|(a, b)| a.1 != b.1).collect();
     for ((request, theirs), (_, ours)) in different.iter().take(20) {
@@ -93,7 +93,7 @@ fn compare(
     Ok(theirs == ours)
 }
 
-/// One server's side.
+/// The client state and the recorded exchanges for one server.
 struct Session {
     gateway: Gateway,
     tokens: BTreeMap<&'static str, String>,
@@ -141,7 +141,8 @@ fn play(endpoint: String, options: &Options) -> Result<Record> {
     };
     for number in 1..=options.requests {
         if number % ROUND == 0 {
-            // Of a request that is both malformed and forbidden etcd says the first, we the second.
+            // Send malformed requests only while auth is off. If a request is both malformed and
+            // forbidden, etcd reports it as malformed and Quorate as forbidden.
             generator.is_sloppy = !generator.is_sloppy;
             session.ask(
                 "root",
@@ -162,7 +163,8 @@ fn play(endpoint: String, options: &Options) -> Result<Record> {
         ]);
         let (path, body) = generator.request();
         if path == "auth/role/grant" {
-            // etcd lists a permission twice that is granted again, if another has the same start.
+            // Revoke first. etcd lists a regranted permission twice if another has the same start
+            // key.
             let mut same = body["perm"].clone();
             same["role"] = body["name"].clone();
             session.ask(who, "auth/role/revoke", &same)?;
@@ -221,7 +223,7 @@ pub(super) fn exchange(
     let mut response = gateway.post(path, token, body, REQUEST_TIMEOUT)?;
     let mut answers = Vec::new();
     while let Some(answer) = response.message()? {
-        // After its creation a watch says all of the past at once, or that there is none.
+        // After its creation, a watch sends one message with all past events or with none.
         let is_last =
             path == "watch" && (answers.len() == 1 || answer["result"]["canceled"] == true);
         answers.push(answer);
@@ -232,8 +234,8 @@ pub(super) fn exchange(
     Ok((response.status, answers.into()))
 }
 
-/// Without what may differ: terms, tokens, the time that has passed, the order of sets, and the
-/// copy of an error's message that etcd has sent up to 3.5 and we still do.
+/// Removes the parts that may differ: terms, tokens, remaining TTLs, the order of sets, and the
+/// duplicate `error` field, which etcd sent up to 3.5 and Quorate still sends.
 pub(super) fn masked(path: &str, mut value: Value) -> Value {
     match &mut value {
         Value::Array(all) => all.iter_mut().for_each(|it| *it = masked(path, it.take())),

@@ -14,7 +14,7 @@ pub const USERS: [&str; 2] = ["ada", "bob"];
 
 pub struct Generator {
     pub state: u64,
-    /// Of the store.
+    /// The current revision of the store.
     pub revision: i64,
     /// Whether requests may be malformed.
     pub is_sloppy: bool,
@@ -62,7 +62,7 @@ impl Generator {
         self.pick(&[1, 2, 3, -4])
     }
 
-    /// A recent one, or one just ahead; in most cases 0.
+    /// Returns a recent or slightly future revision with probability `1 / one_in`, and otherwise 0.
     pub fn revision(&mut self, one_in: usize) -> i64 {
         (self.revision + 2 - self.below(30) as i64).max(0) * i64::from(self.one_in(one_in))
     }
@@ -125,17 +125,17 @@ impl Generator {
     }
 
     fn txn(&mut self, depth: usize) -> Value {
-        // etcd lets anybody run a txn that names no key.
+        // With auth on, always compare a key, because etcd lets any client run a txn without keys.
         let count = self.below(3).max((!self.is_sloppy).into());
         let compare: Vec<Value> = (0..count).map(|_| self.compare()).collect();
         let [success, failure] = [(); 2].map(|()| {
-            // Several may write one key twice, which is malformed.
+            // Several operations could write one key twice, which makes the txn malformed.
             let count = self.below(if self.is_sloppy { 4 } else { 2 });
             let ops = (0..count).map(|_| match self.below(6) {
                 0 if depth < 2 => json!({"request_txn": self.txn(depth + 1)}),
                 1 => json!({"request_delete_range": self.delete()}),
                 2 => json!({"request_range": self.range()}),
-                // etcd panics when it is to keep the value of a key that the txn has deleted.
+                // No `ignore_value`: etcd panics if the same txn has deleted the key.
                 _ => json!({"request_put": self.put(false)}),
             });
             ops.collect::<Vec<_>>()
@@ -143,7 +143,7 @@ impl Generator {
         json!({"compare": compare, "success": success, "failure": failure})
     }
 
-    /// The path after `/v3/`, and the body.
+    /// Generates a request, and returns its path after `/v3/` and its body.
     pub fn request(&mut self) -> (&'static str, Value) {
         match self.below(100) {
             0..22 => ("kv/range", self.range()),
@@ -189,7 +189,7 @@ impl Generator {
         json!({"create_request": self.interval(create)})
     }
 
-    /// With one lease only: nobody has to wait.
+    /// Generates an election or lock request. Each name has only one lease, so no request blocks.
     fn election(&mut self) -> (&'static str, Value) {
         let [name, key] = ["e", "e/1"].map(|text| STANDARD.encode(text));
         let leader = json!({"name": name, "key": key, "rev": self.revision(1).max(1), "lease": 1});

@@ -18,7 +18,7 @@ const MASKED_FIELDS: &[&str] = &[
     "dbSizeInUse",
     "took",
 ];
-/// The same in etcdctl's format of one field a line, and durations in sentences.
+/// The prefixes of masked values in etcdctl's `fields` format, and of durations in sentences.
 const MASKED_LINES: &[&str] = &[
     "\"RaftTerm\" : ",
     "\"RaftIndex\" : ",
@@ -30,7 +30,7 @@ const MASKED_LINES: &[&str] = &[
     "took = ",
     "]. took ",
 ];
-/// The same as headings of a table.
+/// The headings of the table columns that are masked.
 const MASKED_COLUMNS: &[&str] = &[
     "DB SIZE",
     "IN USE",
@@ -41,14 +41,14 @@ const MASKED_COLUMNS: &[&str] = &[
     "HASH",
     "TOOK",
 ];
-/// The same by their place in the line that `endpoint status` prints, and how long that line is.
+/// The indexes of the masked fields in a line of `endpoint status`, and its number of fields.
 const MASKED_PLACES: (&[usize], usize) = (&[4, 5, 6, 10, 11, 12], 16);
-/// Digits of an ID, without its leading zeros.
+/// The number of hexadecimal digits in a full-length ID.
 const ID_LETTERS: usize = 16;
-/// A hexadecimal word of this length is an ID.
+/// A hexadecimal word of at least this length is treated as an ID.
 const ID_LETTERS_MIN: usize = 14;
 
-/// The IDs that were given out while running.
+/// The member and lease IDs that were assigned at runtime, and therefore differ between runs.
 #[derive(Default)]
 pub struct Added {
     first: BTreeSet<String>,
@@ -56,7 +56,7 @@ pub struct Added {
 }
 
 impl Added {
-    /// Beside the members of the beginning, whose IDs are compared as they are.
+    /// Creates an empty set. The initial members' IDs in `first` are never masked.
     pub fn beside(first: &[String]) -> Self {
         Self {
             first: first.iter().cloned().collect(),
@@ -64,19 +64,19 @@ impl Added {
         }
     }
 
-    /// Notes an ID, in hexadecimal.
+    /// Records a hexadecimal ID to mask.
     pub fn learn(&mut self, id: &str) {
         if !self.first.contains(id) && !self.added.iter().any(|added| added == id) {
             self.added.push(id.to_owned());
         }
     }
 
-    /// Replaces every ID that was noted.
+    /// Replaces every recorded ID with `<added N>`.
     pub fn mask(&self, text: &str) -> String {
         let mut masked = text.to_owned();
         for (number, id) in self.added.iter().enumerate() {
             let name = format!("<added {}>", number + 1);
-            // Leading zeros are not printed: sentences and tables put a space for each.
+            // etcdctl pads short IDs with spaces instead of leading zeros.
             for zeros in (1..=ID_LETTERS.saturating_sub(id.len())).rev() {
                 let padded = format!(" {:zeros$}{id}", "");
                 masked = masked.replace(&padded, &format!(" {name}"));
@@ -94,7 +94,7 @@ impl Added {
     }
 }
 
-/// Standard output, as JSON where it is JSON.
+/// Masks standard output. JSON output is parsed and printed again.
 pub fn output(text: &str) -> String {
     if let Ok(mut value) = serde_json::from_str::<Value>(text) {
         json(&mut value, &mut Vec::new());
@@ -109,7 +109,7 @@ pub fn output(text: &str) -> String {
     masked
 }
 
-/// The places of the columns to mask, in a table that has any.
+/// Returns the indexes of the columns to mask, if the text is a table.
 fn masked_columns(text: &str) -> Vec<usize> {
     let heading = text.lines().nth(1).unwrap_or_default();
     let cells = heading.split('│').map(str::trim).enumerate();
@@ -129,7 +129,7 @@ fn text_line(line: &str, columns: &[usize]) -> String {
         let rest = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
         return format!("{head}remaining(*{rest}");
     }
-    // The widths of columns follow from what is in them, so the frame of a masked table goes, too.
+    // Column widths depend on the masked values, so remove the table's padding and frame too.
     if !columns.is_empty() {
         let cells: Vec<&str> = line.split('│').map(str::trim).collect();
         return match cells.len() {
@@ -155,13 +155,13 @@ fn without(cells: &[&str], places: &[usize], separator: &str) -> String {
     cells.join(separator)
 }
 
-/// Standard error, without what the client library logs about its own retries.
+/// Masks standard error, and drops the client library's log lines about retries.
 pub fn errors(text: &str) -> String {
     let kept = text.lines().filter(|line| !line.starts_with('{'));
     output(&kept.map(|line| format!("{line}\n")).collect::<String>())
 }
 
-/// The lines in sorted order; the last, the exit code, stays where it is.
+/// Sorts the lines, except for the last one, which is the exit code.
 pub fn sorted(text: &str) -> String {
     let mut lines: Vec<&str> = text.lines().collect();
     let last = lines.pop();
@@ -188,7 +188,7 @@ pub fn ids(text: &str) -> String {
     masked
 }
 
-/// Sorts what an ID puts in order: members in JSON, rows of a list, the initial cluster.
+/// Sorts output whose order depends on IDs: JSON members, list rows, and the initial cluster.
 fn in_order(text: &str) -> String {
     let Some((body, exit)) = text.rsplit_once("exit ") else {
         return text.to_owned();

@@ -32,17 +32,17 @@ use script::Step;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The ports of both clusters, one after the other: three members and the one that joins.
+/// The first port. Both clusters use the same ports in turn, for three members and one that joins.
 const BASE_PORT: u16 = 26790;
-/// Connections between members count in etcd's rules for changes when they are 5 s old. No answer
-/// of etcd tells their age, so it is time that must pass, from a moment when all of them exist.
+/// How long `@settle` waits after all peer connections exist. etcd's checks for membership changes
+/// count only connections that are 5 s old, and no API reports their age.
 const SETTLE: Duration = Duration::from_secs(6);
-/// Nothing that ended so soon after the processes were started can have met an older connection.
+/// Until this time after the processes start, no peer connection is old enough for those checks.
 const YOUNG: Duration = Duration::from_secs(5);
-/// How often a script is played whose young connections grew old on a busy machine.
+/// The number of attempts for a script that misses its `@young` deadline on a busy machine.
 const PLAYS_MAX: u32 = 5;
-/// A busy machine may stop a process for longer than etcd's second; an election that no script
-/// asked for would be a difference by chance.
+/// Raises the election timeout. A busy machine may pause a process for longer than etcd's default
+/// of one second, and the resulting election would show up as a spurious difference.
 const PATIENT: &[&str] = &["--heartbeat-interval=100", "--election-timeout=3000"];
 
 /// One command of a script and what it printed.
@@ -86,7 +86,7 @@ pub fn run(filter: &str) -> Result<()> {
     Ok(())
 }
 
-/// How many commands were compared, and how many of them differ.
+/// Returns the number of commands that were compared, and the number that differ.
 fn compare(
     filter: &str,
     etcdctl: &Path,
@@ -130,7 +130,7 @@ fn compare(
     if "certificates".contains(filter) {
         commands += probes::certificates([etcd, quorate], dir, BASE_PORT)?;
     }
-    // Every flag by itself takes minutes, so those cases run only when they are named.
+    // Testing each flag separately takes minutes, so those cases run only when they are named.
     if "startup".contains(filter) || filter == "startup-flags" {
         commands += startup::run(etcdctl, [etcd, quorate], dir, filter == "startup-flags")?;
     }
@@ -141,7 +141,7 @@ fn compare(
     Ok((commands, different))
 }
 
-/// Plays a script on a fresh cluster, again if it needs young connections and they grew old.
+/// Runs a script on a new cluster, and retries if it misses an `@young` deadline.
 fn play(server: &Server, etcdctl: &Path, script: &[Step], dir: &Path) -> Result<Vec<Exchange>> {
     for _ in 0..PLAYS_MAX {
         if let Some(exchanges) = play_once(server, etcdctl, script, dir)? {
@@ -154,7 +154,7 @@ fn play(server: &Server, etcdctl: &Path, script: &[Step], dir: &Path) -> Result<
     )
 }
 
-/// Plays a script; nothing when it was not in time at an `@young`.
+/// Runs a script once. Returns `None` if it reached an `@young` step too late.
 #[expect(clippy::disallowed_methods, reason = "how old connections may be")]
 fn play_once(
     server: &Server,

@@ -49,7 +49,7 @@ pub fn run(etcdctl: &Path, [etcd, quorate]: [&Server; 2], dir: &Path, port: u16)
     moving.restore(&dir.join("snapshot").to_string_lossy())?;
     let compared = moving.compared;
     drop(moving.old);
-    // etcd cannot raise its revision, so the way back must name the export.
+    // etcd cannot raise its revision, so migrating back must recommend `snapshot export`.
     let empty = Cluster::start(etcd, &dir.join("old"), port)?;
     let mut back = Command::new(&quorate.program);
     back.args(["migrate", "--finish", "--from-user=root:r"]);
@@ -102,7 +102,7 @@ impl Move<'_> {
         for line in ["compact 30 --physical"].iter().chain(&USERS) {
             self.ask(&self.old, line)?;
         }
-        // First etcd's file, then ours of the same state.
+        // Restore etcd's snapshot first, and then Quorate's snapshot of the same state.
         for from in ["etcd", "quorate"] {
             let source = if from == "etcd" { &self.old } else { &self.new };
             self.ask(source, &format!("snapshot save {file} --user root:r"))?;
@@ -118,7 +118,7 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// Values of up to several pages, so that etcd's tree has branches and overflows.
+    /// Writes a value of up to several pages, so that etcd's B+tree has branch and overflow pages.
     fn write(&self, n: usize) -> Result<()> {
         let put = format!("put k/{} {n}{}", n % 25, "x".repeat(n * 300));
         self.ask(&self.old, &put).map(drop)
@@ -136,7 +136,7 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// What etcdctl prints, without what names the cluster.
+    /// Returns etcdctl's output without the cluster ID, the member ID and the Raft term.
     fn ask(&self, cluster: &Cluster, line: &str) -> Result<String> {
         let line = format!(
             "{line} --dial-timeout=20s --command-timeout=20s --endpoints={}",
@@ -154,7 +154,7 @@ impl Move<'_> {
     }
 }
 
-/// Runs a migration, writes once it has copied, and kills it when it says `last`.
+/// Starts a migration, calls `write` after the initial copy, and kills it when it prints `last`.
 fn follow(command: &mut Command, last: &str, write: impl Fn() -> Result<()>) -> Result<()> {
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();

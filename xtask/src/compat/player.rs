@@ -12,15 +12,14 @@ use std::process::{Child, Command as Process, Stdio};
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
-/// How long a cluster may take to come to rest: etcd's slowest timer is 5 s, a machine may be busy.
+/// How long a cluster may take to settle. etcd's slowest timer is 5 s, but the machine may be busy.
 const REST_TIMEOUT: Duration = Duration::from_secs(90);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// For commands that name no time of their own: on a busy machine etcdctl's 5 s may not be enough,
-/// and a timeout would look like a difference. A flag, because most commands of etcdctl read the
-/// time before they read the environment.
+/// The timeout for commands that set none. On a busy machine, etcdctl's default of 5 s could expire
+/// and look like a difference. It is a flag, because most etcdctl commands read the timeout before
+/// they read the environment.
 const COMMAND_TIMEOUT: &str = "--command-timeout=20s";
-/// What an answer depends on that each member gives for itself: such a command is sent only to a
-/// cluster at rest.
+/// Commands whose result depends on a member's local state. They run only once the cluster settles.
 const OWN_VIEWS: &[&str] = &[
     "--consistency=s",
     "endpoint ",
@@ -28,22 +27,21 @@ const OWN_VIEWS: &[&str] = &[
     "member promote",
 ];
 
-/// Speaks to one cluster.
+/// Runs a script's etcdctl commands against one cluster.
 pub struct Player {
     etcdctl: PathBuf,
-    /// Where commands go, comma-separated.
+    /// The comma-separated endpoints that commands are sent to.
     pub endpoints: String,
-    /// Endpoints of the members of the beginning, which can always be asked for the membership: a
-    /// learner refuses to.
+    /// The endpoints of the initial members. Unlike a learner, they always serve `member list`.
     first: Vec<String>,
     added: Added,
     /// Endpoints of members that were killed.
     dead: BTreeSet<String>,
     /// The ID of the lease granted last.
     lease: String,
-    /// Where commands may write.
+    /// The path that replaces `{file}` in commands.
     file: PathBuf,
-    /// Commands that run until the script ends.
+    /// Background commands, which run until the script ends.
     beside: Vec<Child>,
 }
 
@@ -68,7 +66,7 @@ pub struct Member {
 }
 
 impl Player {
-    /// Waits until the cluster, which has just started, is at rest.
+    /// Creates a player for a newly started cluster, and waits until the cluster has settled.
     pub fn new(etcdctl: &Path, all: &[String], file: PathBuf) -> Result<Self> {
         let mut player = Self {
             etcdctl: etcdctl.to_path_buf(),
@@ -87,20 +85,20 @@ impl Player {
         Ok(player)
     }
 
-    /// Takes note that the member at this endpoint is dead, and waits until the others know.
+    /// Records that the member at this endpoint was killed, and waits until the others settle.
     pub fn killed(&mut self, endpoint: String) -> Result<()> {
         self.dead.insert(endpoint);
         self.wait_at_rest()
     }
 
-    /// Runs a command; its output, its error output and its exit code, masked.
+    /// Runs a command, and returns its masked stdout, stderr and exit code.
     pub fn run(&mut self, command: &Command) -> Result<String> {
         if OWN_VIEWS.iter().any(|view| command.line.contains(view)) {
             self.wait_at_rest()?;
         }
         let line = self.substitute(&command.line)?;
         let mut words = script::words(&line)?;
-        // What follows `--` is another program's.
+        // The arguments after `--` belong to another program, so insert flags before it.
         let end = words.iter().position(|word| word == "--");
         let end = end.unwrap_or(words.len());
         if !line.contains("--endpoints") {
@@ -152,7 +150,7 @@ impl Player {
         })
     }
 
-    /// The membership as `--initial-cluster` takes it, with a name for the member to start.
+    /// Returns the value for `--initial-cluster`. The unstarted member gets the name `new`.
     pub fn initial_cluster(&self, new: &str) -> Result<String> {
         let members = self.members()?;
         let named = members.iter().map(|member| match member.name.as_str() {
@@ -162,7 +160,7 @@ impl Player {
         Ok(named.collect::<Vec<_>>().join(","))
     }
 
-    /// Waits until so many members have started and the cluster is at rest.
+    /// Waits until `count` members have started and the cluster has settled.
     pub fn wait_started(&self, count: usize) -> Result<()> {
         self.wait_until(|members| {
             let started = members.iter().filter(|member| !member.name.is_empty());
@@ -177,7 +175,7 @@ impl Player {
         Ok(members.filter(|member| !member.name.is_empty()).count())
     }
 
-    /// Waits until nothing that a script compares changes by itself any more (`rest`).
+    /// Waits until the state that scripts compare is stable, as defined in `rest`.
     pub fn wait_at_rest(&self) -> Result<()> {
         self.wait_until(|_| None)
     }
@@ -246,7 +244,7 @@ impl Player {
         Ok(line)
     }
 
-    /// The members, as the first member that is alive has them.
+    /// Returns the membership according to the first initial member that is alive.
     fn members(&self) -> Result<Vec<Member>> {
         let mut alive = self.first.iter();
         let endpoint = alive.find(|endpoint| !self.dead.contains(*endpoint));
@@ -270,7 +268,7 @@ impl Player {
         Ok(list.lines().filter_map(member).collect())
     }
 
-    /// What etcdctl prints on standard output, which is empty when it fails.
+    /// Returns etcdctl's unmasked standard output, which is empty if the command fails.
     fn plain(&self, endpoints: &str, words: &[&str]) -> Result<String> {
         let output = Process::new(&self.etcdctl)
             .args(words)
@@ -291,7 +289,7 @@ fn all_output(child: Child) -> Result<String> {
     ))
 }
 
-/// Kills the command when it has printed so many lines. Fewer are a mistake, also on both servers.
+/// Returns the first `count` lines and kills the command. Fewer are an error, even on both servers.
 fn first_lines(mut child: Child, count: usize) -> Result<String> {
     let lines = BufReader::new(child.stdout.take().context("no stdout")?).lines();
     let (done, read) = sync_channel(1);

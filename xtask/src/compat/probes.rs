@@ -20,10 +20,10 @@ const TLS_FLAGS: [&str; 3] = [
     "--trusted-ca-file=DIR/ca.crt",
     "--trusted-ca-file=DIR/ca.crt --client-cert-auth",
 ];
-/// The ways in which a server says no.
+/// The error messages with which a server rejects a caller.
 const REJECTIONS: [&str; 2] = ["user name is empty", "permission denied"];
 
-/// What one server was asked and has answered, one line for each.
+/// A function that probes one server, and returns one line for each request and its result.
 type Observe = fn(&mut Cluster, &Path) -> Result<Vec<String>>;
 
 /// Compares who may read and write, for every set of TLS flags and with an expired token.
@@ -96,7 +96,7 @@ pub fn certificates(servers: [&Server; 2], dir: &Path, port: u16) -> Result<usiz
     Ok(ours.len())
 }
 
-/// Compares what becomes of cancelled calls and of 20,000 leases on one connection.
+/// Compares the handling of canceled calls, and of 20,000 leases on one connection.
 pub fn go_client(servers: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
     eprintln!("compat: etcd's Go client");
     compare(servers, dir, port, |cluster, _| {

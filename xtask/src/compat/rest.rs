@@ -10,7 +10,7 @@ use quorate_support::etcd;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// What `endpoint status -w json` says of one member.
+/// One member's entry in the output of `endpoint status -w json`.
 struct Status<'a> {
     endpoint: &'a str,
     leader: u64,
@@ -19,10 +19,10 @@ struct Status<'a> {
     storage_version: &'a str,
 }
 
-/// The first reason why a cluster is not at rest, in words; `None` when it is.
+/// Returns the first reason why a cluster has not settled, or `None` if it has.
 ///
-/// `statuses` is what etcdctl printed for the endpoints of [`asked`]; whoever did not answer is
-/// missing in it. With too few members alive for a quorum, rest means that all of them know it.
+/// `statuses` is etcdctl's output for the endpoints of [`asked`]. It lacks members that did not
+/// respond. A cluster without a quorum has settled once no live member reports a leader.
 pub fn disquiet(members: &[Member], dead: &BTreeSet<String>, statuses: &[Value]) -> Option<String> {
     let asked = asked(members, dead);
     let statuses: Vec<Status<'_>> = statuses.iter().map(status).collect();
@@ -70,7 +70,7 @@ pub fn disquiet(members: &[Member], dead: &BTreeSet<String>, statuses: &[Value])
     Some(format!("{} and {}", position(first), position(other)))
 }
 
-/// The endpoints of those who can answer: started and not killed.
+/// Returns the endpoints of the members that have started and were not killed.
 pub fn asked<'a>(members: &'a [Member], dead: &BTreeSet<String>) -> Vec<&'a str> {
     let started = members.iter().filter(|member| !member.name.is_empty());
     let endpoints = started.map(|member| member.endpoint.as_str());
@@ -79,7 +79,7 @@ pub fn asked<'a>(members: &'a [Member], dead: &BTreeSet<String>) -> Vec<&'a str>
         .collect()
 }
 
-/// The version of the release without its patch level: what etcd raises its storage to.
+/// Returns the storage version that etcd upgrades to: its release with a patch level of 0.
 fn storage_version() -> String {
     let minor = etcd::VERSION.rsplit_once('.');
     let minor = minor.map_or(etcd::VERSION, |(minor, _)| minor);
@@ -132,7 +132,7 @@ mod tests {
         }})
     }
 
-    /// The reason why three members are not at rest, given their answers.
+    /// Returns why a three-member cluster with these status responses has not settled.
     fn three(dead: &[u16], answers: &[Value]) -> Option<String> {
         let members: Vec<Member> = (0..3).map(member).collect();
         let dead = dead.iter().map(|slot| format!("h:{slot}")).collect();

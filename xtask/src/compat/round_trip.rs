@@ -17,7 +17,7 @@ use std::path::Path;
 const SEEDS: u64 = 4;
 const REQUESTS: usize = 500;
 const FLAGS: &str = "--bcrypt-cost=4";
-/// A watch that has no events must respond too.
+/// Enables frequent progress notifications, so that a watch without events also responds.
 const PROGRESS: &[&str] = &["--watch-progress-notify-interval=100ms"];
 const OLD_PROGRESS: &[&str] = &["--experimental-watch-progress-notify-interval=100ms"];
 const KEEP: &str = "--bump-revision=0";
@@ -33,7 +33,7 @@ enum Age {
 }
 
 struct Trip {
-    /// The etcd that stays, and the cluster that moves.
+    /// The reference etcd, and the cluster whose data is moved between servers.
     clusters: [Cluster; 2],
     generator: Generator,
     compared: usize,

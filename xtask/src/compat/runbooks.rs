@@ -84,7 +84,7 @@ impl Admin<'_> {
         output(self.etcdctl, &line)
     }
 
-    /// Repeats a membership change, which is rejected while connections are young.
+    /// Retries a membership change, which is rejected while peer connections are new.
     fn insist(&self, cluster: &Cluster, slot: usize, line: &str) -> Result<()> {
         wait::try_until(line, PATIENCE, || match self.ctl(cluster, slot, line) {
             Err(error) if error.to_string().contains("unhealthy cluster") => Ok(false),
@@ -137,7 +137,7 @@ fn backup_job(admin: &Admin<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Its `:authority` is a URL.
+/// Checks that an old etcdctl works, which sends a URL as its `:authority`.
 fn old_client(admin: &Admin<'_>) -> Result<()> {
     let (cluster, (_, etcdctl)) = (admin.start(&admin.server, 1, "")?, etcd::old()?);
     for line in ["endpoint status", "endpoint hashkv --cluster", "defrag"] {
@@ -171,7 +171,7 @@ fn full_disk(admin: &Admin<'_>) -> Result<()> {
     let server = on_a_volume(&admin.server, &data)?;
     let cluster = admin.start(&server, 1, "")?;
     admin.ctl(&cluster, 0, "put a saved")?;
-    // etcd cannot commit on a full disk, so its write must be stored before.
+    // etcd cannot commit on a full disk, so make it store the write before the disk fills.
     admin.save(&cluster)?;
     let filler = format!("/proc/{}/root{}/filler", cluster.pid(0), data.display());
     ensure!(std::io::copy(&mut std::io::repeat(1), &mut File::create(filler)?).is_err());
@@ -213,7 +213,7 @@ fn restart_at(cluster: &mut Cluster, slot: usize, url: &str) -> Result<()> {
     cluster.wait_healthy()
 }
 
-/// A member restarts at another address, and then stores that address through itself.
+/// Restarts a member at a new peer URL, and then sends the `member update` to that member.
 fn new_address(admin: &Admin<'_>) -> Result<()> {
     let mut cluster = admin.start(&admin.server, 3, "")?;
     let (id, url) = (admin.id(&cluster, 2)?, cluster.peer_url(3));

@@ -29,29 +29,29 @@ use std::os::unix::ffi::OsStringExt;
 pub enum Step {
     /// Run etcdctl.
     Run(Command),
-    /// From now on speak to this member.
+    /// Send the following commands to this member.
     Endpoint(usize),
-    /// From now on speak to all members.
+    /// Send the following commands to all members.
     All,
     /// Start the fourth member.
     Start,
     /// Kill a member.
     Kill(usize),
-    /// Wait until connections count.
+    /// Wait until peer connections are old enough for membership changes.
     Settle,
-    /// Up to here no connection may have counted.
+    /// Restart the script if peer connections may already be old enough for membership changes.
     Young,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Command {
-    /// As written, without `~`.
+    /// The command line, without a `~` or `&N` prefix.
     pub line: String,
     /// Its standard input.
     pub input: Vec<u8>,
     /// Whether all IDs in the output are masked.
     pub masked: bool,
-    /// After how many lines of output it is killed; 0: at the end of the script.
+    /// The number of output lines after which it is killed. With 0, it runs until the script ends.
     pub lines: Option<usize>,
 }
 

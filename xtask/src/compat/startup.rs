@@ -21,11 +21,11 @@ const MANUAL: &str = "docs/etcd-differences.md";
 enum Expected {
     /// Both servers accept a write.
     Serves,
-    /// Neither does.
+    /// Neither server accepts a write.
     Rejected,
-    /// Only etcd does, and the manual contains this text.
+    /// Only etcd accepts a write, and the manual's exceptions contain this text.
     Exception(String),
-    /// Quorate does if etcd does, unless the manual's exceptions contain this text.
+    /// Quorate accepts a write if etcd does, unless the manual's exceptions contain this text.
     AsEtcd(String),
 }
 
@@ -142,7 +142,7 @@ fn table() -> Result<Vec<Case>> {
     entries("cases")?.into_iter().map(case).collect()
 }
 
-/// Returns cases with an empty variable, and with an empty, the default and unusual arguments.
+/// Returns cases for each etcd flag: an empty variable, and empty, default and unusual values.
 fn flag_cases(etcd: &Path) -> Result<Vec<Case>> {
     let help = Command::new(etcd).arg("--help").output()?;
     let help = String::from_utf8([help.stdout, help.stderr].concat())?;

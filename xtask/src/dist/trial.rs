@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// The default ports may belong to a cluster of the developer.
 const BASE_PORT: &str = "--base-port=24990";
-/// The crates that only develop and test Quorate.
+/// The crates that are used only to develop and test Quorate.
 const UNPUBLISHED: [&str; 6] = [
     "e2e",
     "quorate-fuzz",

@@ -1,4 +1,4 @@
-//! What administrators and accidents do. Each action ends with a production cluster that runs.
+//! The administrator actions and accidents of a drill. Each leaves the production cluster running.
 
 use super::leaving;
 use super::model::{Drill, PATIENCE, State, pause};
@@ -88,7 +88,7 @@ fn clock_jump(drill: &mut Drill) -> Result<()> {
     if drill.random.below(2) == 0 {
         drill.write()?;
     }
-    // A member without peers follows a step forward.
+    // A member without peers trusts a forward jump of its clock.
     drill.has_wrong_times |= drill.production.size() == 1 && seconds > 0;
     drill.production.shift_clock(member, 0)
 }
@@ -242,7 +242,7 @@ fn start_standby(drill: &mut Drill) -> Result<()> {
         has_exited = child.try_wait()?.is_some();
         Ok(has_exited || shell::read(&standby_log(&site))?.contains("Following"))
     });
-    // It does not start while histories compete.
+    // The standby exits instead of following if the archive has competing timelines.
     drill.standby = (!has_exited).then_some((child, site));
     started
 }
@@ -334,7 +334,7 @@ fn choose(drill: &mut Drill) -> Result<()> {
     Ok(())
 }
 
-/// Deletes or changes one object. A listing shows only the former, so the latter needs a new base.
+/// Deletes or corrupts one object. A listing detects only deletion, so corruption needs a new base.
 fn damage(drill: &mut Drill) -> Result<()> {
     let timeline = drill.dir.join("bucket/archive").join(&drill.timeline);
     let mut objects = shell::output("find", &[&text(&timeline), "-type", "f"])?;
@@ -362,7 +362,7 @@ fn damage(drill: &mut Drill) -> Result<()> {
     shell::output("rm", &["-f", object]).map(drop)
 }
 
-/// A copy gets new modification times, here in the reverse order.
+/// Checks that a copy of the archive restores the same, with modification times in reverse order.
 fn copy_archive(drill: &mut Drill) -> Result<()> {
     let number = drill.number();
     let (to, archive) = (drill.dir.join(format!("copy{number}")), drill.archive());

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// How long a cluster may take to serve, or to repair its archive.
 pub const PATIENCE: Duration = Duration::from_secs(45);
-/// A member may report a health that is this old.
+/// The maximum age of the backup health that a member reports.
 const STATUS_AGE: Duration = Duration::from_secs(6);
 
 /// The data of a cluster. Keys and users are only added, and each has a new number.
@@ -43,7 +43,7 @@ pub struct Drill {
     /// Its timeline, as of the last `backup wait`.
     pub timeline: String,
     pub marks: Vec<Mark>,
-    /// Set once a timestamp may be wrong. A time may be rejected from then on.
+    /// Set once a timestamp may be wrong. From then on, a restore or read by time may be rejected.
     pub has_wrong_times: bool,
     /// A running `snapshot restore --follow`, and the cluster that it creates.
     pub standby: Option<(Child, Site)>,
@@ -241,7 +241,7 @@ impl Drill {
         })
     }
 
-    /// Checks that a restore gives `expected` or stops. Returns whether it has succeeded.
+    /// Checks that a restore either gives `expected` or fails. Returns whether it succeeded.
     pub fn is_right(&mut self, archive: &str, options: &str, expected: &State) -> Result<bool> {
         let Ok(found) = self.restored(archive, options) else {
             return Ok(false);
@@ -271,7 +271,7 @@ impl Drill {
         self.check_times(&own)
     }
 
-    /// Nothing may say OK while a plain restore fails.
+    /// Checks that `backup verify` and `backup status` also fail while a plain restore fails.
     fn check_failure_is_reported(&mut self) -> Result<()> {
         let is_verified = self
             .quorate(&format!("backup verify {}", self.archive()))
@@ -294,7 +294,8 @@ impl Drill {
         Ok(())
     }
 
-    /// Any earlier time gives its data or is rejected. The latest one must work.
+    /// Checks restores by time. An earlier mark gives its data or is rejected. The latest must
+    /// work.
     fn check_times(&mut self, own: &str) -> Result<()> {
         let (archive, last) = (self.archive(), self.marks.len() - 1);
         for number in BTreeSet::from([self.random.below(last + 1), last.saturating_sub(1), last]) {
@@ -325,7 +326,7 @@ impl Drill {
     }
 }
 
-/// Lets an accident last.
+/// Sleeps, for example to keep a fault in effect for a while.
 pub fn pause(duration: Duration) {
     std::thread::sleep(duration);
 }

@@ -1,7 +1,7 @@
 //! A drill with two clusters and their tenants, which are added, removed, moved and restored.
 //!
 //! After each action, every tenant has its keys with their mod revisions in exactly one cluster.
-//! Its revision never falls, and no cluster that it has left gives it back its role, which is root.
+//! Its revision never falls. A cluster that it has left rejects it, although it has the root role.
 
 use super::model::{PATIENCE, pause};
 use crate::compat::Generator;

@@ -10,7 +10,7 @@ use std::path::Path;
 
 const BASE_PORT: u16 = 24_490;
 
-/// In the order in which they run. The first word of a pair names the entry.
+/// The entry name and the command line of each command, in execution order.
 const COMMANDS: &[(&str, &str)] = &[
     ("put", "put a/key 1"),
     ("put", "put a/key 2 --prev-kv"),
@@ -55,7 +55,7 @@ const ROUTES: &[&str] = &[
     "/status",
 ];
 
-/// A command or route that fails has no entries, so its recorded ones show as gone.
+/// Returns the output fields. A command or route that fails has none, so its entries look removed.
 pub fn entries(program: &Path) -> Result<Entries> {
     let program = program.to_path_buf();
     let server = Server {

@@ -2,7 +2,7 @@
 
 /// Set this variable to run the exhaustive forms.
 pub const EXHAUSTIVE: &str = "QUORATE_TEST_EXHAUSTIVE";
-/// Set this variable to a number to run only the share of them that it selects, as CI does.
+/// Set this variable to a number to run only a sixth of the exhaustive forms, as CI does.
 const SHARE: &str = "QUORATE_TEST_SHARE";
 const SHARES: usize = 6;
 

@@ -15,10 +15,10 @@ const OLD_VERSION: &str = "3.4.16";
 /// The newest release of etcd's load tool that is published as a module.
 const BENCHMARK_VERSION: &str = "3.7.1";
 
-/// What etcd's `go.mod` asks for: the language of the wrappers, in the form of a release.
+/// The Go version that etcd's `go.mod` requires. The wrapper modules declare the same one.
 const GO_NEEDED: &str = "1.26.0";
 
-/// The server that Quorate is compared with, and the client that asks both.
+/// The etcd server that Quorate is compared with, and the etcdctl that is run against both.
 pub struct Oracle {
     /// The server.
     pub etcd: PathBuf,
@@ -26,15 +26,15 @@ pub struct Oracle {
     pub etcdctl: PathBuf,
 }
 
-/// The same, and what puts load on them.
+/// The binaries of [`Oracle`], and the load generators.
 pub struct Tools {
     /// The server.
     pub etcd: PathBuf,
     /// The command-line client.
     pub etcdctl: PathBuf,
-    /// The load tool.
+    /// etcd's benchmark tool.
     pub benchmark: PathBuf,
-    /// Ours, for watches and leases.
+    /// Our load generator, for watches and leases.
     pub load: PathBuf,
     /// The load that imitates kube-apiserver.
     pub kubernetes: PathBuf,
@@ -114,7 +114,7 @@ pub fn old() -> Result<(Server, PathBuf)> {
     Ok((server, etcdctl))
 }
 
-/// The same with the load tools.
+/// Builds etcd, etcdctl and the load generators if they are missing, and returns their paths.
 pub fn tools() -> Result<Tools> {
     let [_, _, benchmark, load] = programs();
     let Oracle { etcd, etcdctl } = oracle()?;
@@ -154,13 +154,13 @@ fn client(name: &'static str, main: &'static str) -> Result<PathBuf> {
     build(&go::cache()?, &program)
 }
 
-/// The path of a program, which is built unless it is there.
+/// Builds a program unless it is cached, and returns its path.
 fn build(cache: &Path, program: &Program) -> Result<PathBuf> {
     build_package(cache, program, ".")
 }
 
 fn build_package(cache: &Path, program: &Program, package: &str) -> Result<PathBuf> {
-    // The version is part of the folder, so that a new one is built and an old one is not used.
+    // The directory name includes the version, so that a version change causes a rebuild.
     let version = program.require.rsplit(' ').next().unwrap_or_default();
     let source = cache
         .join("src")
@@ -184,7 +184,7 @@ fn build_package(cache: &Path, program: &Program, package: &str) -> Result<PathB
     );
     std::fs::write(source.join("go.mod"), module)?;
     shell::with_progress(&what, || go::run(&source, &["mod", "tidy"]))?;
-    // Under a name of its own first: another run may be starting the one that is there.
+    // Build under a temporary name, because another run may be starting the existing binary.
     let fresh = cache
         .join("bin")
         .join(format!("{}.{}", program.name, std::process::id()));

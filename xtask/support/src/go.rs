@@ -12,10 +12,10 @@ use std::process::Command;
 
 /// The release that is fetched when the Go on the PATH cannot fetch one automatically.
 const GO_RELEASE: &str = "1.26.8";
-/// From this minor version of Go 1 on, Go fetches the release that a module asks for.
+/// The first minor version of Go 1 that downloads the toolchain that a module requires.
 const GO_FETCHES_ITSELF: u32 = 21;
 
-/// The folder that keeps all tools: `QUORATE_TOOLS_CACHE`, or a folder of the user's cache.
+/// Returns the tools cache: `QUORATE_TOOLS_CACHE`, or a directory in the user's cache.
 pub fn cache() -> Result<PathBuf> {
     if let Some(cache) = std::env::var_os("QUORATE_TOOLS_CACHE") {
         return Ok(PathBuf::from(cache));
@@ -28,22 +28,23 @@ pub fn cache() -> Result<PathBuf> {
     Ok(base.join("quorate-tools"))
 }
 
-/// Runs a Go that can build etcd in `dir`, without cgo, and returns what it printed.
+/// Runs `go` in `dir` without cgo, and returns its output. The toolchain is new enough for etcd.
 pub fn run(dir: &Path, args: &[&str]) -> Result<String> {
     let outside = cache()?;
     std::fs::create_dir_all(&outside)?;
     Go::find(&outside)?.output(dir, args)
 }
 
-/// A Go that can build etcd.
+/// A Go toolchain that can build etcd.
 struct Go {
     program: PathBuf,
-    /// Which release it may use: itself only, or whichever a module asks for.
+    /// The value of `GOTOOLCHAIN`: `local`, or `auto` to download the release that a module needs.
     toolchain: &'static str,
 }
 
 impl Go {
-    /// The one on the PATH, or the release that it fetches; `dir` is a folder outside a module.
+    /// Returns the Go on the PATH, or a newer release if it is too old. `dir` must not be in a
+    /// module.
     fn find(dir: &Path) -> Result<Self> {
         let on_path = Self {
             program: PathBuf::from("go"),
@@ -56,7 +57,7 @@ impl Go {
         }
     }
 
-    /// Fetches a release as the module that it is published as, for a Go that is too old to.
+    /// Downloads the toolchain as a module, for a Go that is too old to do so automatically.
     fn fetch_release(&self, dir: &Path) -> Result<Self> {
         println!("fetching Go {GO_RELEASE}: the one on the PATH is too old for etcd");
         let platform = self.output(dir, &["env", "GOOS", "GOARCH"])?;
@@ -67,7 +68,7 @@ impl Go {
         let root = fetched["Dir"]
             .as_str()
             .context("Go did not report the toolchain directory")?;
-        // A module has no executable files; these two folders hold nothing else.
+        // Module files lack the executable bit. These two directories contain only executables.
         let root = Path::new(root);
         let tools = root.join(format!("pkg/tool/{}", platform.replace('-', "_")));
         for folder in [root.join("bin"), tools] {
@@ -110,7 +111,7 @@ impl Go {
     }
 }
 
-/// `26` of `go1.26.8`.
+/// Returns the minor version, such as `26` for `go1.26.8`.
 fn minor_version(version: &str) -> Option<u32> {
     let (_, minor) = version.trim().split_once("go1.")?;
     let digits = minor.split(|letter: char| !letter.is_ascii_digit()).next();

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use ureq::Agent;
 
-/// The user root on one member.
+/// A gateway client for one member, which is normally logged in as root.
 pub struct Admin {
     agent: Agent,
     endpoint: String,

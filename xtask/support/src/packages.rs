@@ -3,7 +3,7 @@
 use crate::shell;
 use anyhow::{Context, Result};
 
-/// Installs Debian's packages, separated by spaces, unless the program is there.
+/// Installs these space-separated Debian packages, unless `program` is on the PATH.
 pub fn need(program: &str, packages: &str) -> Result<()> {
     if shell::output("sh", &["-c", "command -v \"$0\"", program]).is_ok() {
         return Ok(());

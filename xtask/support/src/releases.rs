@@ -19,7 +19,7 @@ pub struct Release {
     pub fixture: &'static str,
 }
 
-/// Oldest first.
+/// All releases, oldest first.
 pub const RELEASES: [Release; 3] = [
     Release {
         commit: "f9a231c",

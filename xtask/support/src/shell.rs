@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-/// How often work that is silent is told of.
+/// The interval between progress messages.
 const TOLD_EVERY: Duration = Duration::from_secs(30);
 
 /// The root of the workspace, wherever xtask is called from.
@@ -18,14 +18,14 @@ pub fn root() -> PathBuf {
         .to_path_buf()
 }
 
-/// Where cargo puts what it builds.
+/// Returns cargo's target directory.
 pub fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
-/// A command in the workspace root, in the environment that xtask itself was called in: without
-/// what `cargo run` adds about this package. Build scripts that look at it (that of ring does)
-/// would otherwise run again, with all that stands on them, whenever somebody calls cargo by hand.
+/// Returns a command that runs in the workspace root, without the package variables that
+/// `cargo run` sets. Some build scripts, such as ring's, depend on those variables. They would
+/// otherwise rerun and rebuild their dependents whenever cargo is called directly.
 pub fn command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
@@ -60,8 +60,7 @@ pub fn run_with(program: &str, args: &[&str], env: &[(&str, &str)]) -> Result<()
     Ok(())
 }
 
-/// Does work that may be silent for minutes, and says every half minute what it is and how long it
-/// has taken.
+/// Runs `work`, and prints `what` and the elapsed time every 30 seconds until it returns.
 pub fn with_progress<T>(what: &str, work: impl FnOnce() -> T) -> T {
     let told = TOLD_EVERY.as_secs();
     meanwhile(
@@ -75,9 +74,9 @@ fn so_far(what: &str, seconds: u64) -> String {
     format!("{what}: {}:{:02} min so far", seconds / 60, seconds % 60)
 }
 
-/// Calls `say` with 1, 2, 3 at intervals until the work is done.
+/// Runs `work`, and calls `say` with 1, 2, 3 and so on at each interval until it returns.
 fn meanwhile<T>(every: Duration, say: impl Fn(u64) + Send, work: impl FnOnce() -> T) -> T {
-    // Nothing is ever sent: that it is gone says enough.
+    // Nothing is sent on this channel. Dropping the sender stops the thread.
     let (done, is_done) = sync_channel::<()>(0);
     std::thread::scope(|scope| {
         scope.spawn(move || {
@@ -90,7 +89,7 @@ fn meanwhile<T>(every: Duration, say: impl Fn(u64) + Send, work: impl FnOnce() -
     })
 }
 
-/// The standard output of a command that must succeed.
+/// Runs a command that must succeed, and returns its standard output.
 pub fn output(program: &str, args: &[&str]) -> Result<String> {
     let output = command(program)
         .args(args)
@@ -107,7 +106,7 @@ pub fn output(program: &str, args: &[&str]) -> Result<String> {
     String::from_utf8(output.stdout).context("output is not UTF-8")
 }
 
-/// Sends a signal, such as `TERM`. It uses the shell's `kill`, because the program is optional.
+/// Sends a signal, such as `TERM`, with the shell's built-in `kill`. `/bin/kill` may be missing.
 pub fn signal(pid: u32, name: &str) -> Result<()> {
     output(
         "sh",
@@ -116,8 +115,8 @@ pub fn signal(pid: u32, name: &str) -> Result<()> {
     .map(drop)
 }
 
-/// Every file under `dir` (relative to the root) whose name ends in `suffix`, sorted, generated
-/// code and build output left out. A folder that does not exist has no files, and a file is one.
+/// Returns the sorted files under `dir` (relative to the root) whose names end in `suffix`, except
+/// generated code and build output. A missing `dir` gives no files, and a file gives itself.
 pub fn files(dir: &str, suffix: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     if root().join(dir).is_file() {
@@ -173,7 +172,7 @@ mod tests {
         let tell = move |times| {
             let _ = say.try_send(times);
         };
-        // The work waits until it was told of twice.
+        // The work waits for two progress reports.
         let work = || [heard.recv(), heard.recv()];
         assert_eq!(
             meanwhile(Duration::from_millis(1), tell, work),

@@ -18,7 +18,7 @@ pub fn with_delays(server: &Server, dir: &Path, megabytes_per_s: u32) -> Result<
     Ok(running(server, program))
 }
 
-/// Mounts a volume of 200 MiB at `data`, in a namespace of the server's own.
+/// Wraps a server so that it has a 200 MiB volume at `data`, in a private mount namespace.
 pub fn on_a_volume(server: &Server, data: &Path) -> Result<Server> {
     fs::create_dir_all(data)?;
     let mount = "mount -t tmpfs -o size=200m none \"$0\" && exec \"$@\"";
@@ -26,7 +26,7 @@ pub fn on_a_volume(server: &Server, data: &Path) -> Result<Server> {
     prefixed(server, &prefix, data.with_extension("on-a-volume"))
 }
 
-/// Returns whether this machine lets [`on_a_volume`] mount. Otherwise it says what is not checked.
+/// Returns whether this machine allows [`on_a_volume`]. If not, prints that the check is skipped.
 pub fn has_namespaces() -> bool {
     let tried = shell::output("unshare", &["-rm", "true"]);
     tried

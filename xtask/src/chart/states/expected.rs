@@ -10,10 +10,10 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// What the load generator and the API report, by the names that `expected.yaml` uses.
+/// The figures that the load generator and the API report, by their names in `expected.yaml`.
 pub type Facts = BTreeMap<String, f64>;
 
-/// Stands for `$__rate_interval`.
+/// The value that replaces `$__rate_interval`, in seconds.
 pub const RATE_SECONDS: u64 = 5;
 /// Within this time, every rule whose condition holds has fired.
 const HOLD: Duration = Duration::from_secs(RATE_SECONDS + PENDING_SECONDS_MAX + 3);

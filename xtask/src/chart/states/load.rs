@@ -1,4 +1,4 @@
-//! Sends requests at a fixed rate, and reports what became of them.
+//! Sends requests at a fixed rate, and reports their outcomes.
 
 use super::expected::{Facts, RATE_SECONDS};
 use base64::Engine as _;

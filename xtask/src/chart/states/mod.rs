@@ -148,7 +148,7 @@ fn rolling_restart(setup: Setup<'_>) -> Result<()> {
             .iter()
             .position(|slot| role(*slot).is_ok_and(|it| it == "leader"));
         let slot = waiting.remove(leader.unwrap_or(0));
-        // A shortened window must not span two restarts, because each weighs sixty times as much.
+        // Time runs 60 times as fast, so a shortened window must not span two restarts.
         std::thread::sleep(Duration::from_secs(expected::RATE_SECONDS + 2));
         world.cluster.stop(slot)?;
         world.cluster.restart(slot)?;

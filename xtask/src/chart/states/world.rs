@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const BASE_PORT: u16 = 23_200;
 pub const PATIENCE: Duration = Duration::from_mins(1);
 
-/// What a state starts from.
+/// The configuration from which a state's cluster is started.
 pub struct Setup<'a> {
     pub tools: &'a Tools,
     pub state: &'static str,
