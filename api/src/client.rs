@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_needs_a_port_and_a_scheme_we_speak() {
+    fn endpoint_needs_a_port_and_a_supported_scheme() {
         let all = [
             "localhost:2379",
             "http://[::1]:2379",
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn only_codes_that_leave_the_outcome_open_are_unknown() {
+    fn only_ambiguous_status_codes_mean_an_unknown_outcome() {
         let ended = |code, text| Status::new(Code::from_i32(code), text);
         let open = (0..=16).filter(|code| may_have_happened(&ended(*code, "")));
         assert_eq!(open.collect::<Vec<_>>(), [1, 2, 4, 13, 14]);

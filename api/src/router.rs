@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_go_to_their_partition_and_the_first_one_keeps_its_given_endpoint() {
+    fn keys_are_routed_and_own_partition_keeps_its_given_endpoint() {
         let router = router("tunnel:1").unwrap();
         let endpoint = |client: &Client| String::from_iter(client.endpoints());
         assert_eq!(endpoint(router.for_key(b"orders/1")), "http://orders:2379");

@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_of_kubernetes_are_pinned_to_their_own_releases() {
+    fn staging_modules_are_pinned_to_their_published_releases() {
         let theirs = "module k8s.io/kubernetes\n\nreplace (\n\tk8s.io/api => ./staging/src/k8s.io/api\n\
                       \tk8s.io/kubelet => ./staging/src/k8s.io/kubelet\n)\n\
                       replace k8s.io/other v1 => ../other\n";

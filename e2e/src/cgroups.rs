@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_layouts_are_read_from_the_table_of_mounts() {
+    fn cgroup_v1_and_v2_are_found_in_the_mount_table() {
         let mounts = "tmpfs /sys/fs/cgroup tmpfs rw 0 0\n\
                       cgroup /sys/fs/cgroup/memory cgroup rw,memory 0 0\n\
                       cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0\n";

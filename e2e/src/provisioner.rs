@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_claim_gets_a_volume_that_only_it_can_bind() {
+    fn new_pvc_gets_a_volume_reserved_for_it() {
         let action = for_claim(
             &claim("Pending", "1Gi", ""),
             &class("Immediate"),
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_may_keep_its_volumes_to_their_size() {
+    fn storage_class_can_enforce_the_volume_size() {
         let mut class = class("Immediate");
         class["parameters"] = json!({"size": "enforced"});
         let new = for_claim(&claim("Pending", "64Mi", ""), &class, Path::new("/v"));
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_class_waits_for_the_scheduler() {
+    fn wait_for_first_consumer_class_waits_for_the_scheduler() {
         let mut claim = claim("Pending", "1Gi", "");
         let class = class("WaitForFirstConsumer");
         assert_eq!(for_claim(&claim, &class, Path::new("/v")), None);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn only_released_volumes_of_ours_with_that_policy_are_dropped() {
+    fn only_our_released_volumes_with_delete_policy_are_deleted() {
         let volume = |phase: &str, policy: &str, by: &str| {
             json!({
                 "metadata": {

@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_cannot_be_named_out_of_its_folder() {
+    fn run_name_cannot_escape_the_base_directory() {
         for name in [
             "",
             "..",
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_known_by_its_start_and_not_by_its_number_alone() {
+    fn process_is_identified_by_pid_and_start_time() {
         let pid = std::process::id();
         let start_ticks = start_ticks(pid).expect("this test is a process");
         assert!(FirstProcess { pid, start_ticks }.is_alive());

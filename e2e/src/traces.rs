@@ -111,7 +111,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn a_process_that_stayed_is_found() {
+    fn leftover_process_is_found() {
         let folder = tempfile::tempdir().expect("a folder");
         let shown = folder.path().to_string_lossy().into_owned();
         assert_eq!(processes_of(&shown).expect("/proc"), Vec::<String>::new());

@@ -194,7 +194,7 @@ mod tests {
     const DIFF: &str = "# Why.\n\n+++ a.rs\n# H1\n one\n-two\n+2\n+\n\n+++ b.rs\n-three\n+3\n";
 
     #[test]
-    fn changes_take_the_place_of_whole_lines_that_are_there_once() {
+    fn patch_replaces_whole_lines_that_occur_exactly_once() {
         let apply = |a: &'static str, b: &'static str| {
             let file = move |path: &str| Ok(if path == "a.rs" { a } else { b }.to_owned());
             changed(DIFF, &file).unwrap()

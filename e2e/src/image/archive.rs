@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn tar_reads_the_layer_as_it_was_meant() {
+    fn tar_lists_the_layer_with_its_modes_sizes_and_names() {
         let layer = tar(&with_parents(&sample().files)).expect("a layer");
         let listed = listed(&layer);
         let words: Vec<Vec<&str>> = listed
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_room_in_the_header_is_refused() {
+    fn name_too_long_for_the_tar_header_is_rejected() {
         let long = File::text(&"x".repeat(101), "");
         assert!(tar(&[long]).is_err());
     }

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn libraries_with_a_path_are_taken_and_a_missing_one_is_an_error() {
+    fn ldd_paths_are_collected_and_a_missing_library_is_an_error() {
         let ldd =
             "\tlinux-vdso.so.1 (0x1)\n\tlibc.so.6 => /lib/libc.so.6 (0x2)\n\t/lib64/ld.so (0x3)\n";
         assert_eq!(

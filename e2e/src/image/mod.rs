@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_that_needs_a_loader_is_told_from_one_that_does_not() {
+    fn is_static_distinguishes_static_from_dynamic_binaries() {
         // This test itself is linked dynamically.
         let dynamic = std::fs::read("/proc/self/exe").expect("readable");
         assert!(!is_static(&dynamic));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn the_image_runs_as_a_number_and_not_as_root() {
+    fn image_runs_as_a_numeric_non_root_user() {
         let image = image("n:1", "1", Vec::new());
         assert_eq!(image.config.user, "65532:65532");
         assert!(

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_within_bounds_and_differ() {
+    fn pauses_between_kills_are_bounded_and_vary() {
         let mut moments = Moments(7);
         let pauses: Vec<u128> = (0..100).map(|_| moments.next().as_millis()).collect();
         let bounds = u128::from(PAUSE_MIN_MS)..u128::from(PAUSE_MAX_MS);

@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_that_are_down_at_once_are_counted_and_those_that_left_are_not() {
+    fn concurrently_down_voters_are_counted_except_removed_members() {
         let (mut down, mut pods) = (Down::default(), Objects::new());
         let mut show = |name: &str, pod: Option<Value>| {
             match pod {

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_found_in_blocks_and_sentences_and_only_tried() {
+    fn block_and_inline_commands_are_found_and_made_dry_runs() {
         let page = "Say `kubectl get kvc demo -o wide` or `kubectl describe`.\n\
                     ```\nkubectl get kvc -w\nkubectl scale kvc demo --replicas=5   # more\n\
                     kubectl port-forward svc/a 2379 &\nhelm list\n```\n";

@@ -82,7 +82,7 @@ fn wait_encrypted(cluster: &Cluster) -> Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_example_still_says_what_is_made_to_fit() {
+    fn production_example_contains_every_text_to_replace() {
         let manifest = super::manifest().unwrap();
         assert!(manifest.contains("namespace: production") && manifest.contains("20m"));
     }

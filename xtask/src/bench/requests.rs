@@ -220,7 +220,7 @@ mod tests {
     use super::rejected;
 
     #[test]
-    fn only_overload_rejections_are_counted_and_other_errors_fail_the_round() {
+    fn overload_rejections_are_counted_and_other_errors_fail() {
         let report = |errors: &str| format!("Summary:\n  Total:\t1 secs.\n{errors}");
         let overload = "Error distribution:\n  [12]\tetcdserver: too many requests\n";
         let other = "  [1]\tetcdserver: request timed out\n";

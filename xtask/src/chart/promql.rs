@@ -153,7 +153,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn what_is_asked_of_labels_is_taken_apart() {
+    fn label_matchers_are_parsed() {
         let found = selectors("rate(a_total{x=\"b\", y!~\"},{\"}[5m]) / a_total{} + c");
         let shown: Vec<String> = found
             .iter()
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_from_functions_labels_and_words() {
+    fn metric_names_exclude_functions_labels_and_keywords() {
         let cases = [
             ("up", "up"),
             (

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_object_is_found() {
+    fn schema_object_that_accepts_unknown_keys_is_reported() {
         let mut found = Vec::new();
         let schema = json!({"type": "object", "additionalProperties": false,
             "properties": {"a": {"type": "object"}, "b": {"items": {"type": "object"}}}});

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_show_who_agrees() {
+    fn equal_hashes_get_the_same_placeholder() {
         let masked = output(r#"[{"hash":5},{"hash":7},{"hash":5}]"#);
         let value: Value = serde_json::from_str(&masked).unwrap();
         let hashes: Vec<&str> = (0..3).filter_map(|n| value[n]["hash"].as_str()).collect();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn an_added_member_is_named_and_its_place_in_a_list_does_not_matter() {
+    fn added_member_id_is_masked_regardless_of_list_order() {
         let mut added = Added::beside(&["8e9e05c52164694d".to_owned()]);
         added.learn("8e9e05c52164694d");
         added.learn("ff00000000000001");
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_with_leading_zeros_is_named_like_any_other() {
+    fn id_with_leading_zeros_is_masked_like_any_other() {
         let texts = |id: &str| {
             let mut added = Added::beside(&[]);
             added.learn(id);

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_whose_members_agree_is_at_rest() {
+    fn cluster_whose_members_agree_has_settled() {
         let all = [0, 1, 2].map(|slot| answer(slot, 1, 9, "3.7.0"));
         assert_eq!(three(&[], &all), None);
         assert_eq!(three(&[2], &all[..2]), None);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn every_unfinished_change_is_named() {
+    fn each_reason_for_an_unsettled_cluster_is_reported() {
         let good = |slot| answer(slot, 1, 9, "3.7.0");
         let reasons = [
             three(&[], &[good(0), good(1)]),

@@ -1,6 +1,6 @@
-//! Rejects terms that have a plainer replacement, in Markdown prose and in Rust string literals.
+//! Rejects terms that have a plainer replacement, in Markdown and in Rust comments and literals.
 //!
-//! It skips code blocks, text in backticks, Rust comments and tests. It also skips a literal
+//! It skips code blocks, text in backticks and the literals of tests. It also skips a literal
 //! without a space, because that is a name and not a sentence.
 
 use super::Finding;
@@ -35,7 +35,7 @@ pub fn uses_plain_terms() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for path in [shell::files("", ".md")?, shell::files("", ".rs")?].concat() {
         let name = shell::shown(&path);
-        if path.is_symlink() || is_test(Path::new(&name)) || name == file!() {
+        if path.is_symlink() || name == file!() {
             continue;
         }
         found.extend(check(&name, &shell::read(&path)?));
@@ -51,7 +51,8 @@ fn is_test(path: &Path) -> bool {
 fn check(name: &str, text: &str) -> Vec<Finding> {
     let passages = match name.ends_with(".md") {
         true => paragraphs(text),
-        false => sentences(without_tests(text)),
+        false if is_test(Path::new(name)) => comments(text),
+        false => [comments(text), sentences(without_tests(text))].concat(),
     };
     let mut found = Vec::new();
     for (start, passage) in passages {
@@ -81,6 +82,17 @@ fn paragraphs(text: &str) -> Vec<(usize, String)> {
         }
     }
     found
+}
+
+/// Returns the paragraphs of whole-line comments, each with its offset.
+fn comments(code: &str) -> Vec<(usize, String)> {
+    // Spaces replace all other text, so that the offsets stay the same.
+    let blank = |line: &str| {
+        let comment = line.trim_start().strip_prefix("//").unwrap_or("\n");
+        let prose = comment.trim_start_matches(['/', '!']);
+        " ".repeat(line.len().saturating_sub(prose.len())) + prose
+    };
+    paragraphs(&code.split_inclusive('\n').map(blank).collect::<String>())
 }
 
 /// Returns the literals of several words, each with its offset. Spaces replace the escapes.
@@ -155,11 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn only_sentences_outside_tests_are_checked_in_rust() {
-        let code = "// \"somebody else\"\nf(\"nobody\", \"for {meanwhile} s\", \
+    fn comments_and_sentences_outside_tests_are_checked_in_rust() {
+        let code = "/// It is in\n/// force.\nf(\"nobody\", \"for {meanwhile} s\", \
                     \"done.\\nIt goes \\\n  on\");\n\
                     #[cfg(test)]\nmod tests { \"somebody else\" }";
-        let expected = [r#"a.rs:2: replace "goes on" with "continue" or "resume""#];
+        let expected = [
+            r#"a.rs:1: replace "in force" with "current", "active" or "in effect""#,
+            r#"a.rs:3: replace "goes on" with "continue" or "resume""#,
+        ];
         assert_eq!(check("a.rs", code), expected);
         assert!(is_test(Path::new("node/tests/watch.rs")));
         assert!(!is_test(Path::new("xtask/src/test.rs")));

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silent_work_is_told_of_until_it_is_done() {
+    fn progress_is_reported_until_the_work_is_done() {
         let (say, heard) = sync_channel(2);
         let tell = move |times| {
             let _ = say.try_send(times);
