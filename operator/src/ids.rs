@@ -13,7 +13,7 @@ use k8s_openapi::jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A place in the set of nodes, counted from 0. It is not the member that lives there.
+/// An ordinal in the StatefulSet, counted from 0. Successive members can have the same ordinal.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize, JsonSchema,
 )]
@@ -33,7 +33,7 @@ impl fmt::Display for Slot {
     }
 }
 
-/// An identity in the membership. Never zero, never used twice.
+/// The ID of a member. It is never zero and never reused.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema,
 )]
@@ -125,7 +125,7 @@ written!(MemberId, MemberId::to_hex);
 written!(ClusterId, |id: ClusterId| format!("{:016x}", id.0));
 written!(ClusterUuid, |id: ClusterUuid| id.to_string());
 
-/// Identity of one history: chosen once per cluster, checked on every peer and admin call.
+/// The UUID of a cluster. It is chosen once, and checked on every peer and admin call.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema,
 )]
@@ -177,24 +177,24 @@ macro_rules! uid {
 }
 
 uid!(
-    /// One life of the `KvCluster` object: a recreated object of the same name has another.
+    /// The UID of a `KvCluster` object. A recreated object with the same name has a different one.
     ObjectUid
 );
 uid!(
-    /// One life of what runs in a slot: a pod's UID, or a process (PID and start time).
+    /// Identifies one instance of a pod (by its UID) or of a process (by its PID and start time).
     SlotUid
 );
 uid!(
-    /// One life of a volume: a claim's UID, or a directory's ID.
+    /// Identifies one instance of a volume, by the PVC's UID or the directory's ID.
     VolumeUid
 );
 uid!(
-    /// The ID a node gives its data directory when it first opens it.
+    /// The ID that a node assigns to its data directory when it first opens it.
     DirectoryId
 );
 
-/// Milliseconds since the Unix epoch. The planner receives it and never reads a clock. Written as
-/// every time in Kubernetes: RFC 3339 in UTC, to the second.
+/// Milliseconds since the Unix epoch. The planner receives it and never reads a clock. It is
+/// serialized like any Kubernetes time: RFC 3339 in UTC, to the second.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize, JsonSchema,
 )]

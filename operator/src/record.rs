@@ -57,7 +57,7 @@ pub struct LastMember {
     pub voter: bool,
 }
 
-/// A recovery from a lost quorum, written down before anything is done.
+/// A recovery from a lost quorum. It is recorded before its first step.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Recovery {
@@ -68,7 +68,7 @@ pub struct Recovery {
     /// Ordinal of that member.
     #[serde(rename = "ordinal")]
     pub slot: Slot,
-    /// Last entry of its log. Writes that were acknowledged after it are lost.
+    /// Index of that member's last log entry. Writes that were acknowledged after it are lost.
     pub last_index: u64,
     /// Do not wait for pods on nodes that cannot be reached.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -81,11 +81,11 @@ pub struct Recovery {
     /// Token of the request.
     #[schemars(length(max = 128))]
     pub token: String,
-    /// Time at which it started.
+    /// Time at which the recovery started.
     pub started_at: UnixMs,
 }
 
-/// A request by annotation that was carried out.
+/// A completed request that was made through an annotation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PastRequest {
@@ -98,7 +98,7 @@ pub struct PastRequest {
     /// Result of the request.
     #[schemars(length(max = 512))]
     pub result: String,
-    /// Time at which it was carried out.
+    /// Time at which the request was carried out.
     #[serde(rename = "time")]
     pub at: UnixMs,
 }

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TlsSpec {
-    /// TLS between members. It cannot be switched on or off later. Other certificates are taken
-    /// once every member would accept both.
+    /// TLS between members. It cannot be enabled or disabled later. A switch to other certificates
+    /// starts only when every member accepts both the old and the new ones.
     pub peer: PeerTls,
     /// TLS between clients and members.
     pub client: ClientTls,
@@ -86,7 +86,7 @@ pub struct ClientTls {
     /// Whether clients need a certificate: `Required`, `Optional` or `None`.
     pub client_auth: ClientAuth,
     /// Whether clients without TLS, and so without a certificate, are served on the same port:
-    /// `Refused` or `Allowed`. Allow it while clients change over to TLS, or away from it.
+    /// `Refused` or `Allowed`. Allow it while clients migrate to or from TLS.
     pub plaintext: Plaintext,
     /// Additional DNS names and IP addresses in the server certificate, such as those of a load
     /// balancer. Needs mode `OperatorManaged` or `CertManager`. A change restarts no member.
@@ -132,20 +132,20 @@ pub enum TlsMode {
 /// Whether clients need a certificate.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// Every client needs one.
+    /// Every client needs a certificate.
     Required,
-    /// One that is presented must be valid.
+    /// A certificate is optional, but must be valid if it is presented.
     Optional,
-    /// None is asked for.
+    /// No certificate is requested.
     None,
 }
 
-/// Whether clients without TLS are served beside those with it.
+/// Whether clients without TLS are also served.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plaintext {
     /// Only clients with TLS are served.
     Refused,
-    /// Both are served.
+    /// Clients with and without TLS are served.
     Allowed,
 }
 
@@ -279,13 +279,13 @@ impl Default for NetworkPolicySpec {
     }
 }
 
-/// What may be done through the web console. (`On` and `Off` would be booleans in YAML.)
+/// Access mode of the web console. The values are not `On` and `Off`, which are booleans in YAML.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConsoleMode {
-    /// Whatever its user may do.
+    /// The console allows everything that the logged-in user is permitted to do.
     #[default]
     Enabled,
-    /// Nothing is changed, whoever has logged in.
+    /// The console rejects changes from all users.
     ReadOnly,
     /// There is no console.
     Disabled,
@@ -299,8 +299,8 @@ pub struct ClientSecretSpec {
     /// `<name>-etcd` and `<name>-apiserver-etcd-client`.
     #[schemars(length(max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
-    /// Who reads it: `HyperShift`, `VCluster`, `ClusterAPI`, or `Kamaji`, which is also given the
-    /// key of the CA for clients, and so can be any user.
+    /// Format of the Secret: `HyperShift`, `VCluster`, `ClusterAPI` or `Kamaji`. `Kamaji` includes
+    /// the key of the client CA, so its holder can authenticate as any user.
     pub format: ClientSecretFormat,
 }
 
@@ -318,7 +318,7 @@ impl ClientSecretSpec {
     }
 }
 
-/// The shape of a Secret for clients.
+/// The format of a Secret for clients.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientSecretFormat {
     /// `ca.crt`, `ca.key`, `tls.crt`, `tls.key`.
@@ -327,6 +327,6 @@ pub enum ClientSecretFormat {
     HyperShift,
     /// `ca.crt`, `tls.crt`, `tls.key`.
     VCluster,
-    /// Two Secrets with the label of the Cluster.
+    /// Two Secrets with the label `cluster.x-k8s.io/cluster-name`.
     ClusterAPI,
 }

@@ -9,17 +9,17 @@ use serde::{Deserialize, Serialize};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct AuthSpec {
-    /// Whether clients must be users, by a password or by the common name of their certificate.
+    /// Whether clients must authenticate, with a password or their certificate's common name.
     pub enabled: bool,
     /// Name of the Secret whose key `password` holds the password of the user `root`. Required when
     /// `enabled` is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub root_secret_name: Option<String>,
-    /// All users but `root`; any other is deleted. Default: users are left to clients.
+    /// All users except `root`. Unlisted users are deleted. Default: clients manage the users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<Vec<UserSpec>>,
-    /// All roles but `root`; any other is deleted. Default: roles are left to clients.
+    /// All roles except `root`. Unlisted roles are deleted. Default: clients manage the roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roles: Option<Vec<RoleSpec>>,
 }
@@ -49,7 +49,7 @@ pub struct RoleSpec {
     /// Name of the role.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// What its users may do.
+    /// Permissions that the role grants.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<PermissionSpec>,
 }
@@ -69,7 +69,7 @@ pub struct PermissionSpec {
     pub prefix: Option<String>,
 }
 
-/// What may be done with keys.
+/// Type of access to keys.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyAccess {
     /// Get and watch.

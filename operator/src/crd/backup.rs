@@ -27,8 +27,8 @@ pub struct BackupSpec {
     pub url: Option<String>,
     #[serde(flatten)]
     pub access: ArchiveAccess,
-    /// Time between uploads, from `1s` to `1h`. If all volumes are lost, so are the writes of about
-    /// this long. Default: `5s`.
+    /// Time between uploads, from `1s` to `1h`. If all volumes are lost, about one interval of
+    /// writes is lost. Default: `5s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(max = 32),

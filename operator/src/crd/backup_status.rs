@@ -91,7 +91,7 @@ pub struct RestoreStatus {
     /// archive was empty.
     #[schemars(with = "String", length(max = 16))]
     pub state: RestoreState,
-    /// Downloaded share of the data in percent, while the state is `Running`.
+    /// Percentage of the data that has been downloaded, while the state is `Running`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress: Option<u8>,
     /// The data that the first member has.

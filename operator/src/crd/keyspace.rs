@@ -167,7 +167,7 @@ pub struct CredentialsStatus {
     /// The CAs in `ca.crt`.
     #[schemars(length(max = 64))]
     pub trusted: Vec<String>,
-    /// Those among them that were added at `addedTime`. Clients may not have loaded them yet.
+    /// The CAs in `trusted` that were added at `addedTime`. Clients may not have loaded them yet.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub added: Vec<String>,
@@ -187,7 +187,7 @@ pub struct PartitionStatus {
     /// Name of the KvCluster that it is moving to. It is recorded before the move starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moving_to: Option<String>,
-    /// Identifies that move in both clusters.
+    /// ID of the current move, which both clusters use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub move_id: Option<String>,
     /// The KvClusters that it has moved away from. The operator removes the copies there.

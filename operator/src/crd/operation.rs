@@ -11,13 +11,13 @@ use crate::record::{
     ScaleDown, ScaleUp, TransferAttempt, Update,
 };
 
-/// The operation on record, and what people are told of it.
+/// The recorded operation, with its progress message.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
 #[serde(try_from = "Row", into = "Row")]
 pub struct OperationStatus {
     /// The operation.
     pub operation: Operation,
-    /// What it waits for.
+    /// What the operation is waiting for.
     pub message: Option<String>,
 }
 
@@ -41,13 +41,13 @@ struct Row {
     /// ID of the operation.
     #[schemars(length(max = 16))]
     id: String,
-    /// Number of voting members when it started.
+    /// Number of voting members when the operation started.
     #[serde(skip_serializing_if = "Option::is_none")]
     from_replicas: Option<u32>,
-    /// Number of voting members requested when it started.
+    /// Number of voting members requested when the operation started.
     #[serde(skip_serializing_if = "Option::is_none")]
     to_replicas: Option<u32>,
-    /// Ordinal that it works on.
+    /// Ordinal that the operation acts on.
     #[serde(skip_serializing_if = "Option::is_none")]
     slot: Option<Slot>,
     /// ID of the member that is removed.
@@ -65,17 +65,17 @@ struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 128))]
     revision: Option<String>,
-    /// Number of pods when it started.
+    /// Number of pods when the operation started.
     #[serde(skip_serializing_if = "Option::is_none")]
     live_replicas: Option<u32>,
     /// Size that every volume gets, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     size_bytes: Option<u64>,
-    /// UID of the pod when it started.
+    /// UID of the pod that the operation removes or restarts.
     #[serde(rename = "podUID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 128))]
     pod_uid: Option<SlotUid>,
-    /// UID of the volume claim when it started.
+    /// UID of the PVC when the operation started.
     #[serde(rename = "claimUID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 128))]
     claim_uid: Option<VolumeUid>,
@@ -87,7 +87,7 @@ struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     evidence: Option<String>,
-    /// Reason for the abort of the operation.
+    /// Why the operation is being aborted.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>", length(max = 32))]
     abort: Option<Abort>,
@@ -97,13 +97,13 @@ struct Row {
     /// Time at which a transfer of leadership was tried.
     #[serde(skip_serializing_if = "Option::is_none")]
     transfer_at: Option<UnixMs>,
-    /// Time at which it started.
+    /// Time at which the operation started.
     #[serde(skip_serializing_if = "Option::is_none")]
     started_at: Option<UnixMs>,
-    /// Time at which it is aborted.
+    /// Time at which the operation is aborted, or an update is reported as stalled.
     #[serde(skip_serializing_if = "Option::is_none")]
     deadline: Option<UnixMs>,
-    /// Number of attempts.
+    /// Number of attempts to transfer leadership during an update.
     #[serde(skip_serializing_if = "Option::is_none")]
     attempts: Option<u32>,
     /// What the operation waits for.

@@ -178,16 +178,16 @@ pub struct KvClusterSpec {
     /// TLS of the members' ports.
     #[serde(default)]
     pub tls: TlsSpec,
-    /// Users and roles. What is declared here is set back when a client changes it. Default: all of
-    /// it is left to clients, and stays as it is.
+    /// Users and roles. The operator reverts changes that clients make to anything declared here.
+    /// Default: clients manage authentication, and the operator changes nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthSpec>,
     /// The web console at `/console/` of the client port: `Enabled`, `ReadOnly` or `Disabled`. A
     /// change restarts no member.
     #[serde(default)]
     pub console: ConsoleMode,
-    /// Copies of the Secret `<name>-client-credentials` in the shapes that hosted control planes
-    /// ask for, kept current as certificates are renewed. Needs `tls.client.mode: OperatorManaged`.
+    /// Copies of the Secret `<name>-client-credentials` in the formats that hosted control planes
+    /// expect, updated when certificates are renewed. Needs `tls.client.mode: OperatorManaged`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub client_secrets: Vec<ClientSecretSpec>,
@@ -197,8 +197,8 @@ pub struct KvClusterSpec {
     /// Rolling update of the members.
     #[serde(default)]
     pub update: UpdateSpec,
-    /// What is done when a member is lost: `Replace` replaces it by a new member with the same
-    /// ordinal, `Report` only reports it.
+    /// Action when a member is lost: `Replace` replaces it with a new member that has the same
+    /// ordinal, and `Report` only reports it.
     #[serde(default)]
     pub repair: RepairSpec,
     /// Recovery from a lost quorum. It is started by the annotation `quorate.dev/recover-quorum`.
@@ -359,7 +359,7 @@ pub enum RetentionPolicy {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AutoCompaction {
-    /// What `retention` is: a duration (`Periodic`) or a number of revisions (`Revision`).
+    /// Whether `retention` is a duration (`Periodic`) or a number of revisions (`Revision`).
     pub mode: AutoCompactionMode,
     /// How much history is kept, as in `1h` or `1000`. `0` keeps all of it.
     #[schemars(length(max = 32))]
@@ -375,7 +375,7 @@ impl Default for AutoCompaction {
     }
 }
 
-/// What the retention is.
+/// Whether the retention is a duration or a number of revisions.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompactionMode {
     /// A duration.
@@ -384,11 +384,11 @@ pub enum AutoCompactionMode {
     Revision,
 }
 
-/// What is done when a member is lost.
+/// Actions when a member is lost.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RepairSpec {
-    /// Action when a member's volume is deleted, empty or of another member.
+    /// Action when a member's volume is deleted, is empty, or belongs to another member.
     pub lost_volume: RepairAction,
     /// Action when a member's volume is bound to a node that no longer exists.
     pub node_gone: RepairAction,
@@ -421,7 +421,7 @@ impl Default for RepairSpec {
     }
 }
 
-/// What is done about one kind of loss.
+/// Action for one kind of member loss.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepairAction {
     /// Replace the member by a new one with the same ordinal.

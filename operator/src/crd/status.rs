@@ -48,7 +48,7 @@ pub struct KvClusterStatus {
     /// Number of voting members that run `spec.version`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub updated_replicas: Option<i32>,
-    /// Ready voting members of all, as in `3/3`.
+    /// Ready voting members out of `spec.replicas`, as in `3/3`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub ready: Option<String>,
@@ -60,7 +60,7 @@ pub struct KvClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub db_size: Option<String>,
-    /// Quorum, by the last linearizable read.
+    /// State of the quorum, according to the last linearizable read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumStatus>,
     /// The leader.
@@ -94,7 +94,7 @@ pub struct KvClusterStatus {
     /// The restore that creates the cluster. It stays after the cluster has been created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreStatus>,
-    /// Latest requests by annotation that were carried out.
+    /// Latest completed requests that were made through annotations.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]
     pub last_requests: Vec<PastRequest>,
@@ -147,7 +147,7 @@ impl KvClusterStatus {
     }
 }
 
-/// One condition, in the form Kubernetes has for all resources.
+/// A condition in the standard Kubernetes format.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ConditionStatus {
@@ -161,7 +161,7 @@ pub struct ConditionStatus {
     /// Reason for the status, in one word.
     #[schemars(length(max = 64))]
     pub reason: String,
-    /// Details for people.
+    /// Human-readable details.
     #[schemars(length(max = 2048))]
     pub message: String,
     /// Time at which `status` last changed.
@@ -178,7 +178,7 @@ impl ConditionStatus {
     }
 }
 
-/// Quorum, by the last linearizable read.
+/// State of the quorum, according to the last linearizable read.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct QuorumStatus {
@@ -197,7 +197,7 @@ pub struct QuorumStatus {
     /// Term of the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub term: Option<i64>,
-    /// Time since which there is a quorum, or none.
+    /// Time at which the quorum was last gained or lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<UnixMs>,
     /// Whether there is a quorum: `True`, `False` or `Unknown`.
@@ -267,7 +267,7 @@ pub struct MemberStatus {
     /// Size of the stored data, in bytes, rounded up to a mebibyte.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub db_size_bytes: Option<i64>,
-    /// Time of the last answer, to the minute. Only set while the member does not answer.
+    /// Time of the last response, to the minute. Only set while the member does not respond.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_contact: Option<UnixMs>,
     /// Revision of the pod's template.
@@ -297,11 +297,11 @@ pub struct ClaimStatus {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct VersionStatus {
-    /// Lowest version that runs.
+    /// Lowest version among the running members.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub current: Option<String>,
-    /// Version that `spec` asks for.
+    /// Version requested in `spec.version`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub target: Option<String>,
@@ -318,7 +318,7 @@ pub struct VersionStatus {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct StorageStatus {
-    /// Size that `spec` asks for.
+    /// Size requested in `spec.storage.size`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub requested: Option<String>,

@@ -138,8 +138,8 @@ pub struct UpdateSpec {
         regex(pattern = r"^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$")
     )]
     pub progress_deadline: String,
-    /// Who restarts outdated pods: the operator, one at a time and the leader last
-    /// (`RollingLeaderLast`), or you, by deleting them (`Manual`).
+    /// How outdated pods are restarted: by the operator, one at a time with the leader last
+    /// (`RollingLeaderLast`), or only when you delete them (`Manual`).
     pub strategy: UpdateStrategy,
     /// Restart members when a new version of the operator renders their pods differently. By
     /// default, that waits for the next change of the spec.
@@ -157,12 +157,12 @@ impl Default for UpdateSpec {
     }
 }
 
-/// Who restarts outdated pods.
+/// How outdated pods are restarted.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateStrategy {
-    /// The operator, one at a time, the leader last.
+    /// The operator restarts them one at a time, with the leader last.
     RollingLeaderLast,
-    /// The user, by deleting them.
+    /// The user restarts them by deleting them.
     Manual,
 }
 
