@@ -93,7 +93,7 @@ pub fn print(printer: &Printer, change: &Change) -> Result<(), Failure> {
     Ok(())
 }
 
-/// For a verb that changes many keys.
+/// Dry-run and confirmation options for a command that changes many keys.
 #[derive(Args, Debug)]
 pub struct Preview {
     /// Show the changes without applying them.

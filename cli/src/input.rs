@@ -152,7 +152,7 @@ pub fn key_bytes(key: &OsStr) -> Result<Vec<u8>, Failure> {
     Ok(key.as_bytes().to_vec())
 }
 
-/// Where a value comes from: exactly one of the three.
+/// The source of a value: an argument, standard input or a file. At most one can be given.
 #[derive(Args, Debug)]
 #[group(required = false, multiple = false)]
 pub struct ValueSource {

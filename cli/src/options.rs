@@ -12,7 +12,7 @@ use crate::security::TlsArgs;
 /// The default `--timeout` of a client command.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
-/// Options shared by all verbs that talk to a cluster or print a result.
+/// Options shared by all commands that connect to a cluster or print a result.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Global options")]
 pub struct Common {
@@ -56,7 +56,7 @@ pub struct Common {
         value_parser = parse_duration
     )]
     pub timeout: Option<Duration>,
-    /// Who asks.
+    /// The user's credentials.
     #[command(flatten)]
     pub login: LoginArgs,
     /// TLS.

@@ -17,7 +17,7 @@ pub const TLS_OPTIONS: [&str; 5] = [
     "tls_skip_verify",
 ];
 
-/// What to trust and to show on connections over TLS.
+/// TLS options: the trusted CAs and the client certificate.
 #[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "an object with TLS options")]
 #[command(next_help_heading = "TLS")]

@@ -125,7 +125,7 @@ enum RoleVerb {
     },
 }
 
-/// Numbered as on the wire.
+/// A permission type. The discriminants match those of etcd's API.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Access {
     Read = 0,

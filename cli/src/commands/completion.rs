@@ -35,7 +35,7 @@ pub struct CompletionArgs {
     shell: Supported,
 }
 
-/// The shells scripts are made for.
+/// The shells for which a completion script can be generated.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Supported {
     /// GNU Bash.

@@ -15,12 +15,12 @@ Example:
   quorate wal inspect .quorate/demo/slot-0/volume/data"
 )]
 pub struct WalArgs {
-    /// What to do.
+    /// The subcommand to run.
     #[command(subcommand)]
     pub command: WalCommand,
 }
 
-/// The verbs of `wal`.
+/// The subcommands of `wal`.
 #[derive(Debug, Subcommand)]
 pub enum WalCommand {
     /// Summarize the log and check that a member can start from it.
