@@ -99,22 +99,22 @@ enum KubeCommand {
     },
     /// Starts a run, loads the image, runs the scenarios, and removes the run.
     Test(scenarios::Options),
-    /// A part of `up`: outside the namespaces, holds a run.
+    /// Internal to `up`: owns a run from outside its namespaces, and cleans up after it.
     #[command(hide = true)]
     Hold {
-        /// The run.
+        /// The name of the run.
         name: String,
     },
-    /// A part of `up`: the first process inside.
+    /// Internal to `up`: runs as PID 1 inside the run's namespaces.
     #[command(hide = true)]
     FirstProcess {
-        /// The run.
+        /// The name of the run.
         name: String,
     },
-    /// A part of `up`: keeps the processes inside running.
+    /// Internal to `up`: starts the Kubernetes components and keeps them running.
     #[command(hide = true)]
     Supervise {
-        /// The run.
+        /// The name of the run.
         name: String,
     },
 }
