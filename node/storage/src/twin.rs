@@ -434,7 +434,7 @@ mod tests {
                 twin.mend().unwrap();
                 disk.stop_after(first);
                 assert!(twin.write(new.clone()).is_err());
-                // The process goes on, and then the power fails.
+                // The process keeps running after the failed write, and then the power fails.
                 disk.lose_power(Loss::Nothing);
                 disk.stop_after(second);
                 assert!(twin.write(old.clone()).is_err());

@@ -78,7 +78,7 @@ impl Driver {
                 let outcome = sending.run().map_err(|error| {
                     tracing::warn!(%peer, %error, "failed to send a snapshot");
                 });
-                // The node may have stopped meanwhile.
+                // The node may have stopped during the transfer.
                 let _ = inbox.push_always(Event::SnapshotSent { to, outcome });
             })
         });
@@ -211,7 +211,7 @@ impl Driver {
             }
             let opened = kv::Store::open(Arc::clone(&disk), HISTORY_DIR, options);
             let opened = Box::new(opened.map(|(store, _)| store));
-            // The node may have stopped meanwhile.
+            // The node may have stopped during the installation.
             let _ = shared.turns.inbox.push_always(Event::StateOpened(opened));
             None
         });

@@ -539,7 +539,7 @@ fn d10_a_follower_behind_the_trimmed_log_catches_up_by_a_snapshot() {
     assert_eq!(cluster.get(lagging, "before").as_deref(), Some("x"));
     // The sender learns of the success shortly after the receiver starts serving.
     cluster.wait_long_for("the metrics of both ends", || {
-        // Leadership may have moved meanwhile.
+        // Leadership may have moved, so any member could be the sender.
         let sent = "etcd_network_snapshot_send_total_duration_seconds_count";
         let sent: f64 = (0..3).map(|slot| cluster.series(slot, sent)).sum();
         let got = "etcd_network_snapshot_receive_total_duration_seconds_count";
