@@ -57,7 +57,7 @@ impl Leader {
             term: common.term(),
             index: common.log.last().index.next(),
         };
-        // A joint membership stores the context, which goes on the entry that leaves it.
+        // A joint membership stores the context, so that the entry that leaves it can carry it.
         let context = if next.is_joint() {
             Arc::default()
         } else {

@@ -240,7 +240,7 @@ fn send_next(
 /// If we crashed, the other members might still need its vote to elect a leader (C6).
 /// ```text
 ///   {1,2,3} -> {1,3}, learner 2      1: a x     2: a x     3: a
-///   1 dies: 2 may not campaign, 3 needs the vote of 2 and its log is behind. Nobody can win.
+///   1 dies: 2 may not campaign, 3 needs the vote of 2 and its log is behind. No member can win.
 /// ```
 fn sendable(common: &Common, to: MemberId) -> LogIndex {
     let (last, change) = (common.log.last().index, common.log.membership_index());
