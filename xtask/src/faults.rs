@@ -10,7 +10,7 @@ use quorate_support::shell;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// What is to be proved.
+/// Selects the injected bugs to run, and how to detect them.
 #[derive(clap::Args, Default)]
 pub struct Options {
     /// Run only the bug with this name, or the hazard with this number, such as `H12`.

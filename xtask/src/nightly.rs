@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use quorate_support::{effort, releases, shell};
 
-/// Each can be run by itself.
+/// A part of the nightly run. Each part can be run separately.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Part {
     /// Checks the locked dependencies for security advisories.

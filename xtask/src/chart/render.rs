@@ -14,8 +14,8 @@ use std::fmt::Write;
 use std::process::Command;
 
 const FIX: &str = "cargo xtask chart --fix";
-/// The release's name, as in the README: `helm install` of that name can take over what `kubectl
-/// apply` has made, since both select the operator's pods by the same labels.
+/// The release name that the README uses. `helm install` with this name can adopt the objects that
+/// `kubectl apply` created, because both select the operator's pods by the same labels.
 const RELEASE: &str = "quorate";
 /// The whole installation in one file.
 pub const INSTALL: &str = "deploy/install.yaml";
@@ -33,9 +33,9 @@ metadata:
 struct Rendered {
     path: &'static str,
     about: &'static str,
-    /// Values.
+    /// The chart values, as the argument of `--set`.
     set: &'static str,
-    /// Templates; none: all.
+    /// The templates to render. An empty list renders all of them.
     only: &'static [&'static str],
     namespace: bool,
 }
@@ -77,7 +77,7 @@ const RENDERED: &[Rendered] = &[
     },
 ];
 
-/// Digest of what the rendered files depend on.
+/// Returns a digest of the inputs of the rendered files.
 fn digest() -> Result<String> {
     let mut hash = Sha256::new();
     for path in shell::files("charts/quorate-operator", "")? {
@@ -103,8 +103,8 @@ fn digest() -> Result<String> {
     Ok(text)
 }
 
-/// A tidy rule: what is committed was rendered from the chart as it is, and `install.yaml` is
-/// definition plus operator.
+/// Checks, as a tidy rule, that the committed files were rendered from the current chart, and that
+/// `install.yaml` consists of the current CRDs and operator manifest.
 pub fn rendered_manifests_are_current() -> Result<Vec<Finding>> {
     let mark = format!("digest {}", digest()?);
     let mut found = Vec::new();
@@ -120,7 +120,7 @@ pub fn rendered_manifests_are_current() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// `install.yaml`: the definition and the operator, one after the other.
+/// Returns the content of `install.yaml`: the CRDs, followed by the operator manifest.
 pub fn install() -> Result<String> {
     let crd = shell::read(&shell::root().join("deploy/crds.yaml"))?;
     let operator = RENDERED.first().context("the first file is the operator")?;
@@ -139,7 +139,8 @@ pub fn install() -> Result<String> {
     ))
 }
 
-/// Renders everything and compares it or, with `fix`, writes it; then builds every kustomization.
+/// Renders all files and compares them with the committed ones or, with `fix`, writes them. Then
+/// builds every kustomization.
 pub fn run(tools: &Tools, fix: bool) -> Result<()> {
     let mark = digest()?;
     for file in RENDERED {
@@ -202,7 +203,7 @@ fn render(tools: &Tools, file: &Rendered, mark: &str) -> Result<String> {
     Ok(out)
 }
 
-/// The objects of helm's output without what only helm needs.
+/// Splits Helm's output into objects, and removes the Helm-specific comments and labels.
 fn documents(text: &str) -> impl Iterator<Item = String> {
     text.split("---\n").filter_map(|document| {
         let kept: String = document

@@ -6,7 +6,7 @@ use quorate_support::shell;
 use serde_json::Value;
 use std::path::Path;
 
-/// What each crate of the workspace may use of the others. Normal dependencies only.
+/// The workspace crates that each crate may depend on. It covers only normal dependencies.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("quorate-raft", &[]),
     ("quorate-api", &[]),
@@ -189,8 +189,8 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
-/// Only `node/base/src/env` may name these, so that the simulator can stand in for it. `server` is
-/// not simulated, and has its own.
+/// In `node`, only `node/base/src/env` may use these, so that the simulator can replace them.
+/// `server` is exempt, because it is not simulated.
 const ONLY_IN_ENV: &[&str] = &[
     "thread::spawn",
     "thread::Builder",
@@ -202,7 +202,7 @@ const ONLY_IN_ENV: &[&str] = &[
     "TcpListener",
 ];
 
-/// The modules of the operator from the bottom up: each uses only those before it.
+/// The operator's modules, from the lowest layer up. Each may use only those listed before it.
 const OPERATOR: &[&str] = &[
     "ids",
     "condition",
@@ -227,10 +227,10 @@ const OPERATOR: &[&str] = &[
     "sim",
 ];
 
-/// The most third-party packages in `Cargo.lock`. A commit that raises it gives the reason.
+/// The limit on third-party packages in `Cargo.lock`. A commit that raises it must give the reason.
 const LOCKED_PACKAGES_MAX: usize = 460;
 
-/// `raft` must not be able to reach a clock, a disk, a socket or hash order.
+/// Checks that `raft` cannot depend on a clock, a disk, a socket or hash iteration order.
 pub fn raft_is_pure() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     let manifest = shell::read(&shell::root().join("raft/Cargo.toml"))?;
@@ -248,7 +248,8 @@ pub fn raft_is_pure() -> Result<Vec<Finding>> {
             found.push(format!("raft/src/lib.rs: `{attribute}` is missing"));
         }
     }
-    // The marks are counted for the simulator alone, and nothing in the core reads them.
+    // `marks.rs` is exempt: only the simulator reads its coverage counters, and the core never
+    // does.
     let files = shell::files("raft/src", ".rs")?.into_iter();
     for path in files.filter(|path| !path.ends_with("marks.rs")) {
         let text = shell::read(&path)?;
@@ -302,7 +303,7 @@ pub fn crates_follow_the_table() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Compares [`MUST_NOT_NAME`] with the text of each file, comments left out.
+/// Checks that no file uses a word that [`MUST_NOT_NAME`] forbids, ignoring comments and tests.
 pub fn modules_follow_the_table() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for (folder, words, way_out) in MUST_NOT_NAME {
@@ -316,7 +317,7 @@ pub fn modules_follow_the_table() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Looks for [`ONLY_IN_ENV`].
+/// Checks that `node` uses the names in [`ONLY_IN_ENV`] only in the exempt directories.
 pub fn node_uses_env() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for path in shell::files("node", ".rs")? {
@@ -330,7 +331,7 @@ pub fn node_uses_env() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// The words that the code of a file has, comments and tests left out.
+/// Returns a finding for each occurrence of `words` in a file, ignoring comments and tests.
 fn named(path: &Path, words: &[impl AsRef<str>], way_out: &str) -> Result<Vec<Finding>> {
     let text = shell::read(path)?;
     let mut found = Vec::new();
@@ -349,7 +350,7 @@ fn named(path: &Path, words: &[impl AsRef<str>], way_out: &str) -> Result<Vec<Fi
     Ok(found)
 }
 
-/// Compares [`OPERATOR`] with what each of its files uses.
+/// Checks that no operator module uses one that comes later in [`OPERATOR`].
 pub fn operator_has_no_circle() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for path in shell::files("operator/src", ".rs")? {
@@ -384,7 +385,7 @@ pub fn is_test_file(path: &Path) -> bool {
     in_tests || name == "tests.rs" || name.ends_with("_tests.rs") || name.ends_with("_test.rs")
 }
 
-/// A ceiling on locked packages.
+/// Checks that `Cargo.lock` has at most [`LOCKED_PACKAGES_MAX`] third-party packages.
 pub fn lock_is_small() -> Result<Vec<Finding>> {
     let lock = shell::read(&shell::root().join("Cargo.lock"))?;
     let count = lock
@@ -401,7 +402,7 @@ pub fn lock_is_small() -> Result<Vec<Finding>> {
         .collect())
 }
 
-/// Every workspace dependency carries its reason on the same line.
+/// Checks that every third-party workspace dependency has a trailing comment with its reason.
 pub fn every_dependency_says_why() -> Result<Vec<Finding>> {
     let manifest = shell::read(&shell::root().join("Cargo.toml"))?;
     let section = manifest

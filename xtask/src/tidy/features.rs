@@ -11,7 +11,8 @@ const HACK: &str = "workspace-hack";
 const BUILT_TWICE: &str = "prost-reflect ";
 const TEST_FEATURES: [&str; 3] = ["sim", "marks", "testing"];
 
-/// `cargo test -p CRATE` and `cargo build` select the features that a run of all tests does.
+/// Checks that `cargo test -p CRATE` and `cargo build` select the same dependency features as a run
+/// of all tests.
 pub fn are_unified() -> Result<Vec<Finding>> {
     let everything = tree(&["--workspace", "--edges=normal,dev,no-proc-macro"])?;
     let hack = tree(&["--package", HACK, "--edges=normal,no-proc-macro"])?;
@@ -40,7 +41,7 @@ pub fn are_unified() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// The simulator's locks and the test fixtures stay out of the binary.
+/// Checks that the shipped binary enables no test feature, such as simulated locks or fixtures.
 pub fn none_of_tests_ships() -> Result<Vec<Finding>> {
     let has_test_feature = |line: &String| {
         let mut features = line
@@ -75,7 +76,7 @@ fn tree(selection: &[&str]) -> Result<BTreeSet<String>> {
         .collect())
 }
 
-/// Cargo prints the path of a workspace member.
+/// Returns whether a line describes a workspace member, which Cargo prints with its path.
 fn is_ours(line: &str) -> bool {
     line.contains(" (/")
 }

@@ -1,22 +1,23 @@
-//! The fault matrix: every hazard of the catalogue has a row, and every test it names is there. So
-//! is everything that the list of what safety rests on names.
+//! Checks that the fault matrix has a row for every hazard, and that the tests it names exist. Also
+//! checks that the files and functions named in `docs/safety.md` exist.
 
 use super::Finding;
 use anyhow::Result;
 use quorate_support::shell;
 
-/// Hazards of the matrix, H1 to this.
+/// The number of hazards. They are numbered from H1.
 const HAZARDS: u32 = 82;
 const DOCUMENT: &str = "docs/fault-matrix.md";
 const SAFETY: &str = "docs/safety.md";
 
-/// Reads the document: it is compared with the table elsewhere, and here with the tree.
+/// Checks that every hazard has a complete row in the document, and that its tests exist. The
+/// document is compared with the table that generates it elsewhere.
 pub fn matrix_is_whole() -> Result<Vec<Finding>> {
     let text = shell::read(&shell::root().join(DOCUMENT))?;
     check(&text, &|path| shell::read(&shell::root().join(path)).ok())
 }
 
-/// Every file that the document names, and every function in one, is there.
+/// Checks that every file and function that `docs/safety.md` names exists.
 pub fn safety_names_what_exists() -> Result<Vec<Finding>> {
     let text = shell::read(&shell::root().join(SAFETY))?;
     let places = named(&text).into_iter().filter(|name| name.contains('/'));
@@ -54,7 +55,7 @@ fn check(text: &str, file: &dyn Fn(&str) -> Option<String>) -> Result<Vec<Findin
     Ok(found)
 }
 
-/// What stands between backticks.
+/// Returns the spans of text that are enclosed in backticks.
 fn named(cell: &str) -> Vec<&str> {
     cell.split('`').skip(1).step_by(2).collect()
 }

@@ -15,7 +15,7 @@ pub use text::without_tests;
 use crate::{chart, planted};
 use anyhow::{Result, bail};
 
-/// One broken rule: where, and what to do.
+/// One rule violation, with its location and its fix.
 pub type Finding = String;
 
 type Rule = fn() -> Result<Vec<Finding>>;
@@ -138,7 +138,7 @@ const RULES: &[(&str, Rule)] = &[
     ),
 ];
 
-/// Checks every rule, prints what is broken, and fails if anything is.
+/// Checks every rule, prints the violations, and fails if there are any.
 pub fn run() -> Result<()> {
     let mut broken = 0;
     for (name, rule) in RULES {

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 
 const DOCUMENT: &str = "docs/scenarios.md";
 const FOLDERS: [&str; 3] = ["raft", "node", "sim"];
-/// The scenarios that the simulator and the scripts of the core can play.
+/// The ID prefixes of the Raft scenarios, which the simulator and the core's scripts can run.
 const OF_THE_CORE: [char; 5] = ['A', 'B', 'C', 'D', 'E'];
 const NOT_BUILT: &str = "not built";
 
-/// The rows of the document: number and text.
+/// Returns the ID and the text of each row of the document.
 fn catalogue() -> Result<Vec<(String, String)>> {
     let text = shell::read(&shell::root().join(DOCUMENT))?;
     let rows = text.lines().filter_map(|line| {
@@ -22,7 +22,7 @@ fn catalogue() -> Result<Vec<(String, String)>> {
     Ok(rows.collect())
 }
 
-/// A letter of the document and one or two digits.
+/// Returns whether `word` is a scenario ID: a category letter and one or two digits.
 fn is_number(word: &str) -> bool {
     word.strip_prefix(|letter| "ABCDEFGNW".contains(letter))
         .is_some_and(|digits| {
@@ -30,7 +30,7 @@ fn is_number(word: &str) -> bool {
         })
 }
 
-/// Looks for `a05_…` in the names of scripts and of test functions.
+/// Checks that every implemented Raft scenario has a script or test named after it, as in `a05_…`.
 pub fn catalogue_is_covered() -> Result<Vec<Finding>> {
     let mut names = BTreeSet::new();
     for folder in FOLDERS {
@@ -58,7 +58,7 @@ pub fn catalogue_is_covered() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Looks up what stands in parentheses, as in `(W7, C12)`.
+/// Checks that the document lists every scenario ID that the sources cite, as in `(W7, C12)`.
 pub fn numbers_are_listed() -> Result<Vec<Finding>> {
     let listed: BTreeSet<String> = catalogue()?.into_iter().map(|(number, _)| number).collect();
     let mut found = Vec::new();

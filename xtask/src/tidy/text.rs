@@ -6,11 +6,11 @@ use anyhow::Result;
 use quorate_support::shell;
 use std::path::{Path, PathBuf};
 
-/// Production lines of one file, tests left out.
+/// The maximum number of lines in a file, excluding tests.
 const FILE_LINES_MAX: usize = 600;
-/// Columns of one line of Rust.
+/// The maximum width of a line of Rust, in columns.
 const COLUMNS_MAX: usize = 100;
-/// Lines of one golden script, expected output included.
+/// The maximum number of lines in a golden script, including its expected output.
 const SCRIPT_LINES_MAX: usize = 400;
 const CRATES: &[&str] = &[
     "raft", "api", "node", "operator", "cli", "sim", "e2e", "xtask",
@@ -24,7 +24,7 @@ fn sources() -> Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-/// Every file starts with a comment that says what it is for.
+/// Checks that every source file starts with a `//!` comment.
 pub fn files_start_with_a_purpose() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for path in sources()? {
@@ -38,7 +38,7 @@ pub fn files_start_with_a_purpose() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Long files and long lines.
+/// Checks the limits on file length and comment width.
 pub fn budgets_hold() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for path in sources()? {
@@ -53,7 +53,7 @@ pub fn budgets_hold() -> Result<Vec<Finding>> {
             ));
         }
         for (number, line) in text.lines().enumerate() {
-            // rustfmt keeps code within the limit; comments and tables in them are ours to keep.
+            // rustfmt wraps code but not comments. Lines with a table or a quotation are exempt.
             let comment = line.trim_start().starts_with("//") && !line.contains(['|', '"']);
             if comment && line.chars().count() > COLUMNS_MAX {
                 found.push(format!(
@@ -67,9 +67,9 @@ pub fn budgets_hold() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Notes about unfinished work. Clippy finds the macros for it.
+/// Finds notes about unfinished work. Clippy finds the corresponding macros.
 pub fn no_leftovers() -> Result<Vec<Finding>> {
-    // Spelled in two parts so that this file does not find itself.
+    // The words are split, so that the rule does not report this file.
     let words = [
         concat!("TO", "DO"),
         concat!("FIX", "ME"),
@@ -90,7 +90,7 @@ pub fn no_leftovers() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// No waiting by the clock and no test that is switched off.
+/// Checks that no test is ignored, or sleeps without a comment that allows it.
 pub fn tests_are_honest() -> Result<Vec<Finding>> {
     let banned = [
         concat!("#[ig", "nore"),
@@ -120,7 +120,7 @@ pub fn tests_are_honest() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Where the tests inside a source file begin; its end when there are none.
+/// Returns the offset of a file's test module, or the file's length if it has none.
 fn tests_start(text: &str) -> usize {
     text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len())
 }
@@ -130,7 +130,7 @@ pub fn without_tests(text: &str) -> &str {
     &text[..tests_start(text)]
 }
 
-/// A file under `tests/` that no `mod` line names is never compiled.
+/// Checks that every file under `tests/` has a `mod` line, without which it is never compiled.
 pub fn test_files_are_reachable() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for name in CRATES.iter().chain(&["node/kv"]) {
@@ -169,7 +169,7 @@ fn module_name(path: &Path) -> String {
     parent.to_string_lossy().into_owned()
 }
 
-/// Golden scripts tell first, in a sentence, what they show; and they stay readable.
+/// Checks that each golden script starts with a descriptive sentence and is not too long.
 pub fn scripts_open_with_a_sentence() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for name in CRATES.iter().chain(&["node/kv"]) {
@@ -193,7 +193,7 @@ pub fn scripts_open_with_a_sentence() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Prints how often the core and the log state what they believe; a number to steer by.
+/// Prints the number of assertions per thousand lines in `raft` and `storage`, for information.
 pub fn print_assertion_density() -> Result<()> {
     for folder in ["raft/src", "node/storage/src"] {
         let (mut lines, mut assertions) = (0_usize, 0_usize);
