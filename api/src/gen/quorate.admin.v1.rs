@@ -11,19 +11,19 @@ pub struct IdentityResponse {
     /// 0 while unjoined.
     #[prost(fixed64, tag = "3")]
     pub member_id: u64,
-    /// Grows with every start of the process on this directory.
+    /// Increases each time the process starts on this directory.
     #[prost(uint64, tag = "4")]
     pub incarnation: u64,
-    /// Grows with every recovery from a lost quorum.
+    /// Increases with every recovery from a lost quorum.
     #[prost(uint64, tag = "5")]
     pub epoch: u64,
-    /// Drawn when the directory was created: another value is another disk.
+    /// A random ID that is generated with the data directory. A different ID means a different disk.
     #[prost(string, tag = "6")]
     pub directory_id: ::prost::alloc::string::String,
     /// Quorate's version.
     #[prost(string, tag = "7")]
     pub version: ::prost::alloc::string::String,
-    /// Digest of the settings file in force, lower-case hex; empty when the process has none.
+    /// Digest of the active settings file, in lower-case hex. Empty if the process has none.
     #[prost(string, tag = "8")]
     pub config_hash: ::prost::alloc::string::String,
     #[prost(uint32, tag = "9")]
@@ -33,14 +33,14 @@ pub struct IdentityResponse {
     pub cluster_id: u64,
     #[prost(string, tag = "11")]
     pub name: ::prost::alloc::string::String,
-    /// In a sentence, when `state` needs one.
+    /// A one-sentence explanation of `state`, if it needs one.
     #[prost(string, tag = "12")]
     pub detail: ::prost::alloc::string::String,
-    /// The certificate in force on each port that speaks TLS; a port that is missing here is plaintext.
+    /// The active certificate of each TLS port. A port that is not listed is plaintext.
     #[prost(message, repeated, tag = "13")]
     pub certificates: ::prost::alloc::vec::Vec<PortCertificate>,
-    /// The last entry of its log, its term, and how far it is known to be committed and applied; 0
-    /// unless it runs as a member.
+    /// The term and index of the last log entry, the commit index, and the applied index. All four are
+    /// 0 unless the node runs as a member.
     #[prost(uint64, tag = "14")]
     pub last_log_term: u64,
     #[prost(uint64, tag = "15")]
@@ -49,10 +49,10 @@ pub struct IdentityResponse {
     pub commit: u64,
     #[prost(uint64, tag = "17")]
     pub applied: u64,
-    /// Why the settings file as it is now is not in force; empty when it is.
+    /// Why the current content of the settings file is not in effect. Empty if it is in effect.
     #[prost(string, tag = "18")]
     pub config_problem: ::prost::alloc::string::String,
-    /// How much room it has.
+    /// The node's storage usage and limits.
     #[prost(message, optional, tag = "19")]
     pub room: ::core::option::Option<Room>,
     /// The feature level of the cluster, as this member knows it. Version 0.1.0 sends 0 for level 1.
@@ -65,23 +65,23 @@ pub struct IdentityResponse {
     #[prost(message, optional, tag = "22")]
     pub restore: ::core::option::Option<RestoreProgress>,
 }
-/// The room of a node, in bytes.
+/// The storage usage and limits of a node. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Room {
-    /// Why it refuses writes that add data; unspecified while it does not.
+    /// Why the node rejects writes that add data. Unspecified while it accepts them.
     #[prost(enumeration = "Shortage", tag = "1")]
     pub shortage: i32,
-    /// The part of the history that is alive, and the quota it counts against; 0 for no quota.
+    /// The database size in use, and the quota that it counts toward. A quota of 0 means no limit.
     #[prost(uint64, tag = "2")]
     pub in_use: u64,
     #[prost(uint64, tag = "3")]
     pub quota: u64,
-    /// Of the disk, and what is free of it; 0 when it does not tell.
+    /// The total size of the disk, and its free space. They are 0 if unknown.
     #[prost(uint64, tag = "4")]
     pub disk: u64,
     #[prost(uint64, tag = "5")]
     pub free: u64,
-    /// The memory limit of the smallest member, if that is the quota that is exhausted; otherwise 0.
+    /// The memory limit of the smallest member, if that limit causes the shortage. Otherwise 0.
     #[prost(uint64, tag = "6")]
     pub exhausted_memory: u64,
     /// Whether writes to its disk have stopped completing. It may still serve clients.
@@ -90,23 +90,24 @@ pub struct Room {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortCertificate {
-    /// client, peer or admin.
+    /// The name of the port: client, peer or admin.
     #[prost(string, tag = "1")]
     pub port: ::prost::alloc::string::String,
     /// Serial number of the node's own certificate, lower-case hex.
     #[prost(string, tag = "2")]
     pub serial: ::prost::alloc::string::String,
-    /// When it expires, seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     #[prost(int64, tag = "3")]
     pub not_after_s: i64,
-    /// Digest of the certificates the node trusts on this port, lower-case hex; empty when it asks
-    /// callers for none.
+    /// Digest of the certificates that the node trusts on this port, in lower-case hex. Empty if the
+    /// port does not request client certificates.
     #[prost(string, tag = "4")]
     pub bundle_hash: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembershipRequest {
-    /// Answer from this node's own view, without asking a quorum: for display, never for a decision.
+    /// Return this node's own view, without contacting a quorum. It may be stale, so use it only for
+    /// display.
     #[prost(bool, tag = "1")]
     pub local: bool,
 }
@@ -116,29 +117,30 @@ pub struct Member {
     pub id: u64,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Where peers reach it.
+    /// The URLs that peers connect to.
     #[prost(string, repeated, tag = "3")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Where clients reach it; empty until it has started once.
+    /// The URLs that clients connect to. Empty until the member has started once.
     #[prost(string, repeated, tag = "4")]
     pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(enumeration = "Role", tag = "5")]
     pub role: i32,
-    /// The last log index the leader knows to be durable there.
+    /// The last log index that the leader knows to be durable on this member.
     #[prost(uint64, tag = "6")]
     pub matched: u64,
-    /// Since the leader last heard from it; 0 for the leader itself, absent when it never has.
+    /// Milliseconds since the leader last received a message from this member. It is 0 for the leader
+    /// itself, and absent if there has been no message.
     #[prost(uint64, optional, tag = "7")]
     pub last_contact_ms: ::core::option::Option<u64>,
-    /// The last log index applied there, as last reported.
+    /// The member's applied index, as last reported.
     #[prost(uint64, tag = "8")]
     pub applied: u64,
-    /// Quorate's version there, as last reported.
+    /// The member's Quorate version, as last reported.
     #[prost(string, tag = "9")]
     pub version: ::prost::alloc::string::String,
     #[prost(int64, tag = "10")]
     pub db_size_bytes: i64,
-    /// The leader hears from it and it keeps up.
+    /// Whether the member is in contact with the leader and keeps up with its log.
     #[prost(bool, tag = "11")]
     pub healthy: bool,
 }
@@ -149,20 +151,20 @@ pub struct MembershipResponse {
     /// The cluster ID that etcd clients see.
     #[prost(fixed64, tag = "2")]
     pub cluster_id: u64,
-    /// Log index of the newest configuration entry: the `expected` of the next change.
+    /// Log index of the latest configuration entry. Pass it as `expected` in the next change.
     #[prost(uint64, tag = "3")]
     pub config_index: u64,
-    /// No change is under way: the newest configuration is committed and not joint.
+    /// Whether no change is in progress: the latest configuration is committed and is not joint.
     #[prost(bool, tag = "4")]
     pub settled: bool,
     #[prost(uint64, tag = "5")]
     pub epoch: u64,
     #[prost(uint64, tag = "6")]
     pub term: u64,
-    /// 0 for none.
+    /// The leader's member ID, or 0 if there is none.
     #[prost(fixed64, tag = "7")]
     pub leader: u64,
-    /// By ID, ascending.
+    /// Sorted by ID, in ascending order.
     #[prost(message, repeated, tag = "8")]
     pub members: ::prost::alloc::vec::Vec<Member>,
     /// The leader's commit index.
@@ -171,8 +173,8 @@ pub struct MembershipResponse {
     /// The store's revision.
     #[prost(int64, tag = "10")]
     pub revision: i64,
-    /// Who answered. Progress, contact and health of members are known to the leader only: decide
-    /// on them when this is the leader, else ask the leader.
+    /// The ID of the responding member. Only the leader knows the progress, last contact and health of
+    /// members. If this is not the leader, query the leader before relying on those fields.
     #[prost(fixed64, tag = "11")]
     pub answered_by: u64,
 }
@@ -182,10 +184,10 @@ pub struct BootstrapRequest {
     pub cluster_uuid: ::prost::alloc::string::String,
     #[prost(fixed64, tag = "2")]
     pub member_id: u64,
-    /// Where peers reach the node.
+    /// The URLs at which peers connect to the node.
     #[prost(string, repeated, tag = "3")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For the log; the node publishes the name it was configured with.
+    /// Used only for logging. The node publishes the name that it was configured with.
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
 }
@@ -209,7 +211,7 @@ pub struct RestoreRequest {
     pub endpoint: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub region: ::prost::alloc::string::String,
-    /// PEM certificates that are trusted in addition to the system's.
+    /// PEM certificates that are trusted in addition to the system's CAs.
     #[prost(string, tag = "5")]
     pub ca: ::prost::alloc::string::String,
     /// The entries of the credentials Secret, such as AWS_ACCESS_KEY_ID.
@@ -255,7 +257,7 @@ pub struct RestoreProgress {
     pub done_bytes: u64,
     #[prost(uint64, tag = "5")]
     pub total_bytes: u64,
-    /// The data that the directory has. Set while FOLLOWING and READY.
+    /// Identifies the data that the directory holds. Set while FOLLOWING and READY.
     #[prost(string, tag = "6")]
     pub position: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
@@ -268,10 +270,10 @@ pub struct RestoreProgress {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BootstrapResponse {
-    /// This same bootstrap had been done before.
+    /// Whether the same bootstrap had already been done.
     #[prost(bool, tag = "1")]
     pub already: bool,
-    /// As etcd derives it.
+    /// The cluster ID, derived in the same way as in etcd.
     #[prost(fixed64, tag = "2")]
     pub cluster_id: u64,
     #[prost(uint64, tag = "3")]
@@ -281,19 +283,20 @@ pub struct BootstrapResponse {
 pub struct JoinRequest {
     #[prost(string, tag = "1")]
     pub cluster_uuid: ::prost::alloc::string::String,
-    /// As given to MemberAdd.
+    /// The ID that was passed to MemberAdd.
     #[prost(fixed64, tag = "2")]
     pub member_id: u64,
-    /// Peer URLs of members to ask.
+    /// The peer URLs of existing members to contact.
     #[prost(string, repeated, tag = "3")]
     pub seeds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The removed ID whose kept directory may be emptied for this; 0 for none.
+    /// The ID of a removed or fenced member whose retained directory may be emptied for this join, or
+    /// 0 for none.
     #[prost(fixed64, tag = "4")]
     pub displaces: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinResponse {
-    /// The node was this member already.
+    /// Whether the node had already joined as this member.
     #[prost(bool, tag = "1")]
     pub already: bool,
 }
@@ -301,13 +304,13 @@ pub struct JoinResponse {
 pub struct RecoverRequest {
     #[prost(string, tag = "1")]
     pub cluster_uuid: ::prost::alloc::string::String,
-    /// The epoch that begins; the node must have been started with it.
+    /// The new epoch. The node must have been started with it.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverResponse {
-    /// This same recovery had been done before.
+    /// Whether the same recovery had already been done.
     #[prost(bool, tag = "1")]
     pub already: bool,
 }
@@ -317,10 +320,10 @@ pub struct MemberAddRequest {
     pub member_id: u64,
     #[prost(string, repeated, tag = "2")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For the log of the node that answers; the member publishes its own name when it starts.
+    /// Used only for logging on the responding node. The member publishes its own name when it starts.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
-    /// The config index the caller decided on.
+    /// The config index on which the caller based this change.
     #[prost(uint64, tag = "4")]
     pub expected: u64,
 }
@@ -338,7 +341,7 @@ pub struct MemberRemoveRequest {
     #[prost(uint64, tag = "2")]
     pub expected: u64,
 }
-/// How a change of the membership ended.
+/// The outcome of a membership change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeResponse {
     #[prost(oneof = "change_response::Outcome", tags = "1, 2, 3")]
@@ -356,35 +359,35 @@ pub mod change_response {
         Refused(super::Refused),
     }
 }
-/// The membership is as the caller wants it.
+/// The membership matches the request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Changed {
-    /// After the change.
+    /// The config index after the change.
     #[prost(uint64, tag = "1")]
     pub config_index: u64,
-    /// It had been so before.
+    /// Whether the membership already matched before this call.
     #[prost(bool, tag = "2")]
     pub already: bool,
 }
-/// The membership is not the one the change was decided on. Nothing was changed.
+/// The configuration differs from `expected`. Nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfigChanged {
-    /// Of the newest configuration.
+    /// The config index of the latest configuration.
     #[prost(uint64, tag = "1")]
     pub config_index: u64,
 }
-/// The change is not possible as things stand. Nothing was changed.
+/// The change is not possible in the current state. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refused {
     #[prost(enumeration = "Refusal", tag = "1")]
     pub reason: i32,
-    /// What happened and what to do.
+    /// Describes the problem and the fix.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderRequest {
-    /// 0: the caller leaves the choice to the leader.
+    /// The ID of the target member, or 0 to let the leader choose.
     #[prost(fixed64, tag = "1")]
     pub to: u64,
 }
@@ -397,7 +400,7 @@ pub struct TransferLeaderResponse {
 pub mod transfer_leader_response {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
-        /// The member that leads now.
+        /// The ID of the current leader.
         #[prost(fixed64, tag = "1")]
         Leader(u64),
         #[prost(message, tag = "2")]
@@ -413,33 +416,33 @@ pub struct CanStopRequest {
 pub struct CanStopResponse {
     #[prost(bool, tag = "1")]
     pub can_stop: bool,
-    /// Why not, or a warning.
+    /// Why the member cannot stop, or a warning if it can.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
-    /// Voters that are healthy now without this member, and how many a quorum needs.
+    /// The number of healthy voters other than this member, and the number that a quorum needs.
     #[prost(uint32, tag = "3")]
     pub healthy_without: u32,
     #[prost(uint32, tag = "4")]
     pub quorum: u32,
-    /// The answer was decided on this configuration.
+    /// The config index on which this response is based.
     #[prost(uint64, tag = "5")]
     pub config_index: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeclareAuthRequest {
-    /// Only say what would be changed.
+    /// Report the changes without applying them.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
-    /// Whether clients must be users.
+    /// Whether clients must authenticate.
     #[prost(bool, tag = "2")]
     pub enabled: bool,
-    /// The user root has this password, and the role root. Absent: it stays as it is.
+    /// The password of the user root, who also gets the role root. If absent, that user is unchanged.
     #[prost(string, optional, tag = "3")]
     pub root_password: ::core::option::Option<::prost::alloc::string::String>,
-    /// All users but root. Absent: they stay as they are.
+    /// All users except root. If absent, the users are unchanged.
     #[prost(message, optional, tag = "4")]
     pub users: ::core::option::Option<DeclaredUsers>,
-    /// All roles but root. Absent: they stay as they are.
+    /// All roles except root. If absent, the roles are unchanged.
     #[prost(message, optional, tag = "5")]
     pub roles: ::core::option::Option<DeclaredRoles>,
 }
@@ -474,7 +477,7 @@ pub struct DeclaredRole {
 pub struct DeclaredPermission {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
-    /// For all keys that begin with `key`.
+    /// Whether the permission covers all keys that start with `key`.
     #[prost(bool, tag = "2")]
     pub prefix: bool,
     #[prost(bool, tag = "3")]
@@ -484,7 +487,7 @@ pub struct DeclaredPermission {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeclareAuthResponse {
-    /// In their order, for people: "add the user ada".
+    /// Human-readable descriptions of the changes, in order, such as "add the user ada".
     #[prost(string, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -500,18 +503,19 @@ pub struct BriefResponse {}
 #[repr(i32)]
 pub enum State {
     Unspecified = 0,
-    /// Empty directory: waits for Bootstrap or Join.
+    /// The data directory is empty. The node waits for Bootstrap or Join.
     Unjoined = 1,
-    /// A member.
+    /// The node is a member of a cluster.
     Joined = 2,
-    /// Was a member and never will be again under this ID.
+    /// The member was removed, and its ID can never be used again.
     Removed = 3,
-    /// Its log is damaged where acknowledged entries were: it receives, and neither votes nor serves.
+    /// Acknowledged entries in the log are damaged. The member receives entries, but does not vote or
+    /// serve clients.
     Repairing = 4,
-    /// Will not start with this directory; `detail` says why and what to do.
+    /// The node refuses to start with this directory. `detail` gives the reason and the fix.
     Refusing = 5,
-    /// Its directory is of an epoch that has ended: it neither votes, campaigns nor serves. It waits
-    /// for Recover, or to be replaced.
+    /// The directory belongs to an earlier epoch. The node does not vote, campaign or serve clients.
+    /// It waits for Recover, or to be replaced.
     Fenced = 6,
 }
 impl State {
@@ -548,9 +552,9 @@ impl State {
 #[repr(i32)]
 pub enum Shortage {
     Unspecified = 0,
-    /// The history has the size that its quota allows.
+    /// The database has reached its quota, or the limit that a member's memory imposes.
     Quota = 1,
-    /// What is free on the disk is kept for deletions and compaction.
+    /// The remaining disk space is reserved for deletions and compaction.
     Disk = 2,
 }
 impl Shortage {
@@ -608,11 +612,11 @@ impl Role {
 #[repr(i32)]
 pub enum RestoreState {
     Unspecified = 0,
-    /// It lists or downloads the archive.
+    /// The node is listing or downloading the archive.
     Running = 1,
     /// A standby has data and applies new changes. `message` is set while it cannot.
     Following = 2,
-    /// It is complete, and waits for BootstrapRestored.
+    /// The restore is complete, and the node waits for BootstrapRestored.
     Ready = 3,
     /// The archive is empty, and the request allows that.
     Empty = 4,
@@ -653,7 +657,7 @@ pub enum Refusal {
     Unspecified = 0,
     /// No such member.
     NotFound = 1,
-    /// The learner has not caught up: wait.
+    /// The learner has not caught up. Retry later.
     NotReady = 2,
     /// Too few healthy voters would remain.
     WouldLoseQuorum = 3,
@@ -663,13 +667,13 @@ pub enum Refusal {
     IdInUse = 5,
     /// A peer URL belongs to another member.
     AddressInUse = 6,
-    /// Another change is under way: wait.
+    /// Another change is in progress. Retry later.
     ChangeInProgress = 7,
-    /// As many learners as allowed.
+    /// The cluster already has the maximum number of learners.
     TooManyLearners = 8,
     /// The last voter cannot be removed.
     LastVoter = 9,
-    /// The target cannot lead: a learner.
+    /// The target is a learner, so it cannot become the leader.
     NotAVoter = 10,
 }
 impl Refusal {
@@ -721,7 +725,7 @@ pub mod admin_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// One node, on the admin port.
+    /// Manages one node. Served on the admin port.
     #[derive(Debug, Clone)]
     pub struct AdminClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -802,7 +806,7 @@ pub mod admin_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Who this node is. Answers in every state and asks nobody else.
+        /// Returns this node's identity and state. It works in every state, and contacts no other node.
         pub async fn identity(
             &mut self,
             request: impl tonic::IntoRequest<super::IdentityRequest>,
@@ -827,7 +831,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "Identity"));
             self.inner.unary(req, path, codec).await
         }
-        /// The membership, linearizable; any member forwards.
+        /// Returns the membership. The read is linearizable, and any member can forward it.
         pub async fn membership(
             &mut self,
             request: impl tonic::IntoRequest<super::MembershipRequest>,
@@ -852,7 +856,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "Membership"));
             self.inner.unary(req, path, codec).await
         }
-        /// Founds a cluster of one on an unjoined node. Once per cluster.
+        /// Creates a single-member cluster on an unjoined node. Call it once per cluster.
         pub async fn bootstrap(
             &mut self,
             request: impl tonic::IntoRequest<super::BootstrapRequest>,
@@ -877,8 +881,9 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "Bootstrap"));
             self.inner.unary(req, path, codec).await
         }
-        /// Starts to fill an unjoined node's directory from a backup, and returns at once. Identity shows
-        /// the progress. A request with the current token changes nothing, and any other replaces it.
+        /// Starts restoring a backup into an unjoined node's directory, and returns immediately. Identity
+        /// reports the progress. A request with the current token changes nothing, and any other request
+        /// replaces the current one.
         pub async fn restore(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreRequest>,
@@ -928,7 +933,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "BootstrapRestored"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes an unjoined node a member that somebody has added.
+        /// Joins an unjoined node to the cluster, as a member that has already been added.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
@@ -950,8 +955,9 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "Join"));
             self.inner.unary(req, path, codec).await
         }
-        /// Begins a later epoch of the cluster on a fenced node, with this member alone: what its log
-        /// holds stays, what only others held is lost. Durable before it answers.
+        /// Starts a new epoch of the cluster on a fenced node, with that node as the only member. The
+        /// entries in its log are kept, and entries that only other members had are lost. The recovery is
+        /// durable before the call returns.
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
@@ -998,7 +1004,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "MemberAdd"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a learner that has caught up a voter.
+        /// Promotes a learner that has caught up to a voter.
         pub async fn member_promote(
             &mut self,
             request: impl tonic::IntoRequest<super::MemberPromoteRequest>,
@@ -1020,7 +1026,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "MemberPromote"));
             self.inner.unary(req, path, codec).await
         }
-        /// Removes a member for good.
+        /// Removes a member permanently.
         pub async fn member_remove(
             &mut self,
             request: impl tonic::IntoRequest<super::MemberRemoveRequest>,
@@ -1042,7 +1048,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "MemberRemove"));
             self.inner.unary(req, path, codec).await
         }
-        /// Hands office to a voter that has everything.
+        /// Transfers leadership to a voter that has caught up.
         pub async fn transfer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeaderRequest>,
@@ -1067,7 +1073,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
-        /// Whether the cluster keeps its quorum without one member.
+        /// Checks whether the cluster keeps its quorum if one member stops.
         pub async fn can_stop(
             &mut self,
             request: impl tonic::IntoRequest<super::CanStopRequest>,
@@ -1092,8 +1098,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "CanStop"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes users and roles what the request says, one change after the other. A call that is cut
-        /// off leaves some of them made, and the next makes the rest.
+        /// Updates users and roles to match the request, one change at a time. An interrupted call may
+        /// apply only some of the changes, and the next call applies the rest.
         pub async fn declare_auth(
             &mut self,
             request: impl tonic::IntoRequest<super::DeclareAuthRequest>,
@@ -1118,7 +1124,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "DeclareAuth"));
             self.inner.unary(req, path, codec).await
         }
-        /// The calls of quorate.keyspace.v1.Keyspaces, which need no user on this port.
+        /// Lists the keyspaces. This call and the next four are those of quorate.keyspace.v1.Keyspaces,
+        /// but they require no user on this port.
         pub async fn list_keyspaces(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1226,7 +1233,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "ExportKeyspace"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes one step of a move.
+        /// Executes one step of a move.
         pub async fn move_keyspace(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1253,7 +1260,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "MoveKeyspace"));
             self.inner.unary(req, path, codec).await
         }
-        /// Tells the node what the operator does and awaits, for its console. Nothing follows from it.
+        /// Sends the operator's status to the node, which only displays it in its console.
         pub async fn brief(
             &mut self,
             request: impl tonic::IntoRequest<super::BriefRequest>,
@@ -1290,7 +1297,7 @@ pub mod admin_server {
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
     #[async_trait]
     pub trait Admin: std::marker::Send + std::marker::Sync + 'static {
-        /// Who this node is. Answers in every state and asks nobody else.
+        /// Returns this node's identity and state. It works in every state, and contacts no other node.
         async fn identity(
             &self,
             request: tonic::Request<super::IdentityRequest>,
@@ -1298,7 +1305,7 @@ pub mod admin_server {
             tonic::Response<super::IdentityResponse>,
             tonic::Status,
         >;
-        /// The membership, linearizable; any member forwards.
+        /// Returns the membership. The read is linearizable, and any member can forward it.
         async fn membership(
             &self,
             request: tonic::Request<super::MembershipRequest>,
@@ -1306,7 +1313,7 @@ pub mod admin_server {
             tonic::Response<super::MembershipResponse>,
             tonic::Status,
         >;
-        /// Founds a cluster of one on an unjoined node. Once per cluster.
+        /// Creates a single-member cluster on an unjoined node. Call it once per cluster.
         async fn bootstrap(
             &self,
             request: tonic::Request<super::BootstrapRequest>,
@@ -1314,8 +1321,9 @@ pub mod admin_server {
             tonic::Response<super::BootstrapResponse>,
             tonic::Status,
         >;
-        /// Starts to fill an unjoined node's directory from a backup, and returns at once. Identity shows
-        /// the progress. A request with the current token changes nothing, and any other replaces it.
+        /// Starts restoring a backup into an unjoined node's directory, and returns immediately. Identity
+        /// reports the progress. A request with the current token changes nothing, and any other request
+        /// replaces the current one.
         async fn restore(
             &self,
             request: tonic::Request<super::RestoreRequest>,
@@ -1328,13 +1336,14 @@ pub mod admin_server {
             tonic::Response<super::BootstrapResponse>,
             tonic::Status,
         >;
-        /// Makes an unjoined node a member that somebody has added.
+        /// Joins an unjoined node to the cluster, as a member that has already been added.
         async fn join(
             &self,
             request: tonic::Request<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>;
-        /// Begins a later epoch of the cluster on a fenced node, with this member alone: what its log
-        /// holds stays, what only others held is lost. Durable before it answers.
+        /// Starts a new epoch of the cluster on a fenced node, with that node as the only member. The
+        /// entries in its log are kept, and entries that only other members had are lost. The recovery is
+        /// durable before the call returns.
         async fn recover(
             &self,
             request: tonic::Request<super::RecoverRequest>,
@@ -1344,17 +1353,17 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::MemberAddRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status>;
-        /// Makes a learner that has caught up a voter.
+        /// Promotes a learner that has caught up to a voter.
         async fn member_promote(
             &self,
             request: tonic::Request<super::MemberPromoteRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status>;
-        /// Removes a member for good.
+        /// Removes a member permanently.
         async fn member_remove(
             &self,
             request: tonic::Request<super::MemberRemoveRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status>;
-        /// Hands office to a voter that has everything.
+        /// Transfers leadership to a voter that has caught up.
         async fn transfer_leader(
             &self,
             request: tonic::Request<super::TransferLeaderRequest>,
@@ -1362,13 +1371,13 @@ pub mod admin_server {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         >;
-        /// Whether the cluster keeps its quorum without one member.
+        /// Checks whether the cluster keeps its quorum if one member stops.
         async fn can_stop(
             &self,
             request: tonic::Request<super::CanStopRequest>,
         ) -> std::result::Result<tonic::Response<super::CanStopResponse>, tonic::Status>;
-        /// Makes users and roles what the request says, one change after the other. A call that is cut
-        /// off leaves some of them made, and the next makes the rest.
+        /// Updates users and roles to match the request, one change at a time. An interrupted call may
+        /// apply only some of the changes, and the next call applies the rest.
         async fn declare_auth(
             &self,
             request: tonic::Request<super::DeclareAuthRequest>,
@@ -1376,7 +1385,8 @@ pub mod admin_server {
             tonic::Response<super::DeclareAuthResponse>,
             tonic::Status,
         >;
-        /// The calls of quorate.keyspace.v1.Keyspaces, which need no user on this port.
+        /// Lists the keyspaces. This call and the next four are those of quorate.keyspace.v1.Keyspaces,
+        /// but they require no user on this port.
         async fn list_keyspaces(
             &self,
             request: tonic::Request<super::super::super::keyspace::v1::ListRequest>,
@@ -1408,7 +1418,7 @@ pub mod admin_server {
             tonic::Response<super::super::super::keyspace::v1::ExportResponse>,
             tonic::Status,
         >;
-        /// Takes one step of a move.
+        /// Executes one step of a move.
         async fn move_keyspace(
             &self,
             request: tonic::Request<super::super::super::keyspace::v1::MoveRequest>,
@@ -1416,13 +1426,13 @@ pub mod admin_server {
             tonic::Response<super::super::super::keyspace::v1::MoveResponse>,
             tonic::Status,
         >;
-        /// Tells the node what the operator does and awaits, for its console. Nothing follows from it.
+        /// Sends the operator's status to the node, which only displays it in its console.
         async fn brief(
             &self,
             request: tonic::Request<super::BriefRequest>,
         ) -> std::result::Result<tonic::Response<super::BriefResponse>, tonic::Status>;
     }
-    /// One node, on the admin port.
+    /// Manages one node. Served on the admin port.
     #[derive(Debug)]
     pub struct AdminServer<T> {
         inner: Arc<T>,

@@ -17,7 +17,7 @@ pub struct State {
     pub uploads: bool,
     #[prost(enumeration = "Health", tag = "3")]
     pub health: i32,
-    /// What is wrong, with the bucket's response. Empty if the health is OK.
+    /// A description of the problem, with the bucket's response. Empty if the health is OK.
     #[prost(string, tag = "4")]
     pub problem: ::prost::alloc::string::String,
     /// The timeline that the cluster writes.
@@ -28,7 +28,7 @@ pub struct State {
     pub first_revision: i64,
     #[prost(uint64, tag = "7")]
     pub first_unix_ms: u64,
-    /// The end of the timeline.
+    /// The revision and time at which the timeline ends.
     #[prost(int64, tag = "8")]
     pub last_revision: i64,
     #[prost(uint64, tag = "9")]
@@ -85,7 +85,7 @@ pub enum Health {
     Ok = 1,
     /// The timeline has no complete base yet, so it cannot be restored.
     NoBase = 2,
-    /// A change has waited for its upload a minute longer than the interval.
+    /// A change has waited for its upload for longer than the backup interval plus one minute.
     Lagging = 3,
     /// The bucket rejects the credentials.
     Denied = 4,
@@ -239,8 +239,8 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("quorate.backup.v1.Backup", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns when a listing shows a complete base, and every log from there to the writes that were
-        /// acknowledged before the call.
+        /// Returns once a listing of the archive shows a complete base, and every log from that base up to
+        /// the writes that were acknowledged before the call.
         pub async fn wait(
             &mut self,
             request: impl tonic::IntoRequest<super::WaitRequest>,

@@ -16,7 +16,7 @@ pub struct RevisionAtRequest {
     /// Milliseconds since 1970. A revision that was written at that time is included.
     #[prost(uint64, tag = "1")]
     pub unix_ms: u64,
-    /// If not 0, so many milliseconds before now, by the clock of the member that is asked.
+    /// If not 0, the time is this many milliseconds ago, according to the responding member's clock.
     #[prost(uint64, tag = "2")]
     pub ago_ms: u64,
 }
@@ -24,7 +24,7 @@ pub struct RevisionAtRequest {
 pub struct RevisionAtResponse {
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// The moment, in milliseconds since 1970.
+    /// The time that was looked up, in milliseconds since 1970.
     #[prost(uint64, tag = "2")]
     pub unix_ms: u64,
 }
@@ -32,16 +32,16 @@ pub struct RevisionAtResponse {
 pub struct ChangesRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
-    /// Most changes to return; 0 means as many as are told at once, 10000.
+    /// The maximum number of changes to return. 0 means the server's limit of 10000.
     #[prost(uint64, tag = "2")]
     pub limit: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangesResponse {
-    /// The newest first.
+    /// Ordered from newest to oldest.
     #[prost(message, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<Change>,
-    /// The point of compaction: nothing before it can be read. 0 if there never was one.
+    /// The compact revision, before which nothing can be read. 0 if there has been no compaction.
     #[prost(int64, tag = "2")]
     pub compact_revision: i64,
 }
@@ -49,13 +49,13 @@ pub struct ChangesResponse {
 pub struct Change {
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// When it was made, milliseconds since 1970.
+    /// The time of the change, in milliseconds since 1970.
     #[prost(uint64, tag = "2")]
     pub unix_ms: u64,
-    /// By whom: the name in the certificate, the address, or both; empty where that was not noted.
+    /// The client's certificate name, its address, or both. Empty if the author was not recorded.
     #[prost(string, tag = "3")]
     pub author: ::prost::alloc::string::String,
-    /// Changes since the key was created, as in etcd; 0 when it was deleted.
+    /// The key's version, as in etcd. 0 if this change deleted the key.
     #[prost(int64, tag = "4")]
     pub version: i64,
     /// Length of the value that was written.
@@ -153,7 +153,7 @@ pub mod history_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The revision that was the newest at a moment: what a read of that time has to name. It fails
+        /// Returns the revision that was current at a given time, for use in a historical read. It fails
         /// with OUT_OF_RANGE for a time at which the leader's clock was wrong.
         pub async fn revision_at(
             &mut self,
@@ -179,7 +179,7 @@ pub mod history_client {
                 .insert(GrpcMethod::new("quorate.history.v1.History", "RevisionAt"));
             self.inner.unary(req, path, codec).await
         }
-        /// The last changes of one key, as far back as no compaction has reached.
+        /// Returns the latest changes of one key, back to the last compaction.
         pub async fn changes(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangesRequest>,
@@ -204,8 +204,8 @@ pub mod history_client {
                 .insert(GrpcMethod::new("quorate.history.v1.History", "Changes"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes the revision exceed a given one, for a cluster that takes over the clients of another.
-        /// The revisions in between never exist. It requires the root role and feature level 4.
+        /// Raises the revision above a given one, for a cluster that takes over the clients of another.
+        /// The skipped revisions never exist. It requires the root role and feature level 4.
         pub async fn raise_revision(
             &mut self,
             request: impl tonic::IntoRequest<super::RaiseRevisionRequest>,

@@ -3,16 +3,16 @@
 pub struct ChildrenRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub prefix: ::prost::bytes::Bytes,
-    /// What ends a folder; empty means "/".
+    /// The separator between the levels of the tree. Empty means "/".
     #[prost(bytes = "bytes", tag = "2")]
     pub delimiter: ::prost::bytes::Bytes,
-    /// The `next` of the page before.
+    /// The `next` of the previous page.
     #[prost(bytes = "bytes", tag = "3")]
     pub from: ::prost::bytes::Bytes,
-    /// 0 means the most, 1000.
+    /// The maximum number of children to return. 0 means the server's limit of 1000.
     #[prost(uint32, tag = "4")]
     pub limit: u32,
-    /// 0 means the newest.
+    /// The revision to read at. 0 means the latest.
     #[prost(int64, tag = "5")]
     pub revision: i64,
 }
@@ -20,7 +20,7 @@ pub struct ChildrenRequest {
 pub struct SearchRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub prefix: ::prost::bytes::Bytes,
-    /// Compared byte for byte.
+    /// The text to find. It is compared byte for byte.
     #[prost(bytes = "bytes", tag = "2")]
     pub text: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "3")]
@@ -34,33 +34,33 @@ pub struct SearchRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Page {
-    /// The revision that it shows.
+    /// The revision at which the page was read.
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// In the order of their keys.
+    /// Sorted by key.
     #[prost(message, repeated, tag = "2")]
     pub children: ::prost::alloc::vec::Vec<Child>,
-    /// Empty at the end.
+    /// The `from` of the next page. Empty on the last page.
     #[prost(bytes = "bytes", tag = "3")]
     pub next: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Child {
-    /// The whole key; of a folder, the prefix of all that is in it, with the delimiter.
+    /// The full key. For a folder, it is the prefix that its keys share, including the delimiter.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
     #[prost(bool, tag = "2")]
     pub is_folder: bool,
     #[prost(uint64, tag = "3")]
     pub keys: u64,
-    /// What these keys take on disk with their values, older versions not counted.
+    /// The size on disk of these keys and their values, excluding older versions.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
-    /// Of a key; 0 for a folder.
+    /// The revision that last modified the key, or 0 for a folder.
     #[prost(int64, tag = "5")]
     pub mod_revision: i64,
-    /// There is more than `keys` and `bytes` say: so much has changed since the revision asked for
-    /// that counting was cut short.
+    /// Whether `keys` and `bytes` are only lower bounds. Counting stops early if too much has changed
+    /// since the requested revision.
     #[prost(bool, tag = "6")]
     pub is_partial: bool,
 }
@@ -73,7 +73,7 @@ pub struct RenderRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenderResponse {
-    /// Both empty for a value of any other kind.
+    /// Both `json` and `yaml` are empty if the value is neither JSON nor a Kubernetes object.
     #[prost(string, tag = "1")]
     pub json: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
@@ -81,19 +81,19 @@ pub struct RenderResponse {
     /// The kind of a Kubernetes object. Its YAML leaves out `managedFields`, as kubectl does.
     #[prost(string, tag = "3")]
     pub kind: ::prost::alloc::string::String,
-    /// Why a value that looks like one of the two cannot be shown.
+    /// Why a value that looks like JSON or a Kubernetes object cannot be shown.
     #[prost(string, tag = "4")]
     pub problem: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeasesRequest {
-    /// The `next` of the page before.
+    /// The `next` of the previous page.
     #[prost(int64, optional, tag = "1")]
     pub from: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeasesResponse {
-    /// At most 100, by ID.
+    /// At most 100 leases, sorted by ID.
     #[prost(message, repeated, tag = "1")]
     pub leases: ::prost::alloc::vec::Vec<Lease>,
     #[prost(int64, optional, tag = "2")]
@@ -103,16 +103,16 @@ pub struct LeasesResponse {
 pub struct Lease {
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// As granted, in seconds.
+    /// The granted TTL, in seconds.
     #[prost(uint64, tag = "2")]
     pub ttl: u64,
-    /// Absent when the leader cannot say.
+    /// The remaining TTL. Absent if the leader cannot provide it.
     #[prost(uint64, optional, tag = "3")]
     pub remaining_ms: ::core::option::Option<u64>,
-    /// Counted up to 10000.
+    /// The number of attached keys, capped at 10000.
     #[prost(uint64, tag = "4")]
     pub key_count: u64,
-    /// The first five, each cut to 1 KiB.
+    /// The first five attached keys, each truncated to 1 KiB.
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// Whether the caller may revoke it.
@@ -126,13 +126,15 @@ pub struct ClaimsRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClaimsResponse {
-    /// By key. Of those with the same name, the one with the lowest revision holds the lock.
+    /// Sorted by key. Among claims with the same name, the one with the lowest create revision holds
+    /// the lock.
     #[prost(message, repeated, tag = "1")]
     pub claims: ::prost::alloc::vec::Vec<Claim>,
     #[prost(bytes = "bytes", tag = "2")]
     pub next: ::prost::bytes::Bytes,
 }
-/// A key NAME/LEASE, the lease in hexadecimal, that is attached to that lease.
+/// A lock or election key. It has the form NAME/LEASE, where LEASE is the hexadecimal ID of the
+/// lease that it is attached to.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Claim {
     #[prost(bytes = "bytes", tag = "1")]
@@ -141,7 +143,7 @@ pub struct Claim {
     pub lease: i64,
     #[prost(int64, tag = "3")]
     pub create_revision: i64,
-    /// When it was last written, and by whom.
+    /// The time and author of the key's last write.
     #[prost(uint64, tag = "4")]
     pub unix_ms: u64,
     #[prost(string, tag = "5")]
@@ -153,21 +155,21 @@ pub struct RightsRequest {}
 pub struct RightsResponse {
     #[prost(bool, tag = "1")]
     pub is_auth_enabled: bool,
-    /// Empty for nobody.
+    /// The caller's user name. Empty if the caller is not authenticated.
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
-    /// Everybody is while auth is off.
+    /// Whether the caller has the root role. True for every caller while auth is disabled.
     #[prost(bool, tag = "3")]
     pub is_root: bool,
     #[prost(message, repeated, tag = "4")]
     pub reads: ::prost::alloc::vec::Vec<Span>,
     #[prost(message, repeated, tag = "5")]
     pub writes: ::prost::alloc::vec::Vec<Span>,
-    /// The call came through a console that is read-only: nothing may be changed, even by root.
+    /// Whether the call came through a read-only console, where even root cannot change anything.
     #[prost(bool, tag = "6")]
     pub is_read_only: bool,
 }
-/// The keys from `start` on and before `end`; an empty end is none.
+/// The key range from `start` (inclusive) to `end` (exclusive). An empty `end` means no upper bound.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Span {
     #[prost(bytes = "bytes", tag = "1")]
@@ -182,15 +184,15 @@ pub struct OverviewRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OverviewResponse {
-    /// As GET /status answers, in JSON.
+    /// The JSON body of GET /status.
     #[prost(string, tag = "1")]
     pub status: ::prost::alloc::string::String,
-    /// The status of the KvCluster as its operator has last told it, in JSON; empty without one.
+    /// The KvCluster status that the operator last sent, in JSON. Empty if it has sent none.
     #[prost(string, tag = "2")]
     pub operator_status: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub operator_status_age_ms: u64,
-    /// As GET /metrics answers.
+    /// The body of GET /metrics, if `with_metrics` was set.
     #[prost(string, tag = "4")]
     pub metrics: ::prost::alloc::string::String,
 }
@@ -198,21 +200,21 @@ pub struct OverviewResponse {
 pub struct SlowRequestsRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SlowRequestsResponse {
-    /// What counts as long: --warning-unary-request-duration.
+    /// The duration above which a request counts as slow, set by --warning-unary-request-duration.
     #[prost(uint64, tag = "1")]
     pub threshold_ms: u64,
-    /// At most 100, the newest first.
+    /// At most 100 requests, ordered from newest to oldest.
     #[prost(message, repeated, tag = "2")]
     pub requests: ::prost::alloc::vec::Vec<SlowRequest>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SlowRequest {
-    /// When it ended.
+    /// When the request completed, in milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub unix_ms: u64,
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
-    /// The first key that it names, cut to 256 bytes.
+    /// The first key in the request, truncated to 256 bytes.
     #[prost(bytes = "bytes", tag = "3")]
     pub key: ::prost::bytes::Bytes,
     #[prost(string, tag = "4")]
@@ -220,16 +222,17 @@ pub struct SlowRequest {
     /// Empty when it succeeded.
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
-    /// Microseconds for checking quota and fields.
+    /// Microseconds spent checking the quota and the request's fields.
     #[prost(uint64, tag = "6")]
     pub check_us: u64,
-    /// Waiting for memory to hold its answer.
+    /// Microseconds spent waiting for memory for the response.
     #[prost(uint64, tag = "7")]
     pub room_us: u64,
-    /// Waiting for a quorum to sync a write or to confirm a read, and for this member to apply it.
+    /// Microseconds spent waiting for a quorum to sync a write or confirm a read, and for this member
+    /// to apply it.
     #[prost(uint64, tag = "8")]
     pub quorum_us: u64,
-    /// Reading values.
+    /// Microseconds spent reading values.
     #[prost(uint64, tag = "9")]
     pub read_us: u64,
 }
@@ -324,7 +327,8 @@ pub mod inspect_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// One level of the keys, taken as a tree. Time grows with the children, not with the keys below.
+        /// Lists one level of the key tree. Its cost depends on the number of children, not on the number
+        /// of keys below them.
         pub async fn children(
             &mut self,
             request: impl tonic::IntoRequest<super::ChildrenRequest>,
@@ -346,7 +350,7 @@ pub mod inspect_client {
                 .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "Children"));
             self.inner.unary(req, path, codec).await
         }
-        /// Keys that contain a text, or whose values do.
+        /// Finds the keys that contain a text, or whose values contain it.
         pub async fn search(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchRequest>,
@@ -368,7 +372,7 @@ pub mod inspect_client {
                 .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "Search"));
             self.inner.unary(req, path, codec).await
         }
-        /// A value that is JSON, or an object that Kubernetes has stored, for reading.
+        /// Formats a JSON value or a stored Kubernetes object for display.
         pub async fn render(
             &mut self,
             request: impl tonic::IntoRequest<super::RenderRequest>,
@@ -390,7 +394,7 @@ pub mod inspect_client {
                 .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "Render"));
             self.inner.unary(req, path, codec).await
         }
-        /// Leases, with the time that remains of each.
+        /// Lists leases with their remaining TTLs.
         pub async fn leases(
             &mut self,
             request: impl tonic::IntoRequest<super::LeasesRequest>,
@@ -412,7 +416,7 @@ pub mod inspect_client {
                 .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "Leases"));
             self.inner.unary(req, path, codec).await
         }
-        /// Who holds or awaits a lock, or stands in an election.
+        /// Lists the holders and waiters of locks, and the candidates in elections.
         pub async fn claims(
             &mut self,
             request: impl tonic::IntoRequest<super::ClaimsRequest>,
@@ -434,7 +438,7 @@ pub mod inspect_client {
                 .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "Claims"));
             self.inner.unary(req, path, codec).await
         }
-        /// What the caller may do.
+        /// Returns the caller's permissions.
         pub async fn rights(
             &mut self,
             request: impl tonic::IntoRequest<super::RightsRequest>,
@@ -456,7 +460,8 @@ pub mod inspect_client {
                 .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "Rights"));
             self.inner.unary(req, path, codec).await
         }
-        /// This member, and what it knows of the others. Asks nobody, and so needs no quorum.
+        /// Returns this member's status and its view of the others. It contacts no other member, so it
+        /// needs no quorum.
         pub async fn overview(
             &mut self,
             request: impl tonic::IntoRequest<super::OverviewRequest>,
@@ -481,7 +486,7 @@ pub mod inspect_client {
                 .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "Overview"));
             self.inner.unary(req, path, codec).await
         }
-        /// The last requests to this member that took long. For root.
+        /// Returns the latest slow requests to this member. It requires the root role.
         pub async fn slow_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::SlowRequestsRequest>,

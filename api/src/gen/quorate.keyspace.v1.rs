@@ -5,13 +5,13 @@ pub struct Settings {
     /// The certificate common names and user names that are confined to the keyspace.
     #[prost(string, repeated, tag = "1")]
     pub clients: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The most bytes of current keys, values and leases.
+    /// The maximum size of the current keys, values and leases.
     #[prost(uint64, tag = "2")]
     pub quota_bytes: u64,
-    /// The most requests per second on each member.
+    /// The maximum number of requests per second on each member.
     #[prost(uint64, tag = "3")]
     pub requests_per_second: u64,
-    /// The most bytes written per second through each member.
+    /// The maximum number of bytes written per second through each member.
     #[prost(uint64, tag = "4")]
     pub write_bytes_per_second: u64,
     /// Whether the clients are rejected.
@@ -31,7 +31,7 @@ pub struct Partition {
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// The routing table of a keyspace, as one of its partitions has it.
+/// One partition's copy of the routing table of a keyspace.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Routes {
     /// The name of the partition that has this table.
@@ -40,7 +40,7 @@ pub struct Routes {
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<Partition>,
 }
-/// Prepare a new table in every partition, and only then commit it in each.
+/// A routing table change. Prepare the new table in every partition before committing it in any.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RouteChange {
     #[prost(message, optional, tag = "1")]
@@ -126,35 +126,36 @@ pub struct Keyspace {
     pub next_routes: ::core::option::Option<Routes>,
     #[prost(enumeration = "Stage", tag = "10")]
     pub stage: i32,
-    /// The move that it takes part in, unless it is active.
+    /// The ID of the move that the keyspace is part of, unless its stage is ACTIVE.
     #[prost(uint64, tag = "11")]
     pub move_id: u64,
-    /// The move that created it, or 0.
+    /// The ID of the move that created the keyspace, or 0.
     #[prost(uint64, tag = "12")]
     pub arrived_by: u64,
     /// The revision at which it was created, or at which the last step of its move took effect.
     #[prost(int64, tag = "13")]
     pub created_revision: i64,
-    /// Set while it is being filled.
+    /// Set while the stage is FILLING.
     #[prost(message, optional, tag = "14")]
     pub progress: ::core::option::Option<Progress>,
     /// Differs from the ID of every earlier keyspace of this cluster.
     #[prost(uint64, tag = "15")]
     pub id: u64,
-    /// Stays the same in a restore and in an exact move. Another keyspace of this name has another.
+    /// Stays the same across a restore and an exact move. An unrelated keyspace with the same name has
+    /// a different identity.
     #[prost(uint64, tag = "16")]
     pub identity: u64,
-    /// The bytes that it takes on disk, including history that the cluster has not compacted.
+    /// The size on disk, including history that the cluster has not compacted.
     #[prost(uint64, tag = "17")]
     pub stored_bytes: u64,
-    /// The most that `stored_bytes` may be now. It falls as the cluster fills.
+    /// The current limit on `stored_bytes`. It decreases as the cluster fills.
     #[prost(uint64, tag = "18")]
     pub share_bytes: u64,
-    /// Why the member that responds would reject a small write for lack of space. Empty if it would not.
+    /// Why the responding member would reject a small write for lack of space. Empty if it would not.
     #[prost(string, tag = "19")]
     pub full_reason: ::prost::alloc::string::String,
 }
-/// Marks a name that was a client of a keyspace. Its requests are rejected, whatever its roles.
+/// Records a former client of a keyspace. That client's requests are rejected, whatever its roles.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tombstone {
     #[prost(string, tag = "1")]
@@ -164,7 +165,7 @@ pub struct Tombstone {
     /// The last generation in which the name was a client.
     #[prost(uint64, tag = "3")]
     pub generation: u64,
-    /// The move that has taken the keyspace away, or 0.
+    /// The ID of the move that transferred the keyspace to another cluster, or 0.
     #[prost(uint64, tag = "4")]
     pub move_id: u64,
 }
@@ -348,7 +349,7 @@ pub mod move_request {
         #[prost(message, optional, tag = "2")]
         pub progress: ::core::option::Option<super::Progress>,
     }
-    /// Makes the frozen source a copy that no longer serves.
+    /// Turns the frozen source into an inactive copy that serves no clients.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Seal {
         /// The step fails unless the cluster's revision is below this.
@@ -377,7 +378,7 @@ pub mod move_request {
         Prepare(Prepare),
         #[prost(message, tag = "5")]
         Import(Import),
-        /// Makes the source reject its clients. It thaws by itself after 10 seconds.
+        /// Makes the source reject its clients. It thaws automatically after 10 seconds.
         #[prost(message, tag = "6")]
         Freeze(Empty),
         #[prost(message, tag = "7")]
@@ -405,11 +406,11 @@ pub struct MoveResponse {
 pub enum Stage {
     /// The keyspace serves its clients.
     Active = 0,
-    /// It is the target of a move, and is being filled.
+    /// The keyspace is the target of a move, and is receiving the data.
     Filling = 1,
-    /// It is the source of a move, and rejects its clients for a moment.
+    /// The keyspace is the source of a move, and briefly rejects its clients.
     Frozen = 2,
-    /// It is the copy that a move has left behind. It serves again only if that is forced.
+    /// The keyspace is the old copy that a move has left behind. It serves again only if forced to.
     Moved = 3,
 }
 impl Stage {
@@ -637,7 +638,7 @@ pub mod keyspaces_client {
                 .insert(GrpcMethod::new("quorate.keyspace.v1.Keyspaces", "Export"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes one step of a move. docs/design/keyspace-moves.md describes the steps.
+        /// Executes one step of a move. docs/design/keyspace-moves.md describes the steps.
         pub async fn r#move(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveRequest>,

@@ -9,13 +9,13 @@ pub struct VersionsResponse {
     /// The seconds until the level rises. Absent unless every member supports a higher level.
     #[prost(uint64, optional, tag = "2")]
     pub rises_in_seconds: ::core::option::Option<u64>,
-    /// All members, by ID.
+    /// All members, sorted by ID.
     #[prost(message, repeated, tag = "3")]
     pub members: ::prost::alloc::vec::Vec<MemberVersion>,
     /// The Quorate version of the member that has responded.
     #[prost(string, tag = "4")]
     pub version: ::prost::alloc::string::String,
-    /// What is wrong with that member's clock or with the stored timestamps. Empty if nothing is.
+    /// Describes a problem with that member's clock or the stored timestamps. Empty if there is none.
     #[prost(string, tag = "5")]
     pub clock_warning: ::prost::alloc::string::String,
     /// Names the members whose disks are stalled, as that member knows them. Empty if there are none.

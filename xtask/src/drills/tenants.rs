@@ -313,6 +313,11 @@ impl TenantDrill {
             match states.each_ref().map(String::as_str) {
                 ["", "active"] => break 1 - from,
                 ["active", ""] => break from,
+                ["frozen", "active"] => {
+                    let thaws = || self.state(from, who).is_ok_and(|state| state != "frozen");
+                    wait::until("the restored source thaws", PATIENCE, thaws)?;
+                    continue;
+                }
                 [_, "active"] => self.keyspace(from, "remove", who, "--delete-keys")?,
                 ["moved", ""] => self.keyspace(from, "activate", who, "--force")?,
                 _ => match self.keyspace(from, "move", who, &to) {

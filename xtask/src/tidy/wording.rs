@@ -117,7 +117,7 @@ fn terms(passage: &str) -> Vec<(usize, &'static str, &'static str)> {
         let is_start = !is_code && character.is_alphabetic() && !is_in_word(previous);
         previous = character;
         let rest = &passage[offset..];
-        // "Go on the PATH" is about the language.
+        // The name of the Go language must not match the term `go on`.
         if !is_start || rest.starts_with("Go ") {
             continue;
         }
