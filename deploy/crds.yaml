@@ -61,17 +61,17 @@ spec:
             properties:
               auth:
                 description: |-
-                  Users and roles. What is declared here is set back when a client changes it. Default: all of
-                  it is left to clients, and stays as it is.
+                  Users and roles. The operator reverts changes that clients make to anything declared here.
+                  Default: clients manage authentication, and the operator changes nothing.
                 nullable: true
                 properties:
                   enabled:
                     description: >-
-                      Whether clients must be users, by a password or by the common name of their
-                      certificate.
+                      Whether clients must authenticate, with a password or their certificate's
+                      common name.
                     type: boolean
                   roles:
-                    description: "All roles but `root`; any other is deleted. Default: roles are left to clients."
+                    description: "All roles except `root`. Unlisted roles are deleted. Default: clients manage the roles."
                     items:
                       description: A role.
                       properties:
@@ -81,7 +81,7 @@ spec:
                           minLength: 1
                           type: string
                         permissions:
-                          description: What its users may do.
+                          description: Permissions that the role grants.
                           items:
                             description: >-
                               Access to one key, or to all with a prefix. Exactly one of `key` and `prefix`
@@ -133,7 +133,7 @@ spec:
                     nullable: true
                     type: string
                   users:
-                    description: "All users but `root`; any other is deleted. Default: users are left to clients."
+                    description: "All users except `root`. Unlisted users are deleted. Default: clients manage the users."
                     items:
                       description: A user.
                       properties:
@@ -188,7 +188,7 @@ spec:
                 properties:
                   mode:
                     default: Periodic
-                    description: "What `retention` is: a duration (`Periodic`) or a number of revisions (`Revision`). Default: `Periodic`."
+                    description: "Whether `retention` is a duration (`Periodic`) or a number of revisions (`Revision`). Default: `Periodic`."
                     enum:
                     - Periodic
                     - Revision
@@ -269,8 +269,8 @@ spec:
                         self.matches(r'^https?://([A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9A-Fa-f:.]+\])(:([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?/?$')
                   interval:
                     description: |-
-                      Time between uploads, from `1s` to `1h`. If all volumes are lost, so are the writes of about
-                      this long. Default: `5s`.
+                      Time between uploads, from `1s` to `1h`. If all volumes are lost, about one interval of
+                      writes is lost. Default: `5s`.
                     maxLength: 32
                     nullable: true
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
@@ -513,15 +513,15 @@ spec:
                   rule: "[has(self.new), has(self.restore), has(self.adopt)].filter(x, x).size() == 1"
               clientSecrets:
                 description: |-
-                  Copies of the Secret `<name>-client-credentials` in the shapes that hosted control planes
-                  ask for, kept current as certificates are renewed. Needs `tls.client.mode: OperatorManaged`.
+                  Copies of the Secret `<name>-client-credentials` in the formats that hosted control planes
+                  expect, updated when certificates are renewed. Needs `tls.client.mode: OperatorManaged`.
                 items:
                   description: Credentials for one consumer.
                   properties:
                     format:
                       description: |-
-                        Who reads it: `HyperShift`, `VCluster`, `ClusterAPI`, or `Kamaji`, which is also given the
-                        key of the CA for clients, and so can be any user.
+                        Format of the Secret: `HyperShift`, `VCluster`, `ClusterAPI` or `Kamaji`. `Kamaji` includes
+                        the key of the client CA, so its holder can authenticate as any user.
                       enum:
                       - Kamaji
                       - HyperShift
@@ -3141,11 +3141,11 @@ spec:
                   lostVolume: Replace
                   nodeGone: Report
                 description: |-
-                  What is done when a member is lost: `Replace` replaces it by a new member with the same
-                  ordinal, `Report` only reports it.
+                  Action when a member is lost: `Replace` replaces it with a new member that has the same
+                  ordinal, and `Report` only reports it.
                 properties:
                   corruptMember:
-                    description: What is done about one kind of loss.
+                    description: Action for one kind of member loss.
                     enum:
                     - Replace
                     - Report
@@ -3176,7 +3176,7 @@ spec:
                       rule: self.matches('[1-9]')
                   lostVolume:
                     default: Replace
-                    description: "Action when a member's volume is deleted, empty or of another member. Default: `Replace`."
+                    description: "Action when a member's volume is deleted, is empty, or belongs to another member. Default: `Replace`."
                     enum:
                     - Replace
                     - Report
@@ -4944,7 +4944,7 @@ spec:
                         default: Refused
                         description: |-
                           Whether clients without TLS, and so without a certificate, are served on the same port:
-                          `Refused` or `Allowed`. Allow it while clients change over to TLS, or away from it. Default: `Refused`.
+                          `Refused` or `Allowed`. Allow it while clients migrate to or from TLS. Default: `Refused`.
                         enum:
                         - Refused
                         - Allowed
@@ -4989,8 +4989,8 @@ spec:
                       duration: 2160h
                       mode: OperatorManaged
                     description: |-
-                      TLS between members. It cannot be switched on or off later. Other certificates are taken
-                      once every member would accept both.
+                      TLS between members. It cannot be enabled or disabled later. A switch to other certificates
+                      starts only when every member accepts both the old and the new ones.
                     properties:
                       caSecretName:
                         description: Name of the Secret with `ca.crt`, if that is not in `secretName`.
@@ -5095,8 +5095,8 @@ spec:
                   strategy:
                     default: RollingLeaderLast
                     description: |-
-                      Who restarts outdated pods: the operator, one at a time and the leader last
-                      (`RollingLeaderLast`), or you, by deleting them (`Manual`). Default: `RollingLeaderLast`.
+                      How outdated pods are restarted: by the operator, one at a time with the leader last
+                      (`RollingLeaderLast`), or only when you delete them (`Manual`). Default: `RollingLeaderLast`.
                     enum:
                     - RollingLeaderLast
                     - Manual
@@ -5409,7 +5409,7 @@ spec:
               conditions:
                 description: Conditions of the cluster.
                 items:
-                  description: One condition, in the form Kubernetes has for all resources.
+                  description: A condition in the standard Kubernetes format.
                   properties:
                     lastTransitionTime:
                       description: Time at which `status` last changed.
@@ -5417,7 +5417,7 @@ spec:
                       maxLength: 1024
                       type: string
                     message:
-                      description: Details for people.
+                      description: Human-readable details.
                       maxLength: 2048
                       type: string
                     observedGeneration:
@@ -5460,9 +5460,9 @@ spec:
                 nullable: true
                 type: integer
               lastRequests:
-                description: Latest requests by annotation that were carried out.
+                description: Latest completed requests that were made through annotations.
                 items:
-                  description: A request by annotation that was carried out.
+                  description: A completed request that was made through an annotation.
                   properties:
                     request:
                       description: Name of the annotation.
@@ -5473,7 +5473,7 @@ spec:
                       maxLength: 512
                       type: string
                     time:
-                      description: Time at which it was carried out.
+                      description: Time at which the request was carried out.
                       format: date-time
                       maxLength: 1024
                       type: string
@@ -5552,8 +5552,8 @@ spec:
                       type: integer
                     lastContact:
                       description: >-
-                        Time of the last answer, to the minute. Only set while the member does not
-                        answer.
+                        Time of the last response, to the minute. Only set while the member does not
+                        respond.
                       format: date-time
                       maxLength: 1024
                       nullable: true
@@ -5625,22 +5625,22 @@ spec:
                 nullable: true
                 properties:
                   abort:
-                    description: Reason for the abort of the operation.
+                    description: Why the operation is being aborted.
                     maxLength: 32
                     nullable: true
                     type: string
                   attempts:
-                    description: Number of attempts.
+                    description: Number of attempts to transfer leadership during an update.
                     minimum: 0.0
                     nullable: true
                     type: integer
                   claimUID:
-                    description: UID of the volume claim when it started.
+                    description: UID of the PVC when the operation started.
                     maxLength: 128
                     nullable: true
                     type: string
                   deadline:
-                    description: Time at which it is aborted.
+                    description: Time at which the operation is aborted, or an update is reported as stalled.
                     format: date-time
                     maxLength: 1024
                     nullable: true
@@ -5656,7 +5656,7 @@ spec:
                     nullable: true
                     type: string
                   fromReplicas:
-                    description: Number of voting members when it started.
+                    description: Number of voting members when the operation started.
                     minimum: 0.0
                     nullable: true
                     type: integer
@@ -5671,7 +5671,7 @@ spec:
                     nullable: true
                     type: integer
                   liveReplicas:
-                    description: Number of pods when it started.
+                    description: Number of pods when the operation started.
                     minimum: 0.0
                     nullable: true
                     type: integer
@@ -5691,7 +5691,7 @@ spec:
                     nullable: true
                     type: string
                   podUID:
-                    description: UID of the pod when it started.
+                    description: UID of the pod that the operation removes or restarts.
                     maxLength: 128
                     nullable: true
                     type: string
@@ -5706,18 +5706,18 @@ spec:
                     nullable: true
                     type: integer
                   slot:
-                    description: Ordinal that it works on.
+                    description: Ordinal that the operation acts on.
                     minimum: 0.0
                     nullable: true
                     type: integer
                   startedAt:
-                    description: Time at which it started.
+                    description: Time at which the operation started.
                     format: date-time
                     maxLength: 1024
                     nullable: true
                     type: string
                   toReplicas:
-                    description: Number of voting members requested when it started.
+                    description: Number of voting members requested when the operation started.
                     minimum: 0.0
                     nullable: true
                     type: integer
@@ -5744,7 +5744,7 @@ spec:
                 nullable: true
                 type: string
               quorum:
-                description: Quorum, by the last linearizable read.
+                description: State of the quorum, according to the last linearizable read.
                 nullable: true
                 properties:
                   configIndex:
@@ -5765,7 +5765,7 @@ spec:
                     nullable: true
                     type: integer
                   since:
-                    description: Time since which there is a quorum, or none.
+                    description: Time at which the quorum was last gained or lost.
                     format: date-time
                     maxLength: 1024
                     nullable: true
@@ -5787,7 +5787,7 @@ spec:
                     type: integer
                 type: object
               ready:
-                description: Ready voting members of all, as in `3/3`.
+                description: Ready voting members out of `spec.replicas`, as in `3/3`.
                 maxLength: 16
                 nullable: true
                 type: string
@@ -5811,7 +5811,9 @@ spec:
                     description: Do not wait for pods on nodes that cannot be reached.
                     type: boolean
                   lastIndex:
-                    description: Last entry of its log. Writes that were acknowledged after it are lost.
+                    description: >-
+                      Index of that member's last log entry. Writes that were acknowledged after it
+                      are lost.
                     minimum: 0.0
                     type: integer
                   newEpoch:
@@ -5823,7 +5825,7 @@ spec:
                     minimum: 0.0
                     type: integer
                   startedAt:
-                    description: Time at which it started.
+                    description: Time at which the recovery started.
                     format: date-time
                     maxLength: 1024
                     type: string
@@ -5856,7 +5858,7 @@ spec:
                 nullable: true
                 properties:
                   progress:
-                    description: Downloaded share of the data in percent, while the state is `Running`.
+                    description: Percentage of the data that has been downloaded, while the state is `Running`.
                     maximum: 255.0
                     minimum: 0.0
                     nullable: true
@@ -5913,7 +5915,7 @@ spec:
                     nullable: true
                     type: string
                   requested:
-                    description: Size that `spec` asks for.
+                    description: Size requested in `spec.storage.size`.
                     maxLength: 32
                     nullable: true
                     type: string
@@ -5932,7 +5934,7 @@ spec:
                 nullable: true
                 properties:
                   current:
-                    description: Lowest version that runs.
+                    description: Lowest version among the running members.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -5951,7 +5953,7 @@ spec:
                     nullable: true
                     type: integer
                   target:
-                    description: Version that `spec` asks for.
+                    description: Version requested in `spec.version`.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -6072,8 +6074,8 @@ spec:
                   properties:
                     format:
                       description: |-
-                        Who reads it: `HyperShift`, `VCluster`, `ClusterAPI`, or `Kamaji`, which is also given the
-                        key of the CA for clients, and so can be any user.
+                        Format of the Secret: `HyperShift`, `VCluster`, `ClusterAPI` or `Kamaji`. `Kamaji` includes
+                        the key of the client CA, so its holder can authenticate as any user.
                       enum:
                       - Kamaji
                       - HyperShift
@@ -6239,7 +6241,7 @@ spec:
               conditions:
                 description: "Conditions of the keyspace: `Ready`, `Moving`, `Reconciling` and `Stalled`."
                 items:
-                  description: One condition, in the form Kubernetes has for all resources.
+                  description: A condition in the standard Kubernetes format.
                   properties:
                     lastTransitionTime:
                       description: Time at which `status` last changed.
@@ -6247,7 +6249,7 @@ spec:
                       maxLength: 1024
                       type: string
                     message:
-                      description: Details for people.
+                      description: Human-readable details.
                       maxLength: 2048
                       type: string
                     observedGeneration:
@@ -6285,8 +6287,8 @@ spec:
                 properties:
                   added:
                     description: >-
-                      Those among them that were added at `addedTime`. Clients may not have loaded
-                      them yet.
+                      The CAs in `trusted` that were added at `addedTime`. Clients may not have
+                      loaded them yet.
                     items:
                       maxLength: 1024
                       type: string
@@ -6366,7 +6368,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     moveId:
-                      description: Identifies that move in both clusters.
+                      description: ID of the current move, which both clusters use.
                       maxLength: 1024
                       nullable: true
                       type: string
