@@ -33,7 +33,6 @@ pub fn with_libraries(built: &Path, name: &str) -> Result<(PathBuf, Vec<File>)> 
         let bytes = std::fs::read(&path).with_context(|| format!("cannot read {path}"))?;
         libraries.push(File::program(path.trim_start_matches('/'), bytes));
     }
-    ensure!(!libraries.is_empty(), "{built} loads no library");
     Ok((small, libraries))
 }
 

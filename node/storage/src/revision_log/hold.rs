@@ -1,7 +1,7 @@
 //! Keeps segments from being rewritten until a backup has their records.
 //!
-//! A hold delays only the rewriting, and never a compaction or a write. The compactor ends it by
-//! itself when space gets short, so a backup that hangs cannot fill the disk.
+//! A hold delays only the rewriting, and never a compaction or a write. The compactor ends it
+//! automatically when space gets short, so a backup that hangs cannot fill the disk.
 //!
 //! This module must not know how a backup works.
 
