@@ -134,6 +134,12 @@ pub const CASES: &[Case] = &[
         r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","follow":true,"at":7}}}}"#,
     ),
     new(
+        "spec.bootstrap.restore.at",
+        "must be a revision, or a time",
+        RESTORED,
+        r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","at":"1h"}}}}"#,
+    ),
+    new(
         RESTORE,
         "ifEmpty New cannot be combined",
         r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","ifEmpty":"New"}}}}"#,
@@ -191,6 +197,5 @@ pub const SCHEMA: &[(&str, bool)] = &[
     (r#"{"spec":{"backup":{"url":"file:///a","encrypton":{}}}}"#, false),
     (r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","at":5000000000}}}}"#, true),
     (r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","at":"2026-01-31T14:30:00+01:00"}}}}"#, true),
-    (r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","at":"1h"}}}}"#, false),
     (r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","at":0}}}}"#, false),
 ];

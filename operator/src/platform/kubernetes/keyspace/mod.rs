@@ -130,6 +130,7 @@ impl Reading<'_> {
             if !self.keyspaces.turns.take(&name, self.now()) {
                 return Ok(Applied::Queued);
             }
+            tokio::time::sleep(self.keyspaces.turns.delay(self.now())).await;
         }
         Ok(keyspaces::apply(&mut self.contacts, call).await?)
     }

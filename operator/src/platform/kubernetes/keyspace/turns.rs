@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use crate::ids::UnixMs;
 
 const MOVES_MAX: usize = 2;
 /// A move is requeued after running for this long, so that it cannot block the others forever.
 const TURN_MS: i64 = 30 * 60_000;
+/// The least time between the starts of two moves. kube-proxy updates its rules at most once per
+/// second, so a Service that is switched right after another one would reject its clients longer.
+const SPACING_MS: i64 = 2_000;
 
 /// The namespace and the name of a keyspace.
 type Name = (String, String);
@@ -23,6 +27,8 @@ struct Line {
     waiting: VecDeque<Name>,
     /// The moves that were admitted from the queue since the last `take_woken`.
     woken: Vec<Name>,
+    /// The earliest time at which another move may start.
+    next_start: Option<UnixMs>,
 }
 
 impl Line {
@@ -52,6 +58,16 @@ impl Turns {
             line.advance(now);
         }
         line.running.contains_key(keyspace)
+    }
+
+    /// Reserves a start time for an admitted move, and returns how long it must wait.
+    pub(super) fn delay(&self, now: UnixMs) -> Duration {
+        let mut line = self.line();
+        // The upper limit applies if the clock has been set back.
+        let latest = now.plus(MOVES_MAX as i64 * SPACING_MS);
+        let start = line.next_start.unwrap_or(now).clamp(now, latest);
+        line.next_start = Some(start.plus(SPACING_MS));
+        Duration::from_millis(start.0.abs_diff(now.0))
     }
 
     /// Removes the move of a keyspace, whether it is running or queued.
@@ -85,5 +101,12 @@ mod tests {
         assert_eq!(turns.take_woken(), [name("c")]);
         assert_eq!(["d", "c"].map(|it| take(it, 1)), [false, true]);
         assert_eq!(["b", "d"].map(|it| take(it, TURN_MS)), [false, true]);
+    }
+
+    #[test]
+    fn moves_start_two_seconds_apart() {
+        let turns = Turns::default();
+        let delays = [60_000, 60_500, 70_000, 0].map(|ms| turns.delay(UnixMs(ms)).as_millis());
+        assert_eq!(delays, [0, 1_500, 0, 4_000]);
     }
 }
