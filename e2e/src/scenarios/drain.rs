@@ -53,7 +53,8 @@ pub fn thirty_tenants(kube: &Kube) -> Result<()> {
     let together = pauses_ms(&pool, &names[SINGLE_MOVES..], &writers[SINGLE_MOVES..])?;
     println!("  pauses in ms: single moves {single:?}, moves at once {together:?}");
     writers.into_iter().try_for_each(Writer::verify)?;
-    let (median, longest) = (single[SINGLE_MOVES / 2], together[MOVES_AT_ONCE - 1]);
+    let median = single[SINGLE_MOVES / 2];
+    let longest = together.into_iter().max().unwrap_or_default();
     ensure!(
         longest <= PAUSE_RATIO_MAX * median || !gaps_judged(),
         "a tenant paused for {longest} ms, and a single move pauses for {median} ms"
@@ -72,7 +73,7 @@ fn manifests(names: &[String], cluster: &str) -> String {
     names.iter().map(manifest).collect()
 }
 
-/// Moves the keyspaces with one command, and returns the pauses of their tenants in rising order.
+/// Moves the keyspaces with one command, and returns the pauses of their tenants.
 fn pauses_ms(pool: &Cluster, names: &[String], writers: &[Writer]) -> Result<Vec<u64>> {
     writers.iter().try_for_each(Writer::wait_for_writes)?;
     for writer in writers {
@@ -87,9 +88,7 @@ fn pauses_ms(pool: &Cluster, names: &[String], writers: &[Writer]) -> Result<Vec
     }
     writers.iter().try_for_each(Writer::wait_for_writes)?;
     let pause = |writer: &Writer| writer.shared.pause_ms.load(Ordering::Relaxed);
-    let mut pauses = Vec::from_iter(writers.iter().map(pause));
-    pauses.sort_unstable();
-    Ok(pauses)
+    Ok(writers.iter().map(pause).collect())
 }
 
 #[derive(Default)]
