@@ -117,6 +117,7 @@ learner down:
     Alerts firing: 1
     Snapshot transfers: {sent to m3: 1}
     Replication lag: {m3: puts * 10 to puts * age, m*: 0 to 11}
+    Committed entries: puts ±10%
 voter down:
   alerts: [QuorateMemberDown]
   finally:

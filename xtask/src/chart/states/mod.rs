@@ -175,6 +175,11 @@ fn learner_down(mut setup: Setup<'_>) -> Result<()> {
     wait::until("the learner's state", PATIENCE, || {
         world::status(&world.cluster.endpoint(3)).is_ok_and(|it| it["keys"] == 100)
     })?;
+    wait::until("the learner's name", PATIENCE, || {
+        world
+            .quorate("member list")
+            .is_ok_and(|it| it.contains("m3"))
+    })?;
     world.cluster.kill(3);
     world.check()
 }
