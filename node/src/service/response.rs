@@ -44,7 +44,7 @@ pub(super) enum Source {
     Events(Events, Watch),
 }
 
-/// Consecutive items of a [`List`].
+/// Consecutive items of a list in a response.
 pub enum Piece {
     /// The pairs of a range, or the previous pairs of a write.
     Pairs(Vec<KeyValue>),
