@@ -1,13 +1,13 @@
 //! Derives the time that a member trusts from its wall clock, its monotonic clock and its peers.
 //!
-//! A step back is ignored until it has lasted for a while. A step forward is usually right, as
-//! after a suspend, so it is followed if a peer has it too, or if there is no peer. A majority of
-//! the known clocks overrules this member's for as long as they differ. The module reads no clock.
+//! A backward jump of the wall clock is ignored until it has lasted for a while. A forward jump is
+//! usually right, as after a suspend, so it is accepted if a peer has it too, or if there is no
+//! peer. A majority of the known clocks overrules this member's for as long as they differ.
 
 use quorate_kv::CLOCK_TOLERANCE_MS;
 use std::collections::BTreeMap;
 
-/// An unconfirmed clock step is accepted after this long, and a peer's time expires.
+/// How long an unconfirmed wall clock jump is ignored, and how long a peer's time stays valid.
 const HOLD_MS: u64 = 60_000;
 
 /// The time as a member knows it, in milliseconds.
@@ -15,30 +15,30 @@ const HOLD_MS: u64 = 60_000;
 pub struct Reading {
     /// The trusted time, since 1970.
     pub unix_ms: u64,
-    /// How far the wall clock is ahead of that. If it is trusted although no peer agrees, this is
-    /// how far it is ahead of the earliest peer, or of its own time before a recent step.
+    /// How far the wall clock is ahead of `unix_ms`. If the wall clock is trusted but no peer
+    /// agrees, it is compared with the earliest peer clock or the time before a recent jump.
     pub skew_ms: i64,
-    /// The trusted time, or the earliest peer's if that is earlier and no peer agrees.
+    /// `unix_ms`, or the earliest peer clock if that is earlier and no peer agrees with ours.
     pub earliest_ms: u64,
-    /// Whether a peer agrees, or the time has been steady for a minute. Only such a time may
-    /// overrule a later timestamp in the stored data.
+    /// Whether a peer's clock agrees with `unix_ms`, or ours has not jumped for a minute. Only then
+    /// may `unix_ms` overrule a later timestamp in the stored data.
     pub is_settled: bool,
-    /// The time that is reported to peers. It does not depend on their times, and includes any step
-    /// forward, so that they can confirm their own step.
+    /// The time that is reported to peers. It is independent of their clocks, and includes an
+    /// unconfirmed forward jump, so that they can confirm their own jump.
     pub(crate) own_ms: u64,
     pub(crate) monotonic_ms: u64,
 }
 
-/// Every offset is a time since 1970 minus the monotonic time.
+/// Tracks the wall clocks of this member and its peers, each as an offset from the monotonic clock.
 #[derive(Debug, Default)]
 pub struct ClusterClock {
-    /// Whether a timestamp in the future is permanent, so that every step needs confirmation.
+    /// Whether even a lone member delays a forward jump, as future timestamps cannot be undone.
     pub is_cautious: bool,
-    /// The accepted offset of the wall clock, and the monotonic time since which it has had it.
+    /// The accepted offset of the wall clock, and the monotonic time at which it first appeared.
     own: Option<(i64, u64)>,
-    /// A different offset, and the monotonic time since which the wall clock has had it.
+    /// The offset after a clock jump that is not accepted yet, and the monotonic time of the jump.
     step: Option<(i64, u64)>,
-    /// The value of `own` before a recent step, to which the wall clock may return without a wait.
+    /// The value of `own` before a recent clock jump. A jump back to it is accepted immediately.
     earlier: Option<(i64, u64)>,
     /// The offset of each peer, and when it was measured.
     peers: BTreeMap<u64, (i64, u64)>,
@@ -55,7 +55,7 @@ fn agree(one: i64, other: i64) -> bool {
 }
 
 impl ClusterClock {
-    /// Records the time with which a peer has responded. A slow round trip is too imprecise.
+    /// Records a peer's wall clock time, unless the round trip was too slow to be precise.
     pub fn hear(&mut self, peer: u64, unix_ms: u64, sent_ms: u64, now_ms: u64) {
         if (sent_ms..=sent_ms.saturating_add(CLOCK_TOLERANCE_MS / 2)).contains(&now_ms) {
             let offset = offset(unix_ms, sent_ms.midpoint(now_ms));
@@ -63,7 +63,7 @@ impl ClusterClock {
         }
     }
 
-    /// Returns the trusted time for a reading of both clocks.
+    /// Returns the trusted time, given the wall clock and the monotonic clock.
     pub fn read(&mut self, wall_ms: u64, now_ms: u64) -> Reading {
         let wall = offset(wall_ms, now_ms);
         self.peers.retain(|_, (_, at_ms)| now_ms < *at_ms + HOLD_MS);

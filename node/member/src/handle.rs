@@ -56,7 +56,7 @@ impl Handle {
             ..Command::new(request, op)
         }
         .encode();
-        // No client request publishes a member, so the sender's ID does not matter.
+        // The sender's ID is checked only for commands that clients cannot send, so 0 will do.
         kv::admit(&command, 0, self.shared.request_bytes_max).map_err(|why| match why {
             Inadmissible::TooLarge { bytes, bytes_max } => {
                 RequestError::TooLarge { bytes, bytes_max }
@@ -108,7 +108,7 @@ impl Handle {
         answer.await.ok()?
     }
 
-    /// Returns a `Notify` that fires after each turn that applied entries. It supports one waiter.
+    /// Returns a `Notify` that fires after entries have been applied. It supports one waiter.
     pub fn applied(&self) -> &Notify {
         &self.shared.applied
     }
@@ -118,9 +118,9 @@ impl Handle {
         self.shared.is_watched.store(is_watched, Ordering::Relaxed);
     }
 
-    /// Runs the member's turns for the requests of this thread's tasks, after all ready tasks have
-    /// run. One turn serves them all, and no other thread is woken. It needs a single-threaded
-    /// runtime, and never returns. The member's own thread handles requests from other threads.
+    /// Runs the member's event loop for the requests of this thread's tasks, after all ready tasks
+    /// have run. One iteration serves them all without waking another thread. It needs a
+    /// single-threaded runtime, and never returns. Other threads' requests are not affected.
     pub async fn run_turns(&self) {
         Arc::clone(&self.shared.turns).run_between_tasks().await;
     }
@@ -147,13 +147,13 @@ impl Handle {
         &self.shared.volume
     }
 
-    /// Returns how long background work must rest after a step that has processed `bytes`, so that
+    /// Returns how long background work must sleep after a step that has processed `bytes`, so that
     /// it does not delay writes. All such work on this member shares one budget.
     pub fn rest_after(&self, took: std::time::Duration, bytes: u64) -> std::time::Duration {
         self.shared.rest_after(took, bytes)
     }
 
-    /// Returns the hold on records that are not archived yet, if continuous backup is enabled.
+    /// Returns the guard that keeps unarchived records from deletion, if continuous backup is on.
     pub fn backup_hold(&self) -> Option<&Arc<Hold>> {
         self.shared.backup_hold.as_ref()
     }
@@ -191,7 +191,7 @@ impl Handle {
         self.shared.read_time()
     }
 
-    /// Returns the member's status, which is replaced after every turn that changes it.
+    /// Returns the member's latest published status.
     pub fn status(&self) -> Arc<MemberStatus> {
         self.shared.status.load_full()
     }

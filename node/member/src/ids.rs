@@ -1,7 +1,5 @@
 //! Derives IDs from URLs, names and time in the same way as etcd, because existing tools compare
 //! them.
-//!
-//! These are pure functions, which do not know where their arguments come from.
 
 use sha1::{Digest, Sha1};
 

@@ -3,7 +3,7 @@
 //! Each buffer gets a fixed fraction of the limit, up to a size beyond which more would not help.
 //! The key index and the leases get the rest. `docs/limits.md` shows the resulting table.
 
-/// The code, the threads, and the buffers that have a fixed size.
+/// The memory reserved for code, threads and fixed-size buffers.
 const FIXED_BYTES: u64 = 32 << 20;
 /// The memory of an idle connection, and that of a request besides its message.
 const CONNECTION_BYTES: usize = 20 << 10;
@@ -14,26 +14,26 @@ const REQUEST_BYTES: usize = 4 << 10;
 pub struct Limits {
     /// The memory that the process may use.
     pub memory_bytes: u64,
-    /// The key index and the leases.
+    /// The memory budget for the key index and the leases.
     pub state_bytes: u64,
-    /// Each of three buffers: entries that are not synced, committed entries that are not applied,
-    /// and records of the revision log that are not synced.
+    /// The size of each of three buffers: unsynced log entries, committed entries that are not
+    /// applied, and unsynced records of the revision log.
     pub log_bytes: usize,
-    /// Applied entries that are kept for followers that lag.
+    /// The budget for applied entries that are kept for followers that lag.
     pub catchup_bytes: usize,
-    /// Messages from peers. Forwarded proposals have an additional budget of half this size.
+    /// The budget for messages from peers. Forwarded proposals get half as much in addition.
     pub peer_bytes: usize,
     /// The size of a segment of the revision log. Sealing and rewriting one need memory.
     pub segment_bytes: u64,
-    /// Requests that arrive in several pieces.
+    /// The budget for client requests that arrive in several network reads.
     pub received_bytes: usize,
-    /// Requests that arrive in one piece.
+    /// The budget for client requests that arrive in a single network read.
     pub small_request_bytes: usize,
     /// The number of requests in flight.
     pub requests: usize,
-    /// Responses that clients have not read yet.
+    /// The budget for responses that clients have not read yet.
     pub unsent_bytes: usize,
-    /// Watchers, and the events that wait for them.
+    /// The budget for watchers and their queued events.
     pub watching_bytes: usize,
     /// The number of client connections.
     pub connections: usize,
@@ -57,7 +57,7 @@ impl Limits {
             bytes as usize
         };
         Self {
-            // Entries that are not applied are usually the same as those that are not synced.
+            // Three buffers count as two: unapplied and unsynced entries are usually the same ones.
             log_bytes: take(3, 64, 2),
             catchup_bytes: take(1, 64, 1),
             peer_bytes: take(2, 128, 2),

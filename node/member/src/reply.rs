@@ -1,6 +1,4 @@
 //! A one-time channel that returns a result from any thread to the caller that waits for it.
-//!
-//! It is independent of the type of the result.
 
 use tokio::sync::oneshot;
 

@@ -279,7 +279,7 @@ pub struct MemberStatus {
     pub phase: Phase,
     /// etcd's 64-bit cluster ID; 0 while unjoined.
     pub cluster_id: u64,
-    /// UUID of the cluster's history; `None` while unjoined.
+    /// The cluster's UUID, or `None` while unjoined.
     pub cluster_uuid: Option<[u8; 16]>,
     /// This member; 0 while unjoined.
     pub member_id: u64,
@@ -332,7 +332,7 @@ pub struct Resources {
     pub stalled: Vec<u64>,
     /// Whether this member sends its clients to the others, because its disk is stalled.
     pub sheds_clients: bool,
-    /// Whether the leader gives turns to rewrite segments, and it is not this member's turn.
+    /// Whether this member must wait for the leader's permission before it rewrites segments.
     pub awaits_turn: bool,
 }
 
@@ -398,9 +398,9 @@ pub enum Origin {
 pub struct Handover {
     /// The amount by which the revision increases.
     pub bump: u64,
-    /// Whether the new cluster then raises it to the time of its start, in microseconds.
+    /// Whether the revision is then raised to the new cluster's start time, in microseconds.
     pub follows_clock: bool,
-    /// Is appended to the backup record, and tells the new cluster where its data came from.
+    /// Text that tells the new cluster where its data came from. It is added to the backup record.
     pub backup_record: String,
 }
 

@@ -2,9 +2,6 @@
 //!
 //! [`schedule`] makes the decisions. This file polls the member, proposes each compaction as a
 //! client would, and waits. The settings can change at any time and take effect immediately.
-//!
-//! The compactor makes no assumption about which member is the leader. It does not depend on the
-//! log, the network or the source of the settings.
 
 pub mod schedule;
 #[cfg(test)]

@@ -17,7 +17,7 @@ const PERIOD_MS_MAX: u64 = 3_600_000;
 /// Checks per period. This sets the precision of a time-based retention, and how soon a failed
 /// compaction is retried.
 const LOOKS_PER_PERIOD: u64 = 10;
-/// How often a retention by revisions is enforced, ms.
+/// The interval between compactions when the retention is a number of revisions, in ms.
 const REVISION_INTERVAL_MS: u64 = 300_000;
 /// The revision of an empty store, which is the lowest revision.
 const FIRST_REVISION: i64 = 1;

@@ -6,7 +6,7 @@ use quorate_base::env::real::SystemClock;
 use quorate_kv::Put;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Time stands still until a test moves it.
+/// A fake clock that advances only when the test moves it.
 #[derive(Default)]
 pub(crate) struct HandClock(AtomicU64);
 

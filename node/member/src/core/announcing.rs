@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct Announcing {
     held: BTreeMap<u64, PeerMessage>,
-    /// When all held messages are sent. It stays set during a burst, so that no write sets a timer.
+    /// When the delayed commit notifications are sent. It stays set throughout a write burst.
     due_us: Option<u64>,
     /// For each follower, the time until which it is notified without delay.
     eager_until_us: BTreeMap<u64, u64>,

@@ -59,7 +59,7 @@ impl Core {
                 None
             } else {
                 let answer = self.apply_one(&entry)?;
-                // The simulator compares these between members.
+                // The simulator compares the logged digests between members.
                 let (index, digest) = (entry.id.index.0, self.store.digest());
                 tracing::trace!(target: "applied", index, digest);
                 self.comparison.note(entry.id.index, digest);
@@ -85,8 +85,8 @@ impl Core {
             self.counts.applied += 1;
             self.retention.push(&entry);
         }
-        // This comes first, because entries applied ahead of the log on disk may have replaced
-        // other entries at the same indexes.
+        // Update the flush limit before the batch ends, because entries that were applied before
+        // their WAL sync may have replaced other entries at the same indexes.
         self.allow_durable();
         self.store.end_batch();
         self.follow_leases();
@@ -171,7 +171,7 @@ impl Core {
         if from >= before.index {
             return Ok(true);
         }
-        // A log that ends with the same entry has the same ones before it.
+        // By Raft's log matching, if the log has `before`, it has the same earlier entries.
         let is_ours = self.raft.term_at(before.index) == Some(before.term);
         let entries = self.raft.entries_between(from, before.index);
         let Some(entries) = entries.filter(|_| is_ours) else {

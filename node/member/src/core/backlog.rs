@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 /// New proposals are rejected while more committed entries than this are unapplied, as in etcd.
 pub const APPLY_LAG_MAX: usize = 5000;
-/// A backlog is full with this many entries, which cost memory also when they are empty.
+/// The backlog's limit in entries, because even empty entries cost memory.
 pub const BACKLOG_ENTRIES_MAX: usize = 1 << 20;
 
 /// Committed entries in log order.

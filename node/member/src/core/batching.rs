@@ -18,7 +18,7 @@ const MANY: usize = 256;
 /// A batch waits for returning clients only if at least this many are expected.
 const SEVERAL: usize = 4;
 const GATHERING_US_MAX: u64 = 2000;
-/// A batch that follows the last commit within this time continues a run (a burst of batches).
+/// A batch that starts within this time after the last commit counts as part of a write burst.
 pub const RUN_GAP_US: u64 = 5000;
 const RUN_BATCHES_MIN: u64 = 16;
 
@@ -37,12 +37,12 @@ struct Gathering {
 
 #[derive(Default)]
 pub struct Batching {
-    /// The oldest batch that we have not seen committed.
+    /// The oldest proposed batch that is not known to be committed.
     under_way: Option<Batch>,
     was_quick: bool,
     gathering: Option<Gathering>,
     committed_us: u64,
-    /// Batches in a row that have followed each other closely.
+    /// The number of consecutive batches in the current write burst.
     run: u64,
 }
 

@@ -38,7 +38,7 @@ pub enum Origin {
         from: u64,
         call: u64,
     },
-    /// The leader's own call, which promotes a learner that was added to become a voter.
+    /// The leader itself made the call, to promote a learner that was added to become a voter.
     Intent,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! This covers etcd's rules, compare-and-set, the steps of a change, leadership transfer, and the
 //! check whether a member can stop. All checks run first and change nothing. Then the leader makes
-//! one proposal. This module does not know who made a call or how the response is delivered.
+//! one proposal.
 
 use crate::core::Core;
 use crate::core::calls::Step;
@@ -11,10 +11,10 @@ use quorate_base::codec::MEMBERSHIP_IDS_MAX;
 use quorate_kv::{self as kv, Caller, Member, MemberOp, Op};
 use quorate_raft::{Change, ChangeError, InvalidChange, LogIndex, MemberId, PeerStatus};
 
-/// A connection younger than this does not count in etcd's rules.
+/// etcd's strict reconfiguration check ignores connections younger than this.
 const CONNECTION_AGE_MS_MIN: u64 = 5000;
 
-/// Why a change has not started: it was rejected, or it must be retried in the next turn.
+/// Why a membership change has not started: it was rejected, or it must be retried later.
 pub enum Held {
     Refused(CallRefusal),
     Later,
@@ -120,9 +120,9 @@ impl Core {
         if !self.store().reader().members().members.contains_key(&id) {
             return Err(Held::Refused(CallRefusal::MemberNotFound));
         }
-        // As in etcd, the member's progress is checked before whether it is a learner. In a short
-        // log, no member is far behind. Only a first acknowledgment distinguishes a learner that is
-        // up to date from one that has never connected.
+        // As in etcd, check the member's progress before checking that it is a learner. In a short
+        // log, even a learner that has never connected lags by only a few entries, so require at
+        // least one acknowledgment.
         let status = self.raft.status();
         let there = |peer: &PeerStatus| peer.id.0 == id && peer.matched > LogIndex(0);
         if id != self.id() && !status.peers.iter().any(there) {
@@ -157,7 +157,7 @@ impl Core {
                 .propose_change(change, expected, None)
                 .map(|()| Step::Demote);
         }
-        // A leader is removed in one step. Once demoted, it could not lead the second step.
+        // Remove a leader without demoting it first: as a learner, it could not finish.
         let change = Change::Remove(MemberId(id));
         self.propose_change(change, expected, Some((caller, op)))
             .map(|()| Step::Finish)

@@ -2,8 +2,7 @@
 //!
 //! Checksums detect damage on disk. This check detects members whose files are intact but whose
 //! states differ, because faulty memory or a bug made one of them apply an entry differently.
-//! Members compare the state's rolling digest, so the check reads nothing from disk. It does not
-//! depend on what the digest covers.
+//! Members compare the state's rolling digest, so the check reads nothing from disk.
 
 use crate::core::Core;
 use crate::peer::PeerMessage;
@@ -11,7 +10,7 @@ use quorate_kv::{Alarm, AlarmKind, Caller, Op};
 use quorate_raft::{LogIndex, MemberId, mark};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Applied entries whose digest is kept for peers that lag.
+/// How many recent entries keep their state digest, for comparison with peers that lag.
 const RECENT_MAX: usize = 4096;
 
 #[derive(Default)]
@@ -84,8 +83,8 @@ impl Core {
         }
     }
 
-    /// A member that lags asks about digests that its peers no longer keep. They ask it in return,
-    /// and it learns the result by answering.
+    /// Answers a peer's digest comparison. If the digest at `index` is no longer kept, this member
+    /// sends its own latest digest instead, which the peer compares once it has caught up.
     fn answer_comparison(&mut self, by: u64, index: LogIndex, theirs: u64) {
         let recent = &self.comparison.recent;
         let Ok(at) = recent.binary_search_by_key(&index, |(index, _)| *index) else {
@@ -137,7 +136,7 @@ impl Core {
         if self.store.reader().alarms().contains(&alarm) {
             return;
         }
-        // Should the proposal be lost, the next comparison repeats it.
+        // If the alarm proposal is lost, the next comparison proposes it again.
         self.comparison.due_ms = Some(self.time.ms() + self.config.election_ms);
         self.propose_unawaited(&Caller::NODE, Op::Alarm { alarm, raised });
     }

@@ -9,16 +9,16 @@ use std::collections::VecDeque;
 
 /// The memory of an entry that waits for the disk, besides its payload.
 const ENTRY_BYTES: usize = 256;
-/// A follower sends receipts when a write has waited this long.
+/// After a WAL write has waited this long, a follower reports unsynced entries as received.
 const LATE_MS: u64 = 20;
 /// A disk is slow if it takes at least this long, and this many times as long as its peers' disks.
 const SLOW_MS: u64 = 100;
 const SLOW_FACTOR: u64 = 10;
 /// How long the duration of a completed write describes the disk.
 const RECENT_MS: u64 = 2000;
-/// The revision log gathers records before it writes, and then writes many megabytes at once.
+/// How long the revision log may take to sync without counting as slow. It writes large batches.
 const HISTORY_GRACE_MS: u64 = 3000;
-/// These two are numbers of election timeouts.
+/// The thresholds for a stalled disk and for a slow leader, in election timeouts.
 const STALLED_ELECTIONS: u64 = 2;
 const SLOW_LEADER_ELECTIONS: u64 = 10;
 
@@ -30,7 +30,7 @@ pub struct Waits {
     unsynced_bytes: usize,
     /// When the last write to the WAL completed, and how long it had waited.
     completed: (u64, u64),
-    /// How far the revision log is durable, and since when it has had more to write.
+    /// The revision log's durable index, and the time since which further records have waited.
     history: (LogIndex, u64),
 }
 
@@ -76,7 +76,7 @@ impl Waits {
             .max(history_ms)
     }
 
-    /// Returns how long writes wait. This does not fall between the writes of a slow disk.
+    /// Returns the recent write latency. It stays high between two writes of a slow disk.
     pub fn recent_ms(&self, now_ms: u64) -> u64 {
         let (at_ms, waited_ms) = self.completed;
         let last_ms = if now_ms < at_ms + RECENT_MS {
@@ -98,19 +98,19 @@ pub fn is_stalled(wait_ms: u64, election_ms: u64) -> bool {
     wait_ms >= STALLED_ELECTIONS * election_ms
 }
 
-/// The state of the disks at one moment.
+/// The health of this member's disk and its peers' disks at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Observation {
     pub wait_ms: u64,
-    /// How long the disk has completed nothing, although it has free space.
+    /// How long the disk has completed no pending write, although it has free space.
     pub hung_ms: u64,
-    /// How full the fuller of the two logs' buffers is.
+    /// The fill level of the WAL's or the revision log's write buffer, whichever is higher.
     pub percent_full: usize,
-    /// The longest wait in the fastest quorum of other voters, if those can form one.
+    /// The disk latency of the fastest quorum without this member, if such a quorum exists.
     pub others_wait_ms: Option<u64>,
 }
 
-/// The consequences of an [`Observation`].
+/// What a member must do about its slow disk, given an [`Observation`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     pub hands_over: bool,
@@ -140,7 +140,7 @@ impl Policy {
         self.slow_since_ms = is_slow.then(|| self.slow_since_ms.unwrap_or(now_ms));
         let slow_ms = self.slow_since_ms.map_or(0, |since_ms| now_ms - since_ms);
         let has_hung = |part: u64| timeout_ms > 0 && seen.hung_ms >= timeout_ms / part;
-        // The peers' reports are older than this member's own wait, so one sample is not enough.
+        // The peers' disk reports lag, so the disk must stay slow for an election timeout.
         let is_slow = slow_ms >= election_ms;
         self.sheds_clients = is_slow
             && is_stalled(seen.wait_ms, election_ms)

@@ -13,7 +13,7 @@ use quorate_kv::{CLOCK_TOLERANCE_MS, Caller, Command, MemberOp, Op, RequestId};
 use quorate_raft::{LogIndex, Term};
 use std::sync::Arc;
 
-/// The member's own proposals count from here. The counters of clients never get this far.
+/// The first request counter for the member's own proposals. Client requests stay below it.
 const OWN_COUNTERS: u64 = 1 << 63;
 
 /// The proposals and calls that the member makes itself.
@@ -76,7 +76,7 @@ impl Core {
         }
     }
 
-    /// Records that the last timestamp is in the future, before the real time overtakes it.
+    /// Proposes a correction if the stored timestamp of the last change is in the future.
     pub(super) fn correct_time(&mut self) {
         let (now_ms, last_ms) = (self.time.unix_ms(), self.store.last_change_ms());
         let attempt = Some((self.raft.term(), last_ms));
@@ -109,7 +109,7 @@ impl Core {
             // During a repair, publish even if nothing changed. Applying this member's own entry
             // proves that the repair is complete.
             Some(_) | None if self.wants_proof() => {}
-            // A restored state needs a command to raise its revision.
+            // After a restore, the revision is raised only when a command is applied.
             Some(_) if self.store.awaits_leap() => {}
             Some(_) | None => return,
         }

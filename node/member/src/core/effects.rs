@@ -1,12 +1,10 @@
 //! The effects that the core requests from its driver, and the counts that it reports for metrics.
-//!
-//! The core does not know how effects are carried out.
 
 use crate::peer::PeerMessage;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{EntryId, LogIndex, Persist, SnapshotWanted};
 
-/// The work that a turn requests from the driver, in an order in which it may be carried out.
+/// The I/O that the core requests from the driver, in an order in which it may be carried out.
 #[derive(Default)]
 pub struct Effects {
     /// The writes to make durable. The driver reports completion with [`super::Core::persisted`].
@@ -16,12 +14,12 @@ pub struct Effects {
     pub snapshots: Vec<SnapshotWanted>,
     /// The snapshots that peers have requested because their revision logs are damaged.
     pub histories: Vec<SnapshotWanted>,
-    /// The log on disk may be released up to here.
+    /// The WAL may delete the entries up to this index.
     pub release: Option<LogIndex>,
     /// An entry that is committed and locally durable, saved as a hint for the next start.
     pub commit: Option<EntryId>,
     pub peers_changed: bool,
-    /// The feature level has risen to this, and must be recorded in the identity file.
+    /// A newly raised feature level, which must be recorded in the identity file.
     pub feature_level: Option<FeatureLevel>,
     /// A repair is complete. The driver makes that durable, then calls
     /// [`super::Core::repair_ended`].

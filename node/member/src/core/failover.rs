@@ -13,7 +13,7 @@
 use crate::core::{Core, TICKS_PER_HEARTBEAT};
 use quorate_raft::{Envelope, MemberId, Message, RoleChange, RoleKind, Term, mark};
 
-/// The turns of two followers are 10 ms apart with the default heartbeat interval.
+/// Followers campaign one after another, a tenth of a heartbeat interval (10 ms by default) apart.
 const TURNS_PER_HEARTBEAT: u64 = 10;
 /// A campaign needs two round trips and two syncs. It gets this long before the next one starts,
 /// and twice as long each time after that.
@@ -30,7 +30,7 @@ pub enum ElectionCause {
 impl ElectionCause {
     pub const ALL: [Self; 3] = [Self::LeaderExit, Self::Timeout, Self::Request];
 
-    /// Returns its name in metrics.
+    /// Returns the label value for this cause in metrics.
     pub const fn label(self) -> &'static str {
         match self {
             Self::LeaderExit => "leader_exit",
@@ -40,18 +40,18 @@ impl ElectionCause {
     }
 }
 
-/// When this member campaigns. It exists from the loss of a leader until the next one is known.
+/// The schedule of this member's campaigns, from the loss of a leader until the next is known.
 pub struct Failover {
-    /// The number of voters whose turn comes before this member's.
+    /// The number of voters that campaign before this member.
     rank: u64,
     turn_us: u64,
     patience_us: u64,
-    /// From then on, the election timeout decides when to try again.
+    /// When fast failover ends, and the normal election timeout takes over.
     ends_us: u64,
     due_us: Option<u64>,
     /// The latest term that this member has seen.
     term: Term,
-    /// Until then, a vote in `term` may still be in progress.
+    /// The time until which a vote in `term` may still be in progress.
     voting_until_us: u64,
 }
 
@@ -79,8 +79,8 @@ impl Failover {
         self.due_us = (due_us < self.ends_us).then_some(due_us);
     }
 
-    /// Campaigns soon, because the current candidate lacks entries. It gets a head start of one
-    /// turn, since the votes of other members may be enough for it.
+    /// Schedules a campaign soon, because the current candidate lacks entries. That candidate gets
+    /// a head start of `turn_us`, since the votes of other members may be enough for it.
     fn overtake(&mut self, now_us: u64) {
         let due_us = now_us.max(self.voting_until_us) + (1 + self.rank) * self.turn_us;
         self.due_us = Some(self.due_us.map_or(due_us, |before| before.min(due_us)));
@@ -145,7 +145,7 @@ impl Core {
             mark!("failover: the candidate lacks entries");
             failover.overtake(now_us);
         } else if *last > ours || envelope.from < self.raft.id() || !is_asking {
-            // If both continued, each would vote for itself.
+            // If both candidates continued, each would vote for itself and split the vote.
             mark!("failover: yields to another candidate", is_asking);
             self.raft.withdraw(&mut self.out);
             failover.postpone(now_us);

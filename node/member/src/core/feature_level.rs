@@ -16,7 +16,7 @@ use quorate_raft::{Term, mark};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A higher level that every member supported when it was last connected.
+/// A higher feature level that every member supported when it was last connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Candidate {
     level: FeatureLevel,
@@ -116,7 +116,7 @@ impl Core {
         self.levels.waiting.push((self.time.ms(), reply));
     }
 
-    /// Notices a level that an entry or a snapshot has raised.
+    /// Logs and records the feature level if an applied entry or a snapshot has raised it.
     pub(super) fn follow_feature_level(&mut self) {
         let level = self.store.feature_level();
         if level > self.levels.current {
@@ -182,7 +182,7 @@ impl Core {
         }
     }
 
-    /// Returns `None` while the level can rise and has not risen yet.
+    /// Returns the result of a request to raise the feature level, or `None` while it is pending.
     fn level_request_outcome(&self) -> Option<Result<(), AdminError>> {
         let current = self.levels.current;
         let highest = self

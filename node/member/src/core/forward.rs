@@ -15,7 +15,7 @@ use quorate_raft::{MemberId, ProposeError, Term, mark};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Payload bytes proposed to the core, or forwarded to the leader, at once.
+/// The maximum payload bytes in one batch that is proposed to Raft or forwarded to the leader.
 const PROPOSE_BYTES_MAX: usize = 4 << 20;
 
 impl Core {
@@ -141,7 +141,7 @@ impl Core {
                     self.proposals
                         .mark_sent(counters.into_iter(), self.raft.term());
                 }
-                // They are retried after the leadership transfer, or after the next commit.
+                // The proposals are retried after the leadership transfer or the next commit.
                 Err(
                     ProposeError::NotLeader(_)
                     | ProposeError::Transferring(_)

@@ -7,8 +7,6 @@
 //! The member serves no requests during the replacement. The leader therefore sends a snapshot only
 //! if the cluster can spare the member, and to one member at a time. A damaged leader transfers
 //! leadership first. A sole voter has no source for a snapshot.
-//!
-//! This module does not know which bytes are damaged or how snapshots are transferred.
 
 use crate::core::Core;
 use crate::peer::PeerMessage;

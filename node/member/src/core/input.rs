@@ -1,6 +1,4 @@
 //! Every input to the core, other than the time and the results of its effects.
-//!
-//! The core does not know who produces an input.
 
 use crate::peer::{ForwardRefusal, HelloRefusal, LeaseQuestion, MemberRequest, PeerMessage};
 use crate::reply::Reply;

@@ -1,6 +1,4 @@
 //! Transfers leadership, and decides whether a member can stop without losing quorum.
-//!
-//! This module does not know who made a request or how the response is delivered.
 
 use crate::core::calls::RunningTransfer;
 use crate::core::input::AdminReply;

@@ -11,18 +11,18 @@ use std::collections::{BTreeMap, BTreeSet};
 const ACTIVE_MS_MAX: u64 = 60_000;
 /// How often an idle lease's remaining time is written to the log, for members that restart.
 const CHECKPOINT_MS: u64 = 300_000;
-/// Leases that expire within this interval expire together in ID order, which makes them neighbors
-/// in every map.
+/// Lease deadlines are grouped into intervals of this length. A group expires in ID order, so that
+/// its leases are adjacent in every map.
 const TOGETHER_MS: u64 = 100;
 
 struct Timer {
     ttl_ms: u64,
     ends_ms: u64,
-    /// The time under which this timer is stored in `due`.
+    /// The time of the next check, which is this timer's key in `LeaseTimers::due`.
     due_ms: u64,
     /// Whether the log records the lease as active, rather than idle.
     is_active: bool,
-    /// We have proposed a checkpoint of it that is not applied yet.
+    /// Whether a proposal that records this lease's remaining time is not applied yet.
     is_proposed: bool,
 }
 

@@ -21,18 +21,18 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of leases and keys that one entry expires, unless one lease has more keys.
 /// Only one such entry is in flight at a time, so that client writes can commit between them.
 const CHECKPOINT_WORK_MAX: usize = 768;
-/// Checkpoints do not wait for a member that has been silent for more ticks than this.
+/// A lease checkpoint does not wait for a peer that has been silent for more ticks than this.
 const AWAY_TICKS: u32 = 4;
 const MESSAGE_QUESTIONS_MAX: usize = 4096;
 
-/// After a batch of keep-alives, the next batch is delayed this long. They have seconds to spare.
+/// The delay between two batches of lease keep-alives. It is negligible compared with a TTL.
 const GATHERING_US: u64 = 10_000;
-/// The shorter delay that applies when a client is blocked on the response.
+/// The delay between two batches of keep-alives when a client is blocked on the response.
 const HURRIED_US: u64 = 1000;
 
 struct Gathering {
     since_us: u64,
-    /// The leases in the previous batch. A client that renews one again this soon is in a loop.
+    /// The leases in the previous batch. Renewing one again shows that its client renews in a loop.
     before: BTreeSet<i64>,
     is_hurried: bool,
 }
@@ -49,11 +49,11 @@ struct Asked {
 
 #[derive(Default)]
 pub struct Leases {
-    /// `None` until the first turn with this state.
+    /// The lease deadlines, or `None` until they are built from the current state machine.
     timers: Option<LeaseTimers>,
-    /// The term in which this member has taken over the timers.
+    /// The term in which this member, as a new leader, has extended the lease deadlines.
     led: Option<Term>,
-    /// The entry of the last checkpoint that this member proposed.
+    /// The log entry of the last lease checkpoint that this member proposed.
     proposed: EntryId,
     /// Whether the last checkpoint was full, so that the next one does not wait for a tick.
     has_backlog: bool,
@@ -167,7 +167,7 @@ impl Core {
         questions.into_iter().map(answer).collect()
     }
 
-    /// Sends the queued lease requests to the leader, once a read round can start with them.
+    /// Sends the queued lease requests to the leader, once a ReadIndex round can start with them.
     pub(super) fn flush_leases(&mut self) {
         if self.leads() && self.leases.has_backlog && self.all_keep_up() {
             self.checkpoint_leases();
@@ -193,8 +193,8 @@ impl Core {
         }
     }
 
-    /// Returns whether all responsive peers have the last checkpoint. Waiting only for a quorum
-    /// would let the slowest peer lag, and delay its clients' writes. Ticks skip this check.
+    /// Returns whether all responsive peers have the last lease checkpoint. Waiting only for a
+    /// quorum would let the slowest peer lag, and delay its clients' writes. Ticks skip this check.
     fn all_keep_up(&self) -> bool {
         let peers = self.raft.status().peers;
         peers.iter().all(|peer| {
@@ -241,13 +241,13 @@ impl Core {
     /// Proposes the remaining times of the leases that are due. The entry is appended directly,
     /// because unlike a client's proposal it must not be retried in another term.
     fn checkpoint_leases(&mut self) {
-        // The next checkpoint can be synced while this turn applies the previous one.
+        // The next checkpoint can be synced while the previous one is being applied.
         let is_next = self.leases.proposed.index <= self.raft.commit() && !self.has_committed();
         if self.awaits_checkpoint() && !is_next {
             return;
         }
         let (now_ms, reader) = (self.time.ms(), self.store.reader());
-        // An expiry deletes keys, and this leader may be the damaged member. The timers stay due.
+        // Expire nothing during a `CORRUPT` alarm: this leader may be the damaged member.
         if reader
             .alarms()
             .iter()

@@ -37,8 +37,8 @@ impl Core {
             AdminCall::Join { join, reply } => {
                 let same =
                     join.cluster_uuid == self.config.cluster_uuid && join.member_id == self.id();
-                // A caller that reassigns this directory to another member confirms a peer's report
-                // that this member was removed.
+                // If a peer reports that this member was removed, a `Join` that replaces the member
+                // confirms that report.
                 self.removed |= join.displaces == Some(self.id()) && self.is_said_to_be_removed();
                 reply.send(self.already_joined(same));
             }
@@ -56,8 +56,7 @@ impl Core {
             return Ok(());
         }
         if self.removed {
-            // The member stays briefly so that others learn of its removal. The directory can then
-            // rejoin.
+            // A removed member runs briefly so that peers learn of it. `Join` succeeds later.
             return Err(RequestError::Removed.into());
         }
         Err(AdminError::AlreadyJoined {
@@ -88,7 +87,7 @@ impl Core {
                 reply.send(self.can_stop(id));
                 return;
             }
-            // Answered by the caller of this function.
+            // These calls never get here, because the calling function handles them.
             AdminCall::Bootstrap { .. }
             | AdminCall::Join { .. }
             | AdminCall::Recover { .. }
@@ -302,7 +301,7 @@ impl Core {
         let (applied, reader) = (self.applied(), self.store().reader());
         let removed = self.removed.then(|| self.id());
         let outcome = |(call, local): (&u64, &LocalCall)| match local.state {
-            // The leader stops sending entries to a removed member, which may never apply this one.
+            // The leader stops replicating to a removed member, so it may never apply its removal.
             _ if matches!(local.request.change, MemberChange::Remove { id, .. } if Some(id) == removed) => {
                 Some((*call, true))
             }

@@ -1,7 +1,8 @@
 //! The single-threaded core of a member: it receives inputs and the time, and returns effects.
 //!
-//! The driver passes in inputs and ticks, ends the turn, and carries out the effects in order:
-//! writes to the log, then messages, then applying. Requests take these paths through the core:
+//! In each event-loop iteration (*turn*), the driver passes in inputs and ticks, and carries out
+//! the effects in order: writes to the log, then messages, then applying. Requests take these paths
+//! through the core:
 //!
 //! ```text
 //! write ─▶ proposals ─▶ forward ─▶ Raft commits ─▶ backlog ─▶ apply ─▶ response
@@ -85,7 +86,7 @@ use quorate_raft::{EntryId, LogIndex, MemberId, Message, Node, Output, ReadError
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A learner may vote when it holds all but this many committed entries (C13).
+/// A learner may be promoted when it lacks at most this many committed entries (C13).
 pub const PROMOTE_LAG_MAX: u64 = 1000;
 /// Ticks in a heartbeat interval: finer than etcd's, so that election timeouts differ by more.
 pub const TICKS_PER_HEARTBEAT: u64 = 2;
@@ -100,7 +101,7 @@ pub struct CoreConfig {
     pub cluster_id: u64,
     pub directory_id: [u8; 16],
     pub incarnation: u64,
-    /// The incarnation in the form in which it is sent to peers.
+    /// This data directory's ID and start counter, by which peers detect a stale copy.
     pub life: OwnIncarnation,
     pub epoch: u64,
     /// Name and client URLs to publish.
@@ -117,7 +118,7 @@ pub struct CoreConfig {
     pub strict_reconfig_check: bool,
     pub comparison: Comparing,
     pub capabilities: Capabilities,
-    /// The level in the identity file. The state can be at a lower one while it is rebuilt.
+    /// The feature level in the identity file. A state that is being rebuilt may have a lower one.
     pub recorded_level: FeatureLevel,
     /// Whether this process has created the cluster.
     pub is_new_cluster: bool,
@@ -133,12 +134,12 @@ pub struct Core {
     store: kv::Store,
     time: Time,
 
-    // The output of the current turn.
+    // The output of the current event-loop iteration.
     out: Output,
     effects: Effects,
     counts: Counts,
 
-    // Requests.
+    // Pending client requests.
     proposals: Proposals,
     forwarded: Forwarded,
     own: OwnProposals,
@@ -148,14 +149,14 @@ pub struct Core {
     leases: Leases,
     stalled_moves: stalled_moves::Deadlines,
 
-    // The log, from the write to the release.
+    // Log entries, from their write to the WAL until their deletion.
     persistence: Persistence,
     announcing: Announcing,
     to_apply: Backlog,
     applying: ApplyState,
     retention: Retention,
 
-    // Peers.
+    // The state of peers and elections.
     members: Arc<[Member]>,
     /// The peers that receive our messages, and since when.
     connected: BTreeMap<u64, u64>,
@@ -174,7 +175,7 @@ pub struct Core {
     exchanging: bool,
     /// This member's removal has been applied, or a majority of the other voters reports it.
     removed: bool,
-    /// It has been a voter since it started.
+    /// Whether this member has been a voter at any time since it started.
     was_voter: bool,
     stopping: bool,
     /// Set while this member fetches data that it has lost.
@@ -273,7 +274,7 @@ impl Core {
         self.refusals.verdict() == Verdict::Stale
     }
 
-    /// Returns whether a new read can start a round without waiting for another round to finish.
+    /// Returns whether a new read can start a ReadIndex round without waiting for another one.
     pub fn has_room_for_reads(&self) -> bool {
         self.reads.has_room()
     }
@@ -388,7 +389,7 @@ impl Core {
                 let unix_ms = self.time.own_ms();
                 self.send_if_understood(from, PeerMessage::Time { sent_ns, unix_ms });
             }
-            // The driver handles these.
+            // The driver handles these messages before they reach the core.
             PeerMessage::Pong { .. }
             | PeerMessage::Time { .. }
             | PeerMessage::BackupReport { .. }
@@ -466,7 +467,7 @@ impl Core {
         self.time.set_us(now_us);
     }
 
-    /// Returns when the next turn is needed, apart from ticks, even if no input arrives.
+    /// Returns when the event loop must run next, apart from ticks, even if no input arrives.
     pub fn due_us(&self) -> Option<u64> {
         let due = [
             self.batching.due_us(),
@@ -477,7 +478,7 @@ impl Core {
         due.into_iter().flatten().min()
     }
 
-    /// Sets the time of day for this turn.
+    /// Sets the wall clock time for this event-loop iteration.
     pub fn set_reading(&mut self, reading: Reading) {
         self.time.set_reading(reading, self.store.last_change_ms());
     }
@@ -540,8 +541,8 @@ impl Core {
         RequestError::Timeout
     }
 
-    /// Ends the input phase of a turn. Unsent proposals are appended or forwarded to the leader,
-    /// and all waiting reads start one round.
+    /// Ends the input phase of an event-loop iteration. Unsent proposals are appended or forwarded
+    /// to the leader, and all waiting reads start one ReadIndex round.
     pub fn end_intake(&mut self) {
         self.advance_failover();
         self.update_receipts();

@@ -9,7 +9,7 @@ use crate::core::effects::Effects;
 use crate::peer::PeerMessage;
 use quorate_raft::{Notice, Output, ReadFloor, ReadOutcome, RoleKind};
 
-/// A quorum round of reads that takes longer is counted as slow, as in etcd.
+/// A ReadIndex round that takes longer than this is counted as slow, as in etcd.
 const SLOW_READ_MS: u64 = 500;
 
 impl Core {
@@ -55,8 +55,8 @@ impl Core {
         some
     }
 
-    /// Finishes the confirmed read rounds, so that the next round can start in this turn. A dropped
-    /// round is retried in a later turn, to avoid a busy loop.
+    /// Finishes the confirmed ReadIndex rounds, so that the next one can start immediately. A
+    /// dropped round is retried in a later event-loop iteration, to avoid a busy loop.
     pub(super) fn end_confirmed_rounds(&mut self) {
         let is_confirmed = |it: &mut ReadFloor| it.outcome != ReadOutcome::Dropped;
         let confirmed = self.out.reads.extract_if(.., is_confirmed).collect();

@@ -5,11 +5,11 @@ use quorate_raft::{Envelope, LogIndex, PersistId};
 use std::collections::VecDeque;
 
 pub struct Persistence {
-    /// Messages that wait until the write they name is durable.
+    /// Messages that are held until the WAL write with the given ID is durable.
     waiting: VecDeque<(PersistId, Envelope)>,
     /// Every write up to this one is durable.
     durable: PersistId,
-    /// The state machine may be durable up to this index.
+    /// The highest index that the state machine may flush to disk. It must not overtake the WAL.
     allowed: LogIndex,
     /// The commit index that was last sent to the disk.
     noted_commit: LogIndex,
@@ -44,8 +44,8 @@ impl Core {
             self.raft.persisted(PersistId(id), &mut self.out);
         }
         self.persistence.durable = self.persistence.durable.max(up_to);
-        // Entries applied before they were durable here wait for this, and there may be no later
-        // batch to trigger it.
+        // Entries that were applied before their WAL sync can be flushed now. There may be no later
+        // batch to trigger that.
         if self.persistence.allowed < self.applied().index {
             self.allow_durable();
         }

@@ -5,8 +5,6 @@
 //! later term, and a forwarded proposal specifies its term. So once this member applies an entry of
 //! a newer term, a proposal that was sent in an older term and is not applied yet never will be. It
 //! can be proposed again with no risk of executing twice (N4).
-//!
-//! This module relies on no other rule of Raft, and uses no sockets.
 
 use crate::core::input::ProposeReply;
 use crate::types::RequestError;
@@ -28,7 +26,7 @@ struct Proposal {
     command: Arc<[u8]>,
     waiter: Waiter,
     since_ms: u64,
-    /// In which term it was sent; `None` while unsent.
+    /// The term in which the proposal was sent, or `None` while it is unsent.
     sent: Option<Term>,
 }
 

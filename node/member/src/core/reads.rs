@@ -13,7 +13,7 @@ pub const READS_MAX: usize = 65_536;
 /// The maximum number of read rounds in flight. Reads that arrive during a round share the next
 /// one. The leader confirms one round at a time, so a second would only halve the batch size.
 const READ_ROUNDS_MAX: usize = 1;
-/// Rounds that were confirmed and wait for the state machine.
+/// The maximum number of confirmed ReadIndex rounds that wait for entries to be applied.
 const CONFIRMED_MAX: usize = 4096;
 
 struct WaitingRead {
@@ -79,7 +79,7 @@ impl Reads {
         len
     }
 
-    /// How long a round has been in flight; 0 for one that is not.
+    /// Returns how long a ReadIndex round has been in flight, or 0 if it is not in flight.
     pub fn round_age_ms(&self, round: ReadId, now_ms: u64) -> u64 {
         let begun_ms = self.rounds.get(&round).map(|round| round.begun_ms);
         begun_ms.map_or(0, |begun_ms| now_ms.saturating_sub(begun_ms))

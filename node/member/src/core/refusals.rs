@@ -10,8 +10,6 @@
 //! accepts it, the member neither sends messages to its peers nor processes theirs. To them it
 //! looks partitioned, which Raft tolerates.
 //!
-//! This module does not know how the peers are queried.
-//!
 //! [`OwnIncarnation`]: quorate_base::incarnation::OwnIncarnation
 
 use crate::core::Core;
@@ -72,7 +70,7 @@ impl Core {
         self.weigh_refusals();
     }
 
-    /// Recomputes the verdict. A peer that accepts a connection withdraws its earlier rejection.
+    /// Decides again whether peers' rejections pause or stop this member. Acceptance withdraws one.
     pub(super) fn weigh_refusals(&mut self) {
         let connected = &self.connected;
         self.refusals
@@ -87,7 +85,7 @@ impl Core {
             let refused = self.refusals.by_peer.get(&id.0).copied();
             refused.or(accepted).unwrap_or(Said::Nothing)
         });
-        // A proof counts from any peer, even if this member knows no other voters.
+        // Proof of a later start of this directory counts from any peer, even an unknown one.
         let said = self.refusals.by_peer.values().copied();
         let proofs = said.filter(|said| *said == Said::LaterStart);
         let others: Vec<Said> = others.chain(proofs).collect();

@@ -7,8 +7,6 @@
 //! and durable locally. The leader appended that entry after the start, so every entry that the
 //! member ever acknowledged, and that still matters, precedes it.
 //!
-//! This module does not know which bytes are damaged or how entries are transferred.
-//!
 //! [`Repair`]: quorate_raft::Repair
 
 use crate::core::Core;
@@ -33,7 +31,7 @@ impl Core {
             .is_some_and(|repair| repair.proof.is_none())
     }
 
-    /// Records the proof, if this applied proposal is the one that publishes this member's name.
+    /// Records `index` as proof that the repair is complete, if `counter` is the awaited proposal.
     pub(super) fn note_proof(&mut self, counter: u64, index: LogIndex) {
         if self.own.is_publishing(counter)
             && let Some(repair) = &mut self.repair

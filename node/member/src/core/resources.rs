@@ -1,5 +1,5 @@
-//! Exchanges the state of the disk, the memory limit and the turn to rewrite segments with the
-//! peers, and acts on them.
+//! Exchanges disk health and memory limits with the peers, and acts on them. The leader also lets
+//! one member at a time rewrite its revision log segments.
 
 use crate::core::Core;
 use crate::core::disk_health::{Observation, Policy, Waits, is_stalled};
@@ -8,7 +8,7 @@ use crate::types::Resources;
 use quorate_raft::{MemberId, mark};
 use std::collections::BTreeMap;
 
-/// These are numbers of election timeouts.
+/// In election timeouts: the lifetime of a rewrite permit and a disk report; the handover backoff.
 const TURN_ELECTIONS: u64 = 10;
 const REPORT_ELECTIONS: u64 = 3;
 const HAND_OVER_ELECTIONS: u64 = 2;
@@ -21,11 +21,11 @@ pub struct ResourceWatch {
     reports: BTreeMap<u64, (u64, ResourceReport)>,
     /// When the disk was last observed.
     observed_ms: u64,
-    /// Waits before this time do not count, because the disk was full or the process was paused.
+    /// Disk waits before this time are ignored, because the disk was full or the process paused.
     excused_ms: u64,
     /// No leadership transfer starts before this time.
     hand_over_ms: u64,
-    /// The member to which this leader has given the turn to rewrite segments, and until when.
+    /// The member that this leader has allowed to rewrite its segments, and until when.
     turn: Option<(u64, u64)>,
     wants_turn: bool,
     pub published: Resources,
@@ -33,8 +33,8 @@ pub struct ResourceWatch {
 
 /// Returns the member that may rewrite segments, and until when. `waiting` is in ascending order.
 ///
-/// A quorum hides one busy disk, but not several. The turn passes on when it expires or is no
-/// longer wanted.
+/// A quorum hides one busy disk, but not several. The permission passes to the next member when it
+/// expires or is no longer wanted.
 fn next_turn(
     turn: Option<(u64, u64)>,
     waiting: &[u64],
@@ -75,7 +75,7 @@ impl Core {
         self.raft.set_receipts(is_on, &mut self.out);
     }
 
-    /// Asks for a turn to rewrite segments or returns it. A leader also passes the turn on.
+    /// Requests or returns the permission to rewrite segments. A leader also reassigns it.
     pub fn take_turns(&mut self, wants_turn: bool) {
         let is_waiting =
             |id: &u64| self.leads() && self.report_of(*id).is_some_and(|it| it.wants_turn);
@@ -96,9 +96,9 @@ impl Core {
             .leader()
             .is_some_and(|it| it.0 != self.id() && !self.speaks_protocol_6(it.0));
         let watch = &mut self.resources;
-        // A revision log without space waits too, but the member stays useful until memory is full.
+        // On a full disk, the revision log counts as stalled only once its buffer is full too.
         let has_work = synced < writable && !self.exchanging && (!is_short || cannot_apply);
-        // The process can be paused, and can be much older than its member.
+        // A long gap since the last check means a process pause or a new member, not a slow disk.
         let is_resumed = now_ms - std::mem::replace(&mut watch.observed_ms, now_ms) > election_ms;
         watch
             .waits
@@ -127,7 +127,7 @@ impl Core {
         let seen = Observation {
             wait_ms: report.disk_wait_ms,
             hung_ms,
-            // Without receipts, the leader's window is full long before the buffer is.
+            // An old leader stops sending to a stalled follower, so the buffer would never fill.
             percent_full: if has_old_leader {
                 100
             } else {
@@ -161,7 +161,7 @@ impl Core {
         }
     }
 
-    /// Returns a current report. A connected member of an older version counts as healthy.
+    /// Returns a member's recent disk report. A connected older version counts as healthy.
     fn report_of(&self, id: u64) -> Option<ResourceReport> {
         let is_connected = self.connected.contains_key(&id);
         if is_connected && !self.speaks_protocol_6(id) {
@@ -206,11 +206,11 @@ impl Core {
         let is_member = |id: u64| id == us || members.iter().any(|member| member.id == id);
         self.resources.reports.retain(|id, _| is_member(*id));
         let reports = &self.resources.reports;
-        // A member that is down keeps its limit, because the state must fit when it returns.
+        // The limit of a member that is down still counts: the state must fit when it returns.
         let smallest = reports
             .iter()
             .min_by_key(|(id, (_, it))| (it.state_bytes, **id != us));
-        // Without a leader that gives turns, every member rewrites whenever it needs to.
+        // Without a leader that schedules rewrites, every member rewrites whenever it needs to.
         let leader = self.raft.leader().map(|it| it.0);
         let leader = leader.filter(|id| *id == us || self.speaks_protocol_6(*id));
         let of_leader = leader.and_then(|id| self.report_of(id));

@@ -1,8 +1,8 @@
-//! Undoes the steps of a move that its mover has not continued.
+//! Rolls back a keyspace move between clusters when the client that drives it has stalled.
 //!
-//! A frozen source is thawed, so that a failed mover causes only a short outage. A target that was
-//! only created is discarded. Its creation has no generation to compare, so a late request can
-//! create it after its move has ended, and it would then block the next move to this cluster.
+//! A frozen source keyspace is unfrozen, so that a failed client causes only a short outage. A
+//! target keyspace that was created but never used is discarded. A delayed request can create one
+//! after its move has ended, and it would block the next move to this cluster.
 
 use crate::core::Core;
 use quorate_kv::keyspace::{Keyspace, KeyspaceOp, MoveStep, Stage};
@@ -11,11 +11,11 @@ use quorate_raft::mark;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How long a keyspace may stay frozen.
+/// How long a keyspace may stay frozen for a move before the leader unfreezes it.
 const FROZEN_MS_MAX: u64 = 10_000;
-/// How long a new target waits for the second step of its move.
+/// How long the newly created target of a keyspace move may stay unused before it is discarded.
 const UNUSED_MS_MAX: u64 = 60_000;
-/// The time after which a step that has not taken effect is proposed again.
+/// The time after which a rollback that has not taken effect is proposed again.
 const RETRY_MS: u64 = 1_000;
 
 /// The time at which each stalled move is undone, by the generation of its keyspace.
@@ -33,7 +33,7 @@ fn undo(keyspace: &Keyspace) -> Option<(u64, MoveStep, u64)> {
 }
 
 impl Core {
-    /// Every member keeps the deadlines, so that a change of leader does not restart them.
+    /// Rolls back overdue keyspace moves. Followers track the deadlines too, in case they lead.
     pub(super) fn undo_stalled_moves(&mut self) {
         let (table, now_ms) = (self.store.reader().keyspaces(), self.time.ms());
         let before = std::mem::take(&mut self.stalled_moves);

@@ -1,4 +1,4 @@
-//! The time of the current turn. The driver sets it; the core never reads a clock.
+//! The time of the current event-loop iteration. The driver sets it; the core reads no clock.
 
 use crate::cluster_clock::Reading;
 use quorate_kv::CLOCK_TOLERANCE_MS;
@@ -16,7 +16,7 @@ impl Time {
         self.monotonic_us = monotonic_us;
     }
 
-    /// Timestamps decrease only if a settled clock is clearly behind the last one.
+    /// Sets the time. Timestamps go below `last_change_ms` only if a reliable clock is far behind.
     pub fn set_reading(&mut self, reading: Reading, last_change_ms: u64) {
         let is_corrected =
             reading.is_settled && reading.unix_ms + CLOCK_TOLERANCE_MS < last_change_ms;

@@ -1,7 +1,5 @@
 //! Decides from the other voters' rejections whether this member continues, pauses, or stops
 //! permanently.
-//!
-//! This module is pure, and does not know how the voters are queried.
 
 /// Another voter's response when this member dials that voter's known address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +25,7 @@ pub enum Verdict {
 
 pub fn judge(others: &[Said]) -> Verdict {
     let count = |wanted| others.iter().filter(|said| **said == wanted).count();
-    // Zero voters are not a majority, so a lone member accepts no report without a proof.
+    // With no other voters, no majority is possible, so only proof of a later start counts.
     let majority = others.len() / 2 + 1;
     if count(Said::LaterStart) > 0 || count(Said::OtherDirectory) >= majority {
         Verdict::Stale

@@ -1,6 +1,4 @@
 //! Checks that a data directory belongs to the member that this node is configured to be.
-//!
-//! The check is pure. The caller decides when to run it.
 
 use quorate_kv as kv;
 

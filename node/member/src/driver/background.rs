@@ -1,6 +1,4 @@
 //! A background thread that works in steps and sleeps between them.
-//!
-//! It is independent of the work that it runs.
 
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::{Thread, spawn};
@@ -13,7 +11,7 @@ struct Stop {
     wake: Condvar,
 }
 
-/// A running thread; dropping it ends it within a step.
+/// A running background thread. Dropping it stops the thread after its current step.
 pub struct BackgroundThread {
     stop: Arc<Stop>,
     thread: Option<Thread>,

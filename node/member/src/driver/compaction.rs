@@ -1,7 +1,6 @@
 //! The background compaction thread.
 //!
-//! It prunes the index at once, and rewrites segments during this member's turn. It does not know
-//! what is compacted.
+//! It prunes the key index immediately, and rewrites segments when the leader allows that.
 
 use crate::driver::background::BackgroundThread;
 use crate::driver::event::Event;
@@ -16,17 +15,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Shortest rest after a step.
+/// The shortest sleep between two compaction steps.
 const REST_MIN: Duration = Duration::from_micros(200);
 /// How long the thread sleeps while it waits for a long read to finish or for a sync.
 const WAITING: Duration = Duration::from_millis(100);
 /// How often an idle thread checks for work.
 const IDLE: Duration = Duration::from_millis(500);
-/// A response may delay pruning for one or two of these periods.
+/// An unfinished response may delay the pruning of its revisions for one or two of these periods.
 const RESPONSE_GRACE_NS: u64 = 60_000_000_000;
 
 /// Returns whether obsolete data may soon cause writes to be rejected, or leaves no space for a
-/// snapshot. Rewriting then needs no turn, and slow syncs do not slow it down.
+/// snapshot. Rewriting then waits neither for the leader's permission nor for slow syncs.
 fn is_urgent(sizes: Sizes, space: Space) -> bool {
     let dead_bytes = sizes.total.saturating_sub(sizes.in_use);
     dead_bytes > sizes.in_use / 2 + sizes.dead_always || is_short(space, sizes.total)
@@ -59,7 +58,7 @@ pub fn start(
                 let rest = if is_urgent || compactor.is_pruning() {
                     took * FACTOR_MIN
                 } else {
-                    // Even without writes, reads keep half of a core.
+                    // Sleep at least as long as the step took, to leave half a CPU core for reads.
                     shared.rest_after(took, UNSYNCED_BYTES_MAX).max(took)
                 };
                 rest.max(REST_MIN)

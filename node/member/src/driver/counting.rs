@@ -1,6 +1,4 @@
-//! Records the metrics of a turn: the time spent applying entries, and the core's counts.
-//!
-//! This module does not depend on Raft's rules or on how metrics are scraped.
+//! Records the metrics of an event-loop iteration: the apply time and the core's counts.
 
 use crate::driver::{Driver, Ended};
 use crate::metrics::ApplyOp;
@@ -53,7 +51,7 @@ impl Driver {
         }
     }
 
-    /// Records the metrics of one turn.
+    /// Records the metrics of one event-loop iteration.
     pub(super) fn count(&mut self, began_ns: u64) {
         let member = &self.metrics.member;
         let turn_ns = self.shared.clock.monotonic_ns().saturating_sub(began_ns);
@@ -93,7 +91,7 @@ impl Driver {
             (&member.messages_dropped, counts.dropped),
             (&storage.history_replaced, counts.history_replaced),
         ];
-        // Most are zero, and each counter is on a cache line that another thread wrote last.
+        // Skip the zero increments, because touching a shared counter costs a cache miss.
         for (counter, count) in increments.into_iter().filter(|(_, count)| *count > 0) {
             counter.inc_by(count);
         }

@@ -34,7 +34,7 @@ const NO_SPACE_WAIT: Duration = Duration::from_millis(200);
 /// How long shutdown waits for a hung disk. The pending writes were never acknowledged.
 const STOP_WAIT: Duration = Duration::from_secs(3);
 
-/// Something for the disk thread to do.
+/// A job for the disk thread to do.
 ///
 /// Writes happen in queue order. `Release` and `Commit` run before the `Persist` jobs of the same
 /// batch, so they must refer only to entries that are already durable.
@@ -50,7 +50,7 @@ pub enum DiskJob {
     Release(LogIndex),
     /// Record a committed entry, as a hint for the next start.
     Commit(EntryId),
-    /// Record this level in the identity file, so that older versions reject the directory.
+    /// Record the feature level in the identity file, so that older versions reject the directory.
     FeatureLevel(FeatureLevelWriter, FeatureLevel),
     Stop,
 }

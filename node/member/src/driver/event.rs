@@ -1,6 +1,4 @@
 //! Every event that can wake a member, as one enum.
-//!
-//! The driver does not know who produces an event.
 
 use crate::core::input::Input;
 use crate::driver::room::Held;

@@ -23,7 +23,7 @@ pub struct History {
     pub disk: Arc<dyn Disk>,
     pub options: Options,
     pub local: Local,
-    /// The end of the log when it was opened.
+    /// The last index of the write-ahead log at startup.
     pub log_found: LogIndex,
     pub level_writer: storage::FeatureLevelWriter,
 }

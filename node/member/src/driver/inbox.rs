@@ -1,22 +1,22 @@
 //! A thread's input queue: a bounded double buffer that wakes its owner at most once per batch.
 //!
 //! Producers push under a short lock, and the consumer swaps out the entire buffer. While the
-//! consumer is busy, producers do not pay for a wake-up, so one turn handles everything that
+//! consumer is busy, producers do not pay for a wake-up, so one drain returns everything that
 //! arrived during the previous one. The queue does not interpret its items.
 
 use quorate_base::env::locks::{Condvar, Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of client requests that wait for a turn. Further ones get `TooManyRequests`
-/// and are not proposed.
+/// The maximum number of client requests in the inbox. Further ones get `TooManyRequests` and are
+/// not proposed.
 pub const INBOX_REQUESTS_MAX: usize = 16_384;
 
 /// The maximum number of queued events, including completions and peer messages. Further peer
 /// messages are dropped, and Raft resends them. Completions are few and are always accepted.
 pub const INBOX_MAX: usize = 2 * INBOX_REQUESTS_MAX;
 
-/// Which inputs wake the owner.
+/// Which inputs wake the thread that consumes the inbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WakeOn {
     Anything,
@@ -24,7 +24,7 @@ pub enum WakeOn {
     Urgent,
 }
 
-/// Whether an input can wait until another input wakes the owner.
+/// Whether an input can stay queued until another input wakes the consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
     Now,
@@ -33,12 +33,12 @@ pub enum Urgency {
 
 struct State<T> {
     items: Vec<T>,
-    /// Some of `items` cannot wait.
+    /// Whether any queued input is urgent.
     urgent: bool,
     wake_on: WakeOn,
-    /// The owner is sleeping and has not been notified yet.
+    /// Whether the consumer is sleeping and has not been notified yet.
     asleep: bool,
-    /// The owner must wake up, even if no input has arrived.
+    /// Whether the consumer must wake up, even if no input has arrived.
     called: bool,
     /// No more inputs are accepted.
     closed: bool,
@@ -65,7 +65,7 @@ pub enum Refused {
     Closed,
 }
 
-/// A handle to the queue, for both the producers and the owner. Clones share the queue.
+/// A handle to the queue, for both the producers and the consumer. Clones share the queue.
 pub struct Inbox<T>(Arc<Shared<T>>);
 
 impl<T> Clone for Inbox<T> {
@@ -91,19 +91,19 @@ impl<T> Default for Inbox<T> {
 }
 
 impl<T> Inbox<T> {
-    /// Adds an input unless `len_max` inputs are already queued, and wakes the owner.
+    /// Adds an input unless `len_max` inputs are already queued, and wakes the consumer.
     pub fn push(&self, item: T, len_max: usize) -> Result<(), Refused> {
         self.leave(item, len_max, Urgency::Now)?;
         self.wake();
         Ok(())
     }
 
-    /// Adds an input whose number is bounded by its producer (completions).
+    /// Adds an input regardless of the queue's length, such as the completion of a disk write.
     pub fn push_always(&self, item: T) -> Result<(), Refused> {
         self.push(item, usize::MAX)
     }
 
-    /// Adds an input unless `len_max` inputs are already queued, without waking the owner.
+    /// Adds an input unless `len_max` inputs are already queued, without waking the consumer.
     pub fn leave(&self, item: T, len_max: usize, urgency: Urgency) -> Result<(), Refused> {
         let mut state = self.0.state.lock();
         if state.closed {
@@ -117,17 +117,17 @@ impl<T> Inbox<T> {
         Ok(())
     }
 
-    /// Returns whether a queued input should wake the owner.
+    /// Returns whether a queued input should wake the consumer.
     pub fn has_news(&self) -> bool {
         self.0.state.lock().has_news()
     }
 
-    /// Sets which inputs wake the owner.
+    /// Sets which inputs wake the consumer.
     pub fn wake_on(&self, wake_on: WakeOn) {
         self.0.state.lock().wake_on = wake_on;
     }
 
-    /// Wakes the owner if it is sleeping and a queued input should wake it.
+    /// Wakes the consumer if it is sleeping and a queued input should wake it.
     pub fn wake(&self) {
         let state = self.0.state.lock();
         if state.has_news() {
@@ -135,7 +135,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Wakes the owner or cancels its next sleep, even if no input has arrived.
+    /// Wakes the consumer or cancels its next sleep, even if no input has arrived.
     pub fn call(&self) {
         let mut state = self.0.state.lock();
         state.called = true;
@@ -150,7 +150,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Sleeps up to `timeout`, until an input or [`Inbox::call`] wakes the owner.
+    /// Sleeps up to `timeout`, until an input or [`Inbox::call`] wakes the consumer.
     pub fn wait(&self, timeout: Duration) {
         let mut state = self.0.state.lock();
         if !state.called && !state.has_news() && !timeout.is_zero() {

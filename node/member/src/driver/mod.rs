@@ -68,7 +68,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The maximum number of apply rounds in a turn before the inbox is checked again.
+/// The most batches of entries that are applied before the inbox is checked again.
 const APPLY_ROUNDS_MAX: usize = 4;
 /// The most missed ticks that are replayed after a pause. More would start needless elections.
 const TICKS_LATE_MAX: u64 = 3;
@@ -92,7 +92,7 @@ pub struct Driver {
     pub shared: Arc<Shared>,
     pub metrics: Arc<Metrics>,
     pub history: History,
-    /// Compaction and scrub; none only while a snapshot is being installed.
+    /// The compaction and scrub threads. They are stopped while a snapshot is being installed.
     pub background: Vec<BackgroundThread>,
     /// A snapshot that is being installed.
     exchange: Option<Exchange>,
@@ -108,7 +108,7 @@ pub struct Driver {
     /// The clock for all of this member's timeouts. It excludes pauses of the process.
     time: OwnTime,
     next_ping_ms: u64,
-    /// Whether the wall clock was ignored in the last turn.
+    /// Whether the wall clock disagreed with the trusted time at the last reading.
     is_skewed: bool,
     next_tick_ns: u64,
     tick_ns: u64,
@@ -118,9 +118,9 @@ pub struct Driver {
     stopping: Option<Stopping>,
     published: Option<MemberStatus>,
     runner: Runner,
-    /// Empty between turns, unless an inline turn has left events for the owner.
+    /// Events that another thread has drained from the inbox but left for the member's own thread.
     batch: Vec<Event>,
-    /// An inline turn has left the end of the repair to the owner.
+    /// Whether another thread has left it to the member's own thread to finish the repair.
     repair_ends: bool,
 }
 
@@ -135,7 +135,7 @@ impl Driver {
     ) -> Self {
         let tick_ns = core.config().tick_ms * 1_000_000;
         let now_ns = shared.clock.monotonic_ns();
-        // This is shorter than any timeout, so a pause alone cannot trigger one.
+        // A pause counts as half an election timeout at most, so it cannot trigger a timeout.
         let gap_ns_max = core.config().election_ms * 1_000_000 / 2;
         let apply_times = metrics.member.apply_times();
         Self {
@@ -200,8 +200,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns which inputs should start a turn. While a read round is in flight, new reads can
-    /// only join the next round, which starts when this one completes.
+    /// Returns which inputs should run the event loop. While a ReadIndex round is in flight, new
+    /// reads can only join the next round, which starts when this one completes.
     fn wake_on(&self) -> WakeOn {
         if self.core.has_room_for_reads() {
             WakeOn::Anything
@@ -210,8 +210,8 @@ impl Driver {
         }
     }
 
-    /// Returns the time until the next tick, or until an earlier deadline of the core. An inline
-    /// turn returns zero if the owner would sleep past that time.
+    /// Returns the time until the next tick, or until an earlier deadline of the core. On another
+    /// thread, it returns zero if the member's own thread would sleep past that time.
     fn rest(&mut self) -> Duration {
         let core_ns = self.core.due_us().map_or(u64::MAX, |us| us * 1000);
         let due_ns = core_ns.min(self.next_tick_ns);
@@ -320,7 +320,7 @@ impl Driver {
             return Ok(());
         };
         mark!("driver: ends for a disk that hangs");
-        // Stopping can wait for the same disk, and then the watchdog ends the process.
+        // Shutdown may block on the hung disk, so tell the watchdog to end the process.
         self.shared
             .ticks
             .store(Handle::DISK_HAS_HUNG, Ordering::Relaxed);

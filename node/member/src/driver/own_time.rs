@@ -4,15 +4,13 @@
 //! machine. The system clock keeps running. Code that compares two readings would blame the pause
 //! on the disk, which could not report its sync, or on peers that were paused too. The member
 //! therefore measures all of its waits with this clock.
-//!
-//! The clock does not know what the member waits for.
 
 /// A clock that stops while the process is paused.
 #[derive(Clone, Copy, Debug)]
 pub struct OwnTime {
     /// The last reading of the machine's clock.
     looked_ns: u64,
-    /// This clock's time at that reading.
+    /// This clock's time at the last reading of the machine's clock.
     now_ns: u64,
     /// Any time beyond this between two readings counts as a pause.
     gap_ns_max: u64,

@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
-/// While clients write, a rest is between these multiples of the step before it.
+/// While clients write, background work sleeps this many times as long as it ran, or longer.
 pub const FACTOR_MIN: u32 = 3;
 const FACTOR_MAX: u32 = 24;
-/// How often the factor is adjusted.
+/// How often the ratio of sleep to work is adjusted.
 const PERIOD: Duration = Duration::from_millis(250);
 /// Syncs are slow if they take this many times as long as without background work.
 const SLOW_RATIO: f64 = 1.5;
-/// Each job may always be this many times as fast as the log grows. Otherwise it might never end.
+/// A background job may always run this many times as fast as the log grows, so that it finishes.
 const LEAD: f64 = 4.0;
-/// A longer rest could make the receiver of a snapshot give up.
+/// The longest sleep between steps. A longer one could make a snapshot's receiver time out.
 const REST_MAX: Duration = Duration::from_secs(1);
 
 /// The write-ahead log's sync count, sync time and written bytes since the process started.
@@ -25,7 +25,7 @@ pub struct Syncs {
     pub bytes: u64,
 }
 
-/// The budget of one member. All times are monotonic.
+/// The throttle that all background work of one member shares. All times are monotonic.
 #[derive(Debug, Default)]
 pub struct Pace {
     /// The start of the current period, and the totals at that time.
@@ -35,12 +35,12 @@ pub struct Pace {
     /// The mean duration of a sync without background work.
     usual_s: Option<f64>,
     factor: u32,
-    /// When the rest after the latest step ends.
+    /// When the sleep after the latest step of background work ends.
     rested: Duration,
 }
 
 impl Pace {
-    /// Doubles the rests if the syncs have slowed down, and otherwise shortens them gradually.
+    /// Doubles the sleeps if WAL syncs have slowed down, and otherwise shortens them gradually.
     pub fn observe(&mut self, totals: impl FnOnce() -> Syncs, now: Duration) {
         let (began, before) = self.period;
         if now < began + PERIOD {
@@ -65,7 +65,7 @@ impl Pace {
         }
     }
 
-    /// Returns the rest after a step that has processed `bytes`. Without writes there is none.
+    /// Returns how long to sleep after a step that processed `bytes`: zero if no client writes.
     pub fn rest(&mut self, took: Duration, bytes: u64, now: Duration) -> Duration {
         // The conversion fails if nothing was written, because of the division by zero.
         let allowed = Duration::try_from_secs_f64(bytes as f64 / (LEAD * self.bytes_per_s));
@@ -85,7 +85,7 @@ mod tests {
 
     const STEP: Duration = Duration::from_millis(1);
 
-    /// Runs one period with a sync of `sync_ms`. Returns the rest after a step of 1 MB, in ms.
+    /// Runs one period with a sync of `sync_ms`. Returns the sleep after a step of 1 MB, in ms.
     fn period(pace: &mut Pace, sync_ms: f64, written_bytes: u64) -> u128 {
         let (began, before) = pace.period;
         let totals = Syncs {

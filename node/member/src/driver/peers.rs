@@ -1,7 +1,5 @@
 //! Manages a running member's peers: which ones to dial and where, which are connected, and what to
 //! send to them.
-//!
-//! This module does not interpret messages.
 
 use crate::driver::addresses::check_addresses;
 use crate::driver::{Driver, Ended};
@@ -55,7 +53,7 @@ impl Driver {
         }
     }
 
-    /// Passes the trusted time to the core, and logs when the wall clock leaves or rejoins it.
+    /// Passes the trusted time to the core, and logs when wall clock skew starts or ends.
     pub(super) fn read_time(&mut self) {
         let reading = self.shared.read_time();
         let skew_ms = reading.skew_ms;
@@ -66,7 +64,7 @@ impl Driver {
             (false, 0) | (true, 1.. | ..0) => {}
             (true, 0) => tracing::info!("this machine's clock is trusted again"),
             (false, _) => {
-                // The responses show whether the peers' clocks have jumped too.
+                // Ping immediately, to learn whether the peers' clocks have jumped too.
                 self.next_ping_ms = 0;
                 tracing::warn!(
                     skew_ms,

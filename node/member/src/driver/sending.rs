@@ -1,6 +1,4 @@
 //! Sends a snapshot of this member's state to a peer, on a dedicated thread.
-//!
-//! This module does not decide which peer needs a snapshot, or why.
 
 use crate::driver::shared::Shared;
 use crate::transport::{Local, SnapshotOffer, TransferError, send_snapshot};
@@ -14,7 +12,7 @@ use std::time::Duration;
 
 /// The interval at which a sender checks whether its state is durable up to the required index.
 const DURABLE_WAIT: Duration = Duration::from_millis(50);
-/// The maximum number of those checks.
+/// How often a sender checks for a durable state before it gives up.
 const DURABLE_LOOKS_MAX: usize = 100;
 /// A snapshot is discarded after this many failed transfers, because it may be their cause.
 const FAILURES_MAX: u32 = 3;

@@ -1,6 +1,4 @@
 //! The state that a member's driver shares with other threads.
-//!
-//! This module does not know how those threads use it.
 
 use crate::cluster_clock::{ClusterClock, Reading};
 use crate::driver::pace::{Pace, Syncs};
@@ -27,7 +25,7 @@ pub struct Shared {
     pub reader: ArcSwapOption<kv::Reader>,
     pub applied: Notify,
     pub is_watched: AtomicBool,
-    /// The ticks of the running member, or 0 while none runs.
+    /// A counter that shows the watchdog that the event loop is alive, or 0 while no member runs.
     pub ticks: AtomicU64,
     /// The monotonic time at which this member last lost its leader, or 0.
     pub leader_lost_ms: AtomicU64,
@@ -43,9 +41,9 @@ pub struct Shared {
     pub backup_reports: Mutex<BackupReports>,
     pub volume: Volume,
     pub pace: Mutex<Pace>,
-    /// Whether the compaction thread has segments to rewrite, and needs its turn for that.
+    /// Whether the compaction thread needs the leader's permission to rewrite segments.
     pub wants_turn: AtomicBool,
-    /// Set if the member backs up continuously.
+    /// Keeps compaction from deleting unarchived records. It is set if continuous backup is on.
     pub backup_hold: Option<Arc<Hold>>,
     /// The segments of the snapshot that was installed last.
     pub installed: ArcSwap<Verified>,
@@ -82,7 +80,7 @@ impl Shared {
         self.pace.lock().observe(totals, now);
     }
 
-    /// Returns how long background work must rest after a step that has processed `bytes`.
+    /// Returns how long background work must sleep after a step that has processed `bytes`.
     pub fn rest_after(&self, took: Duration, bytes: u64) -> Duration {
         let now = Duration::from_nanos(self.clock.monotonic_ns());
         self.pace.lock().rest(took, bytes, now)

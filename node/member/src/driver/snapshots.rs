@@ -78,7 +78,7 @@ impl Driver {
                 let outcome = sending.run().map_err(|error| {
                     tracing::warn!(%peer, %error, "failed to send a snapshot");
                 });
-                // The node may have stopped during the transfer.
+                // The push fails if the node has stopped during the transfer.
                 let _ = inbox.push_always(Event::SnapshotSent { to, outcome });
             })
         });
@@ -88,7 +88,7 @@ impl Driver {
                 let counters = self.metrics.network.peer(self.core.id(), to);
                 counters.snapshot_sends_inflight.set(1);
             }
-            // The core asks again when the peer still needs one.
+            // Report a failure. The core requests another snapshot if the peer still needs one.
             Some(Err(_)) | None => {
                 self.core.snapshot_sent(to, Err(()));
             }
@@ -141,7 +141,7 @@ impl Driver {
             self.core.snapshot_sent(to, outcome);
         }
         if self.transfers.is_empty() && self.kept.try_lock().is_some_and(|kept| kept.is_some()) {
-            // Deleting its files can be slow. If no thread can be spawned, it happens here.
+            // Drop the snapshot on another thread if possible, because deleting files is slow.
             let kept = std::mem::take(&mut self.kept);
             let _ = spawn("snapshot", move || drop(kept));
         }
@@ -282,7 +282,7 @@ impl Driver {
             if let Some(done) = wait_for(&mut done, Duration::from_secs(1)) {
                 return done.map_err(|_| Ended::Failed("the disk thread has failed".to_owned()));
             }
-            // A restart would find no more space, so the watchdog must not end this wait.
+            // On a full disk, keep the watchdog from exiting: a restart would free no space.
             let ticks = u64::from(self.disk.lacks_room());
             self.shared.ticks.fetch_add(ticks, Ordering::Relaxed);
         }

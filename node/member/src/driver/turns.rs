@@ -40,10 +40,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The most inline turns in a row. If more events have arrived, the owner continues.
+/// The most event-loop iterations that a borrowed thread runs before the member's own takes over.
 const INLINE_TURNS_MAX: usize = 4;
 
-/// The kind of thread that runs a turn.
+/// The kind of thread that runs an iteration of the event loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runner {
     Owner,
@@ -52,10 +52,10 @@ pub enum Runner {
     Inline,
 }
 
-/// A member whose event loop can be run one turn at a time.
+/// A member whose event loop can be run one iteration at a time.
 pub trait Turning: Send {
     /// Handles all queued events. Returns how long the member can sleep if no more arrive. Zero
-    /// means that there is more work, which perhaps only the owner can do.
+    /// means that there is more work, which perhaps only the member's own thread can do.
     fn run_turn(&mut self, runner: Runner) -> Result<Duration, Ended>;
 
     /// Fails all pending requests. Runs on the member's own thread.
@@ -64,9 +64,9 @@ pub trait Turning: Send {
 
 struct Running {
     member: Box<dyn Turning>,
-    /// Set during a turn. If the next turn finds it set, the previous turn's thread has panicked.
+    /// Set during an event-loop iteration. If the next one finds it set, a thread has panicked.
     in_turn: bool,
-    /// Why an inline turn ended the member. The owner reports it.
+    /// Why the member exited while another thread ran its event loop. Its own thread reports this.
     ended: Option<Ended>,
 }
 
@@ -86,12 +86,12 @@ impl Running {
     }
 }
 
-/// A member's inbox, and the lock that allows a thread to run its turns.
+/// A member's inbox, and the lock that allows a thread to run its event loop.
 #[derive(Default)]
 pub struct Turns {
     pub inbox: Inbox<Event>,
-    /// The thread that holds this lock runs the turns. It is `None` while no member is running, and
-    /// only the member's own thread then reads the inbox.
+    /// The thread that holds this lock runs the event loop. It is `None` while no member is
+    /// running, and only the member's own thread then reads the inbox.
     running: Mutex<Option<Running>>,
 }
 
@@ -128,15 +128,15 @@ impl Turns {
         }
     }
 
-    /// Queues an event, and runs the resulting turn on the calling thread if possible.
+    /// Queues an event, and runs the event loop on the calling thread if possible.
     pub fn bring(&self, event: Event, len_max: usize) -> Result<(), Refused> {
         self.inbox.leave(event, len_max, Urgency::Now)?;
         self.run_inline();
         Ok(())
     }
 
-    /// Queues a request. If [`Turns::run_between_tasks`] runs on this thread, it runs the turn.
-    /// Otherwise, the member's own thread is woken.
+    /// Queues a request. If [`Turns::run_between_tasks`] runs on this thread, it handles the
+    /// request. Otherwise, the member's own thread is woken.
     pub fn request(&self, event: Event, len_max: usize, urgency: Urgency) -> Result<(), Refused> {
         self.inbox.leave(event, len_max, urgency)?;
         let is_seen_to = HERE.with_borrow(|here| {
@@ -152,8 +152,8 @@ impl Turns {
         Ok(())
     }
 
-    /// Runs turns for the requests of this thread's tasks, after all ready tasks have run, so that
-    /// one turn serves them all. It needs a single-threaded runtime, and never returns.
+    /// Runs the event loop for the requests of this thread's tasks, after all ready tasks have run,
+    /// so that one iteration serves them all. It needs a single-threaded runtime and never returns.
     pub async fn run_between_tasks(self: Arc<Self>) {
         let requested = Arc::new(Notify::new());
         let here = Here::begin(&self, &requested);
@@ -163,14 +163,14 @@ impl Turns {
         }
     }
 
-    /// Runs turns while events are due, unless another thread is already running them.
+    /// Runs the event loop while events are pending, unless another thread is already running it.
     fn run_inline(&self) {
         for _ in 0..INLINE_TURNS_MAX {
             if !self.inbox.has_news() {
                 return;
             }
             let Some(mut running) = self.running.try_lock() else {
-                // The holder checks the inbox again after it unlocks.
+                // The thread that holds the lock checks the inbox again after it unlocks.
                 return;
             };
             let is_for_owner = match running.as_mut() {
@@ -203,7 +203,7 @@ impl Drop for Leaving<'_> {
 }
 
 thread_local! {
-    /// The member whose turns run between this thread's tasks, and the `Notify` for its requests.
+    /// The member whose event loop runs between this thread's tasks, and its request notifier.
     static HERE: RefCell<Option<(Arc<Turns>, Arc<Notify>)>> = const { RefCell::new(None) };
 }
 
@@ -220,7 +220,7 @@ impl Here {
 impl Drop for Here {
     fn drop(&mut self) {
         HERE.set(None);
-        // The owner must handle any request that arrived after the last turn.
+        // The member's own thread must handle any request that is still queued.
         self.0.inbox.call();
     }
 }
@@ -232,7 +232,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(3600);
 
-    /// A fake member that reports each turn's runner and event count, and returns `answer`.
+    /// A fake member that reports each iteration's thread and event count, and returns `answer`.
     struct Member {
         turns: Arc<Turns>,
         told: SyncSender<(Runner, usize)>,
@@ -253,7 +253,7 @@ mod tests {
 
     type Told = Receiver<(Runner, usize)>;
 
-    /// Starts a member, and returns once its own thread has finished the first turn.
+    /// Starts a member, and returns once its own thread has run the event loop once.
     fn running(
         answer: fn(Runner, usize) -> Result<Duration, Ended>,
     ) -> (Arc<Turns>, Told, std::thread::JoinHandle<Ended>) {
@@ -267,7 +267,7 @@ mod tests {
         let owner = Arc::clone(&turns);
         let thread = std::thread::spawn(move || owner.run(Box::new(member)));
         assert_eq!(hears.recv(), Ok((Runner::Owner, 0)));
-        // The owner has finished its turn once the lock can be acquired.
+        // The member's thread has finished its iteration once the lock can be acquired.
         while turns.running.lock().is_none() {}
         (turns, hears, thread)
     }
@@ -284,7 +284,7 @@ mod tests {
         });
         turns.bring(news(), 1).unwrap();
         assert_eq!(hears.recv(), Ok((Runner::Inline, 1)));
-        // The owner reports the result of the inline turn.
+        // The member's own thread reports the result of the iteration that this thread ran.
         assert!(matches!(owner.join().unwrap(), Ended::Stopped));
     }
 

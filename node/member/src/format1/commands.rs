@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 const FORMAT: u8 = 1;
 
-/// Converts a command to the current format. A membership entry without a command gets one that
-/// does nothing, so that every converted entry that changes the state is marked.
+/// Converts a command to the current format. A membership entry without a command gets a no-op, so
+/// that every converted entry that changes the state carries `RequestId::CONVERTED`.
 pub fn convert(old: &[u8]) -> Option<Arc<[u8]>> {
     let op = if old.is_empty() {
         Op::Noop

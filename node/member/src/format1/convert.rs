@@ -27,7 +27,7 @@ const APPEND_ENTRIES: usize = 256;
 struct Summary {
     mark: AppliedMark,
     members: Members,
-    /// Covers every put and delete, in order.
+    /// A hash of every put and delete, in order.
     versions: DefaultHasher,
 }
 
@@ -38,7 +38,7 @@ pub fn into(
     rng: &mut dyn Rng,
     old: &OldIdentity,
 ) -> Result<(), LifecycleError> {
-    // Writing and verifying each count as a start.
+    // Writing and verifying the new directory each use one incarnation number.
     let (id, incarnation) = (old.directory_id, old.incarnation + 2);
     let mut seeds = Vec::new();
     // A member that was removed or is stale never opens its data again, which may be incomplete.

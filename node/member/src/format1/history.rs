@@ -98,7 +98,7 @@ fn frame<'a>(bytes: &'a [u8], at: &mut usize, nonce: u64) -> Option<(u8, &'a [u8
     is_intact.then(|| (header[12], &padded[..length]))
 }
 
-/// The digest of format 1 is not comparable with today's, so every member starts from zero.
+/// Decodes an applied position. Its digest is reset to 0, as format 1 computed it differently.
 fn mark(bytes: &[u8]) -> Option<AppliedMark> {
     let bytes = bytes.get(..32)?;
     Some(AppliedMark {
@@ -108,7 +108,7 @@ fn mark(bytes: &[u8]) -> Option<AppliedMark> {
     })
 }
 
-/// Format 1 did not record when and by whom a change was made, and had only one table.
+/// Decodes a record. Format 1 stored no time or author of a change, and had only one table.
 fn record(kind: u8, body: &[u8]) -> Option<Record<'_>> {
     let fixed_bytes = [40, 12, 8, 8].get(usize::from(kind).checked_sub(1)?)?;
     let (fixed, rest) = body.split_at_checked(*fixed_bytes)?;

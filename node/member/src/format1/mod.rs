@@ -59,7 +59,7 @@ pub fn migrate(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<(), LifecycleE
             .map_err(failed(&**disk, "create", STAGING))?;
         sync_dir(&**disk, "")?;
         if let Err(error) = convert::into(STAGING, disk, rng, &identity) {
-            // This frees the space. If it fails too, the next start does it.
+            // Free the space of the partial copy. If that fails too, the next start deletes it.
             let _ = remove_tree(&**disk, STAGING);
             return Err(error);
         }
@@ -86,7 +86,7 @@ fn commit(disk: &dyn Disk, file: &str) -> Result<(), Error> {
 }
 
 fn replace_old_files(disk: &dyn Disk) -> Result<(), Error> {
-    // A process that was killed may have left the commit unsynced.
+    // A killed process may have renamed the new identity file without syncing the directories.
     sync_dir(disk, STAGING)?;
     sync_dir(disk, "")?;
     if exists(disk, OLD_FILES_REMAIN)? {

@@ -18,7 +18,7 @@ const SLOT_STRIDE: usize = 4096;
 pub type Position = (u32, u32);
 
 pub struct OldIdentity {
-    /// The copy that was read.
+    /// The name of the identity file, of the two copies, that was read.
     pub file: &'static str,
     pub directory_id: [u8; 16],
     pub incarnation: u64,
@@ -63,7 +63,7 @@ pub fn checked<'a>(bytes: &'a [u8], magic: &[u8], len: usize) -> Option<&'a [u8]
 pub fn identity(disk: &dyn Disk) -> Result<OldIdentity, Error> {
     let mut copies = Vec::new();
     for file in IDENTITY_FILES {
-        // The other copy makes up for one that cannot be read.
+        // Skip a copy of the identity file that cannot be read, because there are two.
         let bytes = read_file(disk, file).ok().flatten().unwrap_or_default();
         let content = checked(&bytes, b"QRT-IDEN", 128);
         copies.extend(content.map(|it| (u64_at(it, 16), decode_identity(file, it))));

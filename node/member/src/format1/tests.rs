@@ -17,7 +17,7 @@ fn old_disk() -> SimDisk {
     let unpacked = tempfile::tempdir().unwrap();
     fixtures::unpack("format-1", &["small"], unpacked.path()).unwrap();
     let disk = SimDisk::new(1);
-    // The segments of the new log are a fraction of this.
+    // The capacity determines the segment size of the new log.
     disk.set_capacity(64 << 20);
     load(&disk, &unpacked.path().join("small"), "");
     disk
@@ -121,7 +121,7 @@ fn replaying_the_converted_log_matches_the_converted_history() {
     assert!(migrated.replayed < replayed.replayed && migrated.keys.len() > 10);
     assert_eq!(replayed.replayed, replayed.entries.len());
     assert_eq!(migrated.members.members.len(), 3);
-    // This includes the digest, which members compare with each other.
+    // The comparison includes the state digest, which must be equal on all members.
     assert_eq!(
         Contents {
             replayed: 0,

@@ -125,7 +125,7 @@ pub fn read(disk: &dyn Disk, log_id: &[u8; 16]) -> Result<Log, Error> {
 /// Returns `None` if entries may be missing.
 fn replay(segments: Vec<Segment>) -> Option<Log> {
     let mut log = Log::default();
-    // `is_damaged`: entries are lost from here on. `is_repairing`: the leader has yet to confirm.
+    // `is_damaged`: later entries are lost. `is_repairing`: the leader has not resent them all yet.
     let (mut is_damaged, mut is_repairing) = (false, false);
     // The number and the last checksum of the previous segment, if it was sealed.
     let mut previous: Option<Option<(u32, u32)>> = None;
@@ -239,7 +239,7 @@ fn read_header(bytes: &[u8], log_id: &[u8; 16], segment: &mut Segment) -> Option
 /// Returns the header of the record at this offset if it is intact, and the seed of its checksums.
 fn record_header(bytes: &[u8], at: usize, seed: u32) -> Option<(&[u8], u32)> {
     let header = bytes.get(at..at + RECORD_HEADER_BYTES)?;
-    // The kind rules out most positions without a checksum.
+    // Checking the record kind first avoids computing a checksum at most offsets.
     if !matches!(header[15], 1..=9) {
         return None;
     }
@@ -280,7 +280,7 @@ fn read_record(bytes: &[u8], seed: u32, segment: &mut Segment) -> Option<()> {
         6 => segment.is_sealed = true,
         7 => segment.oldest = segment.oldest.max(u32::try_from(index.0).ok()?),
         8 => segment.items.push(Item::Repaired),
-        // Commit hints and padding.
+        // Commit hints and padding records need no conversion.
         _ => {}
     }
     segment.synced = segment.synced.max(synced_at(header));

@@ -50,7 +50,7 @@ impl Directory {
     pub fn history_options(&self) -> Options {
         let mut first = [0; 8];
         first.copy_from_slice(&self.identity.directory_id[..8]);
-        // This is mixed into every segment, and differs for every member and every start.
+        // The identity is mixed into every segment. It differs for every member and every start.
         let identity = u64::from_le_bytes(first) ^ self.identity.incarnation.rotate_left(48);
         Options {
             identity,

@@ -1,6 +1,4 @@
 //! The errors that prevent a member from starting or force it to stop.
-//!
-//! The caller decides how to handle them.
 
 use crate::driver::addresses::SwappedDirectory;
 use crate::lifecycle::genesis::GenesisError;

@@ -135,7 +135,7 @@ impl Lifecycle {
                         state,
                         token,
                     } => match state {
-                        // The flags were already used once, and a later `Join` was interrupted.
+                        // The directory has had a member before, so it must not bootstrap again.
                         InitialState::New if self.dir.has_displaced()? => {
                             self.wait(&RequestError::Unjoined)?
                         }
@@ -207,8 +207,8 @@ impl Lifecycle {
             Origin::Empty => genesis::create_member(disk, dir, &mut seen, new)?,
             Origin::Restored(how) => restore::adopt_restored(disk, dir, &mut seen, new, &how)?,
         };
-        // Publish the new member ID before a peer can be added to the new list. Requests wait until
-        // the member runs.
+        // Publish the new member ID before the unlock lets a peer be recorded in `seen`. Requests
+        // wait until the member runs.
         self.shared
             .status
             .store(Arc::new(idle_status(&self.dir, self.config.epoch)));

@@ -17,7 +17,7 @@ use quorate_storage::revision_log::Options;
 use quorate_storage::{DataDir, PeersSeen, Recovered, Wal, WalOptions};
 use std::sync::Arc;
 
-/// Makes `dir` the directory of `new`; durable on return.
+/// Durably initializes `dir` for the member `new`, with the restored `store` as its state.
 pub fn adopt_history(
     disk: &Arc<dyn Disk>,
     dir: &mut DataDir,

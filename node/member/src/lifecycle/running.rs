@@ -1,6 +1,4 @@
 //! Starts, awaits, stops and drops a member's thread.
-//!
-//! This module does not know what the thread does in each phase.
 
 use crate::config::{NodeConfig, REQUEST_BYTES_MAX};
 use crate::driver::disk::LogInUse;

@@ -1,6 +1,4 @@
 //! Starts a member: builds the log, state machine, core and driver from its data directory.
-//!
-//! This module does not know how the directory was initialized.
 
 use crate::core::{Core, CoreConfig, PROMOTE_LAG_MAX, TICKS_PER_HEARTBEAT};
 use crate::driver::addresses::check_addresses;
@@ -21,7 +19,7 @@ use std::sync::atomic::Ordering;
 
 const APPEND_BYTES_MAX: usize = 1 << 20;
 const INFLIGHT_APPENDS_MAX: usize = 256;
-/// The maximum number of reads that wait for a read floor in Raft. Each represents a round.
+/// The maximum number of ReadIndex requests that are pending in Raft.
 const CORE_READS_MAX: usize = 1024;
 
 impl Lifecycle {

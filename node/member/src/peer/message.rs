@@ -17,7 +17,7 @@ pub enum HelloRefusal {
     /// The connection reached the wrong member, or the caller's ID is 0 or the receiver's own.
     OtherMember,
     /// The caller's data directory is an older copy, or a duplicate is in use (W7). The value is
-    /// the start that was seen, with a seal that only that directory can have created.
+    /// the latest incarnation seen, with a proof that only that directory can have created.
     Stale(PeerStart),
     /// Another data directory is known under the caller's member ID.
     OtherDirectory,
@@ -57,14 +57,14 @@ impl fmt::Display for HelloRefusal {
     }
 }
 
-/// Why forwarded proposals were not proposed. None of them was, so each may be tried again.
+/// Why the leader rejected forwarded proposals. None was appended, so each may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForwardRefusal {
     /// The receiver does not lead, or leads in another term.
     NotLeader,
     /// The leader is overloaded, or its queue of forwarded proposals is full.
     Busy,
-    /// The receiver cannot decode them, or a peer may not propose them. A retry would fail too.
+    /// The commands are malformed, or a peer may not propose them. A retry would fail too.
     Inadmissible,
     NoSpace,
 }
@@ -173,7 +173,7 @@ pub struct ResourceReport {
     pub is_disk_short: bool,
     /// The memory that the process may use.
     pub memory_bytes: u64,
-    /// The part of that memory for the key index and the leases.
+    /// The part of `memory_bytes` for the key index and the leases.
     pub state_bytes: u64,
     /// Whether the member has segments to rewrite.
     pub wants_turn: bool,
@@ -259,7 +259,7 @@ pub(crate) enum PeerMessage {
     },
     /// Asks the leader to check the backup archive. It needs protocol 6.
     BackupCheck,
-    /// Follows each ping. It needs protocol 6.
+    /// The sender's disk health and memory limit, sent after each ping. It needs protocol 6.
     Resources {
         report: ResourceReport,
     },
@@ -279,7 +279,7 @@ impl PeerMessage {
             | Self::BackupReport { .. }
             | Self::Resources { .. }
             | Self::BackupCheck => true,
-            // The next connection may lead to an older version, which would close it.
+            // These need protocol 6, and the next connection may lead to an older version.
             Self::Raft(Envelope {
                 message: Message::Received { .. } | Message::UnsyncedReadIndex { .. },
                 ..

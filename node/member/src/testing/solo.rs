@@ -36,7 +36,7 @@ pub struct Solo {
     pub hold_reads: Arc<AtomicBool>,
     /// The simulated disk whose free space the member reports.
     pub volume: SimDisk,
-    /// Nothing is pruned unless the test runs this.
+    /// The store's compactor. Compacted revisions are pruned only when the test runs it.
     pub compactor: Compactor,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -218,7 +218,7 @@ fn run(shared: &Shared, mut store: Store, hold_reads: &AtomicBool, stop: &Atomic
                 Event::Input(Input::Admin(AdminCall::Membership { reply })) => {
                     reply.send(Ok(view(&shared.status.load())));
                 }
-                // The caller learns that the node has stopped.
+                // Dropping the reply tells the caller that the node has stopped.
                 _ => {}
             }
         }

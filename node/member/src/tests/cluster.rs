@@ -67,13 +67,13 @@ impl TestCluster {
         Self::managed(3).bootstrap()
     }
 
-    /// This many voters, whose election timeout never passes.
+    /// Starts `len` voters whose election timeout is too long to expire during a test.
     pub(super) fn without_election_timeouts(len: usize) -> Self {
         let mut cluster = Self::managed(len);
         for slot in 0..len {
             cluster.kill(slot);
             cluster.slots[slot].config.election_ms = 3_600_000;
-            // A vote must be synced within two heartbeats, or a rival campaign needs the timeout.
+            // If a vote takes two heartbeats to sync, a rival campaign can stall the election.
             cluster.slots[slot].config.heartbeat_ms = 250;
             cluster.start(slot);
         }
@@ -100,7 +100,7 @@ impl TestCluster {
         self
     }
 
-    /// A cluster formed from flags.
+    /// Starts a static cluster of `len` members, as `--initial-cluster` does.
     pub(super) fn of_static(len: usize) -> Self {
         let cluster = Self::with(len, |urls| Start::Static {
             initial_cluster: urls
@@ -118,7 +118,7 @@ impl TestCluster {
         cluster
     }
 
-    /// Starts a static cluster, with one more slot that is configured to join but is not started.
+    /// Starts a static cluster, and configures one more node to join it without starting it.
     pub(super) fn with_late_joiner(len: usize) -> Self {
         let mut cluster = Self::of_static(len);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -392,7 +392,7 @@ impl TestCluster {
         });
     }
 
-    /// Waits until all joined members agree on one leader, and returns its slot.
+    /// Waits until all joined members agree on one leader, and returns its index in the cluster.
     pub(super) fn await_leader(&self) -> usize {
         let leader = || {
             let members: Vec<Arc<MemberStatus>> = self

@@ -1,7 +1,5 @@
 //! A test disk that can block syncs, like a failing device or network volume, or be completely
 //! full.
-//!
-//! It does not know what is stored.
 
 use parking_lot::{Condvar, Mutex};
 use quorate_base::env::real::RealDisk;
@@ -52,7 +50,7 @@ impl Gate {
     }
 }
 
-/// A real disk behind a gate.
+/// A real disk whose syncs and free space a [`Gate`] controls.
 pub(super) struct GatedDisk {
     disk: RealDisk,
     gate: Arc<Gate>,

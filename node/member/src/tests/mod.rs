@@ -400,7 +400,7 @@ fn c12_wiped_directory_under_an_old_id_stays_stale() {
     cluster.kill(victim);
     cluster.wipe(victim);
     cluster.start(victim);
-    // It derives its old ID from the flags, and the others refuse that directory.
+    // The wiped member derives its old ID from the flags, and its peers reject the new directory.
     for _ in 0..5 {
         cluster.put(leader, "b", "2");
     }

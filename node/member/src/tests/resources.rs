@@ -86,7 +86,7 @@ fn f16_a_stalled_follower_sheds_its_clients_and_bounds_its_memory() {
     assert!(!status().resources.sheds_clients);
     let value = "v".repeat(log_bytes / 16);
     for _ in 0..48 {
-        // The leader's buffers are small too.
+        // Retry the put, because the leader's small buffers may be full too.
         cluster.wait_for("a put", || cluster.try_put(leader, "large", &value));
     }
     cluster.wait_for("clients to be sent away", || {
@@ -150,7 +150,7 @@ fn members_rewrite_segments_in_turns_and_a_stalled_one_loses_its_turn() {
     });
     let leader = cluster.await_leader();
     let value = "v".repeat(8 << 10);
-    // Too little becomes obsolete to make the rewriting urgent.
+    // Overwrite only a few keys, so that rewriting the segments does not become urgent.
     for key in (0..100).chain(0..30) {
         cluster.put(leader, &format!("k{key}"), &value);
     }

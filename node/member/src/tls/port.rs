@@ -177,7 +177,7 @@ impl Port {
                 self.metrics.reloaded.inc();
                 self.announce("certificate replaced");
             }
-            // This is normal between two renames. The next handshake checks the files again.
+            // Files can mismatch while they are being replaced. The next handshake checks again.
             Err(error) => {
                 read.again = matches!(error, LoadError::File(FileError::Read { .. }));
                 self.metrics.reload_failed.inc();

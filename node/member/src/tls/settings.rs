@@ -31,11 +31,11 @@ impl PortName {
 /// TLS of all ports; `None` is plaintext.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Settings {
-    /// Clients.
+    /// The TLS settings of the client port.
     pub client: Option<PortTls>,
-    /// Peers.
+    /// The TLS settings of the peer port.
     pub peer: Option<PortTls>,
-    /// The admin service.
+    /// The TLS settings of the admin port.
     pub admin: Option<PortTls>,
 }
 
@@ -60,7 +60,7 @@ pub enum Own {
 /// TLS of one port.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PortTls {
-    /// Our certificate.
+    /// The certificate that this port presents.
     pub own: Own,
     /// The CAs that may have signed the other side's certificate.
     pub trusted_ca_file: Option<PathBuf>,
@@ -182,7 +182,7 @@ const SUITES: [CipherSuite; 6] = [
 
 /// The suite of this name, in Go's or IANA's spelling.
 pub fn cipher_suite(name: &str) -> Result<CipherSuite, String> {
-    // Go has a short spelling for two of them.
+    // Go omits the `_SHA256` suffix from the names of the two ChaCha20 suites.
     let full = match name {
         "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305" | "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305" => {
             format!("{name}_SHA256")

@@ -1,6 +1,4 @@
 //! Resolves peer URLs to socket addresses.
-//!
-//! This module does not know what is sent to them.
 
 use crate::peer::url::split;
 use quorate_base::env::Network;

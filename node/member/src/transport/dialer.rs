@@ -1,6 +1,4 @@
 //! Opens connections to peers with the configured network and certificates, and sends the hello.
-//!
-//! This module does not know what the connection carries afterward.
 
 use super::address::{self, Place};
 use super::frame::{FrameError, FrameReader};
@@ -48,7 +46,7 @@ pub struct Dialer {
     pub network: Arc<dyn Network>,
     /// The certificates for `https://` URLs, in both directions.
     pub tls: Option<Arc<Port>>,
-    /// Whether it connects to `http://` URLs although it has certificates.
+    /// Whether `http://` URLs may be dialed even though TLS is configured.
     pub allows_plaintext: bool,
     /// The versions that this member offers, to the peers that it dials and to those that call it.
     pub capabilities: Capabilities,
@@ -97,8 +95,8 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// Returns whether the peer itself may have responded. It has not moved then, and another
-    /// process that calls under its ID runs on a copy of its data directory.
+    /// Returns whether the error may come from the intended peer. If so, the peer is still at this
+    /// address, and another process that connects under its ID runs on a copy of its directory.
     pub(super) const fn is_from_the_peer(&self) -> bool {
         match self {
             Self::Io(_) | Self::Tls(_) | Self::Scheme(_) | Self::Protocol(_) => false,
@@ -330,7 +328,7 @@ fn query(
 pub(super) fn expect_silence(socket: &dyn Socket) -> io::Result<()> {
     socket.set_read_timeout(SNAPSHOT_SILENCE_MAX)?;
     socket.set_write_timeout(SNAPSHOT_SILENCE_MAX)?;
-    // The connection would be lost earlier when the peer does not read for a while.
+    // The default TCP timeout would drop the connection while the peer is too busy to read.
     socket.set_silence_max(SNAPSHOT_SILENCE_MAX)
 }
 

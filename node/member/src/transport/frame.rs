@@ -90,9 +90,9 @@ pub struct FrameReader<R> {
     stream: R,
     frame_bytes_max: usize,
     buffer: Vec<u8>,
-    /// Bytes of `buffer` handed out already.
+    /// The offset in `buffer` of the first byte that has not been returned yet.
     start: usize,
-    /// Bytes of `buffer` filled.
+    /// The offset in `buffer` after the last received byte.
     end: usize,
 }
 

@@ -178,7 +178,7 @@ fn read_capabilities(mut from: Reader<'_>) -> Result<Capabilities, DecodeError> 
         version: from.read()?,
         max_level: from.read_all()?,
     };
-    // The version appears in logs and tables.
+    // Accept only a short, printable version, because it appears in logs and tables.
     let version = capabilities.version.as_bytes();
     if version.len() > VERSION_BYTES_MAX || !version.iter().all(u8::is_ascii_graphic) {
         return Err(malformed("peer version"));

@@ -185,7 +185,7 @@ impl Transport {
     /// Sets this node's member identity. `None` clears it, when the member is removed or stopping.
     pub fn identify(&self, local: Option<Local>) {
         let is_leaving = local.is_none();
-        // This comes first, because a follower probes this port as soon as its link is closed.
+        // Update the identity before closing links: a follower then probes this port immediately.
         self.who.store(local.map(Arc::new));
         if is_leaving {
             let mut links = self.links.lock();

@@ -45,7 +45,7 @@ pub(super) fn check_port(sink: &dyn Sink, links: &Links, peer: u64) {
 fn is_down(route: &Route) -> bool {
     let attempt = |pause_ms| {
         sleep(Duration::from_millis(pause_ms));
-        // A lookup takes time, and the name of a deleted pod no longer resolves.
+        // Prefer the last address: DNS is slow, and the name of a deleted pod no longer resolves.
         let response = match &route.place {
             Some(place) => query_at(&route.dialer, place),
             None => query_membership(&route.dialer, &route.urls),

@@ -163,7 +163,7 @@ impl Acceptor {
             let network = &self.shared.dialer.network;
             let _ = network.connect(reachable(*address), WAKE_TIMEOUT);
         }
-        // Once they have ended, the ports are free.
+        // Join the accepting threads, so that the ports are free on return.
         for thread in self.threads.lock().drain(..) {
             thread.join();
         }
@@ -249,7 +249,7 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener, tls: Option<&Arc<Port>>
 fn report(shared: &Shared, from: SocketAddr, reason: &Closed) {
     match (reason, &shared.dialer.tls) {
         (Closed::Frame(FrameError::Closed) | Closed::Stopping, _) => {}
-        // The caller reports these, or tries an older protocol.
+        // The dialing side logs these rejections, or retries with an older protocol.
         (
             Closed::Refused(
                 HelloRefusal::NotReady | HelloRefusal::Version | HelloRefusal::FeatureLevel(_),
@@ -271,7 +271,7 @@ fn make_room(open: &mut BTreeMap<u64, Open>) -> bool {
         return false;
     };
     if let Some(stranger) = open.remove(&number) {
-        // Its thread sees the end of the stream.
+        // The connection's thread then reads the end of the stream and exits.
         stranger.stream.shutdown(Shutdown::Both);
     }
     true
@@ -457,7 +457,7 @@ fn make_way(shared: &Shared, caller: u64) {
     }
 }
 
-/// Decides whether to accept a caller. One that sends a snapshot must also acquire the turn.
+/// Decides whether to accept a caller. Only one caller at a time may send a snapshot.
 fn admit(
     shared: &Shared,
     local: Option<&Local>,
@@ -514,7 +514,7 @@ fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Opt
     if let Some(seen) = hello.seen
         && local.life.is_outlived_by(hello.from, &seen)
     {
-        // The sender need not be trusted, because only this directory can have created the seal.
+        // The sender need not be trusted, because only this directory can have created the proof.
         let why = HelloRefusal::Stale(seen);
         shared.sink.refused(local.member, hello.from, why);
         return Some(HelloRefusal::NotReady);

@@ -213,7 +213,7 @@ impl Link {
         if let Some(stream) = state.stream.take() {
             stream.shutdown(Shutdown::Both);
         }
-        // What is left may begin within a frame.
+        // The remaining bytes may start within a frame, so a new connection cannot use them.
         state.backlog.clear();
         state.backlog_bytes = 0;
         state.writing = false;
@@ -227,7 +227,7 @@ impl Link {
         while let Some((urls, caller)) = self.target() {
             match self.connect_anywhere(&urls, caller) {
                 Ok((stream, life, capabilities)) => {
-                    // The start script of Bitnami's image waits for these words of etcd.
+                    // The start script of Bitnami's etcd image waits for this exact log message.
                     tracing::info!(
                         peer = %format_args!("{:x}", self.peer),
                         version = %capabilities.version,
@@ -271,7 +271,7 @@ impl Link {
         }
     }
 
-    /// Returns `None` if one of the lists is not available yet.
+    /// Logs this member's and the peer's member lists. Returns `None` if one is unavailable.
     fn log_both_member_lists(&self, urls: &[String]) -> Option<()> {
         let peer_urls = |encoded: &[u8]| {
             let members = Members::decode(encoded).ok()?.members.into_values();
@@ -324,7 +324,7 @@ impl Link {
                  update {:x}`",
                 self.peer
             ),
-            // Another member listens there, so it is not tried again.
+            // Another member listens at the advertised URLs, so they are not tried again.
             Err(ConnectError::Refused(HelloRefusal::OtherMember | HelloRefusal::OtherCluster)) => {
                 self.state.lock().advertised.clear();
             }

@@ -1,6 +1,4 @@
 //! The messages on a connection that transfers a snapshot.
-//!
-//! This module does not interpret the contents of chunks.
 
 use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};

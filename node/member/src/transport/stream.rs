@@ -71,7 +71,7 @@ impl PeerStream {
     /// Runs the client side of a TLS handshake. The server's certificate must be issued for `host`.
     ///
     /// # Errors
-    /// Why it failed.
+    /// The reason why the handshake failed.
     pub(super) fn dial(
         socket: Arc<dyn Socket>,
         host: &str,

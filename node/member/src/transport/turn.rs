@@ -1,6 +1,4 @@
 //! Admits one incoming snapshot at a time, because two would write to the same files.
-//!
-//! This module does not depend on the snapshot itself.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -233,9 +233,9 @@ fn changed_settings_take_effect_immediately() {
     world.write_for(5 * HOUR);
     assert_eq!(world.proposed(), []);
     world.set(periodic(HOUR));
-    // Samples of the longer retention tell where the store was an hour ago.
+    // The samples taken under the longer retention give the revision of an hour ago.
     assert_eq!(world.proposed(), [(300, 241)]);
-    // This holds even if the last compaction was less than a period ago.
+    // A shorter retention applies immediately, even right after a compaction.
     world.set(periodic(30 * MINUTE));
     assert_eq!(world.proposed(), [(300, 271)]);
     world.set(periodic(HOUR));
@@ -287,7 +287,7 @@ fn a_clock_that_goes_back_only_delays() {
     world.advance(9 * MINUTE);
     assert_eq!(world.proposed, []);
     world.advance(2 * MINUTE);
-    // The only sample from before the jump is the store's revision at the time of the jump.
+    // After the clock jump, only the sample from just before it is old enough to compact at.
     assert_eq!(world.proposed.len(), 1);
     assert_eq!(world.proposed[0].1, revision);
 }

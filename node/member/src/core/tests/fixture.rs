@@ -102,7 +102,7 @@ impl TestCore {
         lone
     }
 
-    /// Runs one turn of the event loop. Writes to the log are synced immediately.
+    /// Runs one iteration of the event loop. Writes to the log are synced immediately.
     pub fn turn(&mut self) {
         self.core.end_intake();
         loop {
@@ -119,7 +119,7 @@ impl TestCore {
         }
     }
 
-    /// Advances the time by one tick, and runs a turn.
+    /// Advances the time by one tick, and runs the event loop once.
     pub fn tick(&mut self) {
         let now_ms = self.core.time.ms() + self.core.config.tick_ms;
         self.core.set_now_us(now_ms * 1000);
@@ -127,7 +127,7 @@ impl TestCore {
         self.turn();
     }
 
-    /// A client's put.
+    /// Proposes a put as a client would, and returns the receiver of its result.
     pub fn propose(&mut self, value: &[u8]) -> Answer<Result<Applied, RequestError>> {
         self.counter += 1;
         let (reply, answer) = Reply::channel();
@@ -139,14 +139,14 @@ impl TestCore {
         answer
     }
 
-    /// Delivers a peer's message, and runs a turn.
+    /// Delivers a peer's message, and runs the event loop once.
     pub fn hear(&mut self, from: u64, message: PeerMessage) {
         let messages = vec![message];
         self.core.input(Input::Messages { from, messages });
         self.turn();
     }
 
-    /// Delivers a Raft message from a member in `term`, and runs a turn.
+    /// Delivers a Raft message from a member in `term`, and runs the event loop once.
     pub fn hear_raft(&mut self, from: u64, term: u64, message: Message) {
         let envelope = Envelope {
             from: MemberId(from),

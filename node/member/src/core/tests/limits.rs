@@ -192,7 +192,7 @@ fn f14_forwarded_proposals_over_the_limit_are_rejected() {
     let mut lone = TestCore::leading(1 << 40);
     let (term, last) = (lone.core.raft.term(), lone.core.raft.status().last);
     let large = put(1, 2, &vec![7; 1 << 20]);
-    // Forwarded commands are queued until the next turn, up to a limit in bytes.
+    // Forwarded commands are queued until the event loop runs again, up to a limit in bytes.
     lone.take_sent();
     let mut taken = 0;
     let refused = loop {
@@ -461,7 +461,7 @@ fn membership_change_records_its_caller() {
     lone.core
         .input(Input::Admin(AdminCall::Change { request, reply }));
     lone.turn();
-    // It is proposed with the next turn.
+    // The change is proposed in the next event-loop iteration.
     lone.turn();
     let now = lone.core.raft.status().last;
     let entries = lone.core.raft.entries_between(last.index, now.index);

@@ -70,7 +70,7 @@ fn n9_doubted_member_neither_sends_nor_processes_peer_messages() {
     assert_eq!(lone.core.status().phase, Phase::Doubted);
     let mut refused = lone.propose(b"x");
     assert!(refused.try_recv().unwrap().is_err());
-    // Both others accept it after all.
+    // Both peers now accept the member's connections.
     lone.core.connected.extend([(peers[0], 0), (peers[1], 0)]);
     for _ in 0..100 {
         lone.tick();

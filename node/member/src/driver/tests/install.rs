@@ -43,7 +43,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 pub const TERM: u64 = 2;
-/// Applied and durable before the installation.
+/// The last index that is applied and durable before the snapshot is installed.
 const OLD: u64 = 5;
 /// Where the log ends before the installation.
 const LOGGED: u64 = 10;
@@ -195,7 +195,7 @@ pub fn driver_with(
     running(disk, new, clock, listeners, thread).0
 }
 
-/// These members have no identity file on their own disk.
+/// Returns a writer on a throwaway disk, because the test members have no identity file.
 fn level_writer() -> quorate_storage::FeatureLevelWriter {
     let mut rng = quorate_base::env::sim::Tape::new(1);
     let opened = quorate_storage::DataDir::open(SimDisk::new(1).door(), &mut rng, 1);
@@ -332,7 +332,7 @@ fn arrived(
     (snapshot, told)
 }
 
-/// Installs a snapshot completely, without running a turn.
+/// Installs a snapshot completely, without running the event loop.
 pub fn install_whole(driver: &mut Driver, snapshot: ReceivedSnapshot) -> Result<(), Ended> {
     driver.install(snapshot)?;
     let mut batch = Vec::new();

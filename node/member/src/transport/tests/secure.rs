@@ -201,7 +201,7 @@ fn garbage_at_the_handshake_closes_its_connection_and_nothing_else() {
             .unwrap();
         let mut rest = Vec::new();
         match stream.read_to_end(&mut rest) {
-            // An alert at most.
+            // The server sends at most a TLS alert before it closes the connection.
             Ok(_) => assert!(rest.len() < 64, "answered {} bytes", rest.len()),
             Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset),
         }
