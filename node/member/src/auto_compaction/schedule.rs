@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 const PERIOD_MS_MAX: u64 = 3_600_000;
 /// Checks per period. This sets the precision of a time-based retention, and how soon a failed
 /// compaction is retried.
-const LOOKS_PER_PERIOD: u64 = 10;
+const CHECKS_PER_PERIOD: u64 = 10;
 /// The interval between compactions when the retention is a number of revisions, in ms.
 const REVISION_INTERVAL_MS: u64 = 300_000;
 /// The revision of an empty store, which is the lowest revision.
@@ -108,7 +108,7 @@ impl Schedule {
         }
         self.look_at_ms = Some(next_ms);
         let compact = facts.store.and_then(|store| {
-            let revision = self.forgettable(facts.now_ms, &store)?;
+            let revision = self.compactable(facts.now_ms, &store)?;
             let worth_it = revision > store.compacted.max(FIRST_REVISION);
             (facts.leads && worth_it).then_some(revision)
         });
@@ -125,7 +125,7 @@ impl Schedule {
     }
 
     /// Returns the revision to compact at, if a compaction is due now.
-    fn forgettable(&mut self, now_ms: u64, store: &StoreFacts) -> Option<i64> {
+    fn compactable(&mut self, now_ms: u64, store: &StoreFacts) -> Option<i64> {
         match self.settings {
             AutoCompaction::Off => None,
             AutoCompaction::Revision { keep } => Some(store.revision.saturating_sub_unsigned(keep)),
@@ -185,7 +185,7 @@ impl Schedule {
 fn step_ms(retention_ms: u64) -> u64 {
     retention_ms
         .min(PERIOD_MS_MAX)
-        .div_ceil(LOOKS_PER_PERIOD)
+        .div_ceil(CHECKS_PER_PERIOD)
         .max(1)
 }
 

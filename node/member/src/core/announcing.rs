@@ -30,8 +30,8 @@ impl Announcing {
     }
 
     /// Holds back the messages in `send` that can wait, and adds the held ones that are due.
-    pub fn sift(&mut self, send: &mut Vec<(u64, PeerMessage)>, is_in_a_run: bool, now_us: u64) {
-        if !is_in_a_run && self.due_us.is_none() {
+    pub fn sift(&mut self, send: &mut Vec<(u64, PeerMessage)>, is_in_burst: bool, now_us: u64) {
+        if !is_in_burst && self.due_us.is_none() {
             return;
         }
         let news = std::mem::take(send);
@@ -39,12 +39,12 @@ impl Announcing {
             mark!("commit: announced by the clock", !self.held.is_empty());
             send.extend(std::mem::take(&mut self.held));
         }
-        if is_in_a_run {
+        if is_in_burst {
             self.due_us.get_or_insert(now_us + RUN_GAP_US);
         }
         for (to, message) in news {
             let is_eager = self.eager_until_us.get(&to).is_some_and(|it| *it > now_us);
-            if is_announcement(&message) && is_in_a_run && !is_eager {
+            if is_announcement(&message) && is_in_burst && !is_eager {
                 self.held.insert(to, message);
             } else {
                 send.extend(self.held.remove_entry(&to));

@@ -84,7 +84,7 @@ impl Batching {
     }
 
     /// Whether another batch is likely to follow in a moment.
-    pub fn is_in_a_run(&self, now_us: u64) -> bool {
+    pub fn is_in_burst(&self, now_us: u64) -> bool {
         self.run >= RUN_BATCHES_MIN && now_us <= self.committed_us + QUICK_US
     }
 }

@@ -56,7 +56,7 @@ pub struct Failover {
 }
 
 impl Failover {
-    fn new(rank: u64, term: Term, (heartbeat_us, election_us): (u64, u64), now_us: u64) -> Self {
+    fn new(rank: u64, term: Term, heartbeat_us: u64, election_us: u64, now_us: u64) -> Self {
         let turn_us = heartbeat_us / TURNS_PER_HEARTBEAT;
         Self {
             rank,
@@ -124,11 +124,11 @@ impl Core {
             .filter(is_before)
             .count() as u64;
         let heartbeat_us = 1000 * TICKS_PER_HEARTBEAT * self.config.tick_ms;
-        let timing = (heartbeat_us, 1000 * self.config.election_ms);
         self.failover = Some(Failover::new(
             rank,
             self.raft.term(),
-            timing,
+            heartbeat_us,
+            1000 * self.config.election_ms,
             self.time.us(),
         ));
     }
@@ -184,7 +184,7 @@ mod tests {
     const TERM: Term = Term(4);
 
     fn failover(rank: u64) -> Failover {
-        Failover::new(rank, TERM, (100_000, 1_000_000), 0)
+        Failover::new(rank, TERM, 100_000, 1_000_000, 0)
     }
 
     #[test]

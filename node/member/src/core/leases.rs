@@ -38,7 +38,7 @@ struct Gathering {
 }
 
 /// A batch of lease requests that were sent together.
-struct Asked {
+struct LeaseBatch {
     term: Term,
     since_ms: u64,
     /// Dropping a reply tells its waiter that the result is unknown.
@@ -59,7 +59,7 @@ pub struct Leases {
     has_backlog: bool,
     unasked: Vec<(LeaseQuestion, LeaseReply)>,
     gathering: Option<Gathering>,
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, LeaseBatch>,
 }
 
 impl Leases {
@@ -219,7 +219,7 @@ impl Core {
             self.send(leader, message);
             None
         };
-        let asked = Asked {
+        let asked = LeaseBatch {
             term,
             since_ms: self.time.ms(),
             replies,

@@ -58,7 +58,7 @@ impl Core {
     /// Finishes the confirmed ReadIndex rounds, so that the next one can start immediately. A
     /// dropped round is retried in a later event-loop iteration, to avoid a busy loop.
     pub(super) fn end_confirmed_rounds(&mut self) {
-        let is_confirmed = |it: &mut ReadFloor| it.outcome != ReadOutcome::Dropped;
+        let is_confirmed = |read: &mut ReadFloor| read.outcome != ReadOutcome::Dropped;
         let confirmed = self.out.reads.extract_if(.., is_confirmed).collect();
         self.end_rounds(confirmed);
     }
@@ -82,9 +82,9 @@ impl Core {
 
     pub fn take_effects(&mut self) -> Effects {
         self.leases.settle(self.raft.term());
-        let is_in_a_run = self.leads() && self.batching.is_in_a_run(self.time.us());
+        let is_in_burst = self.leads() && self.batching.is_in_burst(self.time.us());
         self.announcing
-            .sift(&mut self.effects.send, is_in_a_run, self.time.us());
+            .sift(&mut self.effects.send, is_in_burst, self.time.us());
         if self.is_cut_off() {
             for (_, message) in std::mem::take(&mut self.effects.send) {
                 self.take_back(message);

@@ -13,14 +13,14 @@
 //! [`OwnIncarnation`]: quorate_base::incarnation::OwnIncarnation
 
 use crate::core::Core;
-use crate::core::verdict::{Said, Verdict, judge};
+use crate::core::verdict::{PeerResponse, Verdict, judge};
 use crate::peer::HelloRefusal;
 use quorate_raft::{MemberId, mark};
 use std::collections::BTreeMap;
 
 pub struct Refusals {
     /// The reason with which each peer last rejected this member.
-    by_peer: BTreeMap<u64, Said>,
+    by_peer: BTreeMap<u64, PeerResponse>,
     verdict: Verdict,
 }
 
@@ -47,10 +47,10 @@ impl Core {
     /// this member is stale.
     pub(super) fn refused(&mut self, by: u64, why: HelloRefusal) {
         let said = match why {
-            HelloRefusal::Removed => Said::Removed,
-            HelloRefusal::OtherDirectory => Said::OtherDirectory,
+            HelloRefusal::Removed => PeerResponse::Removed,
+            HelloRefusal::OtherDirectory => PeerResponse::OtherDirectory,
             HelloRefusal::Stale(seen) if self.config.life.is_outlived_by(by, &seen) => {
-                Said::LaterStart
+                PeerResponse::LaterStart
             }
             // These reasons are temporary, or are not evidence about this member.
             HelloRefusal::Stale(_)
@@ -81,14 +81,16 @@ impl Core {
         }
         let others = self.raft.membership().all_voters();
         let others = others.filter(|id| *id != self.raft.id()).map(|id| {
-            let accepted = connected.contains_key(&id.0).then_some(Said::Accepted);
+            let accepted = connected
+                .contains_key(&id.0)
+                .then_some(PeerResponse::Accepted);
             let refused = self.refusals.by_peer.get(&id.0).copied();
-            refused.or(accepted).unwrap_or(Said::Nothing)
+            refused.or(accepted).unwrap_or(PeerResponse::Nothing)
         });
         // Proof of a later start of this directory counts from any peer, even an unknown one.
         let said = self.refusals.by_peer.values().copied();
-        let proofs = said.filter(|said| *said == Said::LaterStart);
-        let others: Vec<Said> = others.chain(proofs).collect();
+        let proofs = said.filter(|said| *said == PeerResponse::LaterStart);
+        let others: Vec<PeerResponse> = others.chain(proofs).collect();
         let verdict = judge(&others);
         if verdict == self.refusals.verdict {
             return;
@@ -125,7 +127,7 @@ impl Core {
         self.refusals
             .by_peer
             .values()
-            .any(|said| *said == Said::Removed)
+            .any(|said| *said == PeerResponse::Removed)
     }
 
     /// Returns whether this member must neither send nor process peer messages.

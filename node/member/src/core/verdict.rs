@@ -3,7 +3,7 @@
 
 /// Another voter's response when this member dials that voter's known address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum PeerResponse {
     /// No response yet, or none that affects the verdict.
     Nothing,
     Accepted,
@@ -23,15 +23,15 @@ pub enum Verdict {
     Stale,
 }
 
-pub fn judge(others: &[Said]) -> Verdict {
+pub fn judge(others: &[PeerResponse]) -> Verdict {
     let count = |wanted| others.iter().filter(|said| **said == wanted).count();
     // With no other voters, no majority is possible, so only proof of a later start counts.
     let majority = others.len() / 2 + 1;
-    if count(Said::LaterStart) > 0 || count(Said::OtherDirectory) >= majority {
+    if count(PeerResponse::LaterStart) > 0 || count(PeerResponse::OtherDirectory) >= majority {
         Verdict::Stale
-    } else if count(Said::Removed) >= majority {
+    } else if count(PeerResponse::Removed) >= majority {
         Verdict::Removed
-    } else if count(Said::OtherDirectory) > 0 && count(Said::Accepted) < majority {
+    } else if count(PeerResponse::OtherDirectory) > 0 && count(PeerResponse::Accepted) < majority {
         Verdict::StayOut
     } else {
         Verdict::TakePart
@@ -44,9 +44,9 @@ mod tests {
 
     #[test]
     fn removed_or_stale_verdict_needs_a_majority_or_a_proof() {
-        use Said::{Accepted, LaterStart, Nothing, OtherDirectory, Removed};
+        use PeerResponse::{Accepted, LaterStart, Nothing, OtherDirectory, Removed};
         use Verdict::{Stale, StayOut, TakePart};
-        let cases: [(&str, &[Said], Verdict); 17] = [
+        let cases: [(&str, &[PeerResponse], Verdict); 17] = [
             ("alone", &[], TakePart),
             ("no voter responds", &[Nothing, Nothing], TakePart),
             ("two of three: removed", &[Removed], Verdict::Removed),

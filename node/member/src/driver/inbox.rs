@@ -45,7 +45,7 @@ struct State<T> {
 }
 
 impl<T> State<T> {
-    fn has_news(&self) -> bool {
+    fn has_due_input(&self) -> bool {
         match self.wake_on {
             WakeOn::Anything => !self.items.is_empty(),
             WakeOn::Urgent => self.urgent,
@@ -118,8 +118,8 @@ impl<T> Inbox<T> {
     }
 
     /// Returns whether a queued input should wake the consumer.
-    pub fn has_news(&self) -> bool {
-        self.0.state.lock().has_news()
+    pub fn has_due_input(&self) -> bool {
+        self.0.state.lock().has_due_input()
     }
 
     /// Sets which inputs wake the consumer.
@@ -130,7 +130,7 @@ impl<T> Inbox<T> {
     /// Wakes the consumer if it is sleeping and a queued input should wake it.
     pub fn wake(&self) {
         let state = self.0.state.lock();
-        if state.has_news() {
+        if state.has_due_input() {
             self.end_sleep(state);
         }
     }
@@ -153,7 +153,7 @@ impl<T> Inbox<T> {
     /// Sleeps up to `timeout`, until an input or [`Inbox::call`] wakes the consumer.
     pub fn wait(&self, timeout: Duration) {
         let mut state = self.0.state.lock();
-        if !state.called && !state.has_news() && !timeout.is_zero() {
+        if !state.called && !state.has_due_input() && !timeout.is_zero() {
             state.asleep = true;
             self.0.wake.wait_for(&mut state, timeout);
             state.asleep = false;
@@ -220,7 +220,7 @@ mod tests {
         let inbox = Inbox::default();
         inbox.wake_on(WakeOn::Urgent);
         inbox.leave(1, 10, Urgency::Later).unwrap();
-        assert!(!inbox.has_news());
+        assert!(!inbox.has_due_input());
         let producer = inbox.clone();
         let thread = std::thread::spawn(move || producer.push(2, 10));
         let mut batch = Vec::new();
@@ -229,7 +229,7 @@ mod tests {
         thread.join().unwrap().unwrap();
         inbox.leave(3, 10, Urgency::Later).unwrap();
         inbox.wake_on(WakeOn::Anything);
-        assert!(inbox.has_news(), "now it is worth a turn");
+        assert!(inbox.has_due_input(), "now it is worth a turn");
     }
 
     #[test]

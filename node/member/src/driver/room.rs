@@ -12,16 +12,16 @@ const MESSAGE_BYTES: usize = 256;
 /// The memory budget for the messages of all peers. Messages over the limit are dropped. Raft
 /// resends its messages, and a forwarded proposal times out.
 #[derive(Clone, Default)]
-pub struct Room(Arc<AtomicUsize>, usize);
+pub struct MessageBudget(Arc<AtomicUsize>, usize);
 
 /// The part of the budget that one batch of messages holds. Dropping it releases the bytes.
 #[derive(Default)]
 pub struct Held {
     bytes: usize,
-    room: Room,
+    room: MessageBudget,
 }
 
-impl Room {
+impl MessageBudget {
     pub fn new(bytes_max: usize) -> Self {
         Self(Arc::default(), bytes_max)
     }
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn message_budget_is_bounded_and_released_on_drop() {
         const WAITING_BYTES_MAX: usize = 256 << 20;
-        let room = Room::new(WAITING_BYTES_MAX);
+        let room = MessageBudget::new(WAITING_BYTES_MAX);
         let large = room.take(1, 2 * WAITING_BYTES_MAX);
         assert!(large.is_some(), "one batch always fits");
         assert!(room.take(1, 0).is_none());

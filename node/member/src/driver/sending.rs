@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The interval at which a sender checks whether its state is durable up to the required index.
 const DURABLE_WAIT: Duration = Duration::from_millis(50);
 /// How often a sender checks for a durable state before it gives up.
-const DURABLE_LOOKS_MAX: usize = 100;
+const DURABLE_CHECKS_MAX: usize = 100;
 /// A snapshot is discarded after this many failed transfers, because it may be their cause.
 const FAILURES_MAX: u32 = 3;
 
@@ -49,8 +49,8 @@ impl Sending {
             meta,
             manifest: Arc::from(&snapshot.manifest()[..]),
         };
-        let offered = (snapshot.id().0, offer);
-        let sent = send_snapshot(&self.local, self.to, &self.urls, offered, |number| {
+        let id = snapshot.id().0;
+        let sent = send_snapshot(&self.local, self.to, &self.urls, id, offer, |number| {
             let began_ns = self.shared.clock.monotonic_ns();
             let chunk = snapshot
                 .chunk(number, true)
@@ -90,7 +90,7 @@ impl Sending {
         let mut looks = 0;
         while self.snapshotter.mark().applied.index < self.at_least {
             looks += 1;
-            if looks > DURABLE_LOOKS_MAX {
+            if looks > DURABLE_CHECKS_MAX {
                 return Err(TransferError::Protocol(
                     "timed out waiting for the local state to become durable up to the required \
                      index",

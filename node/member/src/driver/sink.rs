@@ -8,7 +8,7 @@ use crate::core::input::Input;
 use crate::driver::event::Event;
 use crate::driver::inbox::INBOX_MAX;
 use crate::driver::receiving::Receiving;
-use crate::driver::room::Room;
+use crate::driver::room::MessageBudget;
 use crate::driver::shared::Shared;
 use crate::driver::timed::TimedDisk;
 use crate::metrics::{Metrics, PeerMetrics};
@@ -35,7 +35,7 @@ pub struct PeerSink {
     metrics: Arc<Metrics>,
     /// The counters of each peer that has been connected.
     counters: Mutex<BTreeMap<u64, PeerMetrics>>,
-    room: Room,
+    room: MessageBudget,
     seen: Arc<Mutex<PeersSeen>>,
     /// The last rejected incarnation of each peer, so that a rejection is logged only once.
     reported: Mutex<BTreeMap<u64, PeerIncarnation>>,
@@ -56,7 +56,7 @@ impl PeerSink {
             shared,
             metrics,
             counters: Mutex::default(),
-            room: Room::new(waiting_bytes_max),
+            room: MessageBudget::new(waiting_bytes_max),
             seen,
             reported: Mutex::default(),
             complained: Mutex::default(),

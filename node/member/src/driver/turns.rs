@@ -6,7 +6,7 @@
 //!
 //! # Why no wake-up is lost
 //!
-//! An event is *due* when [`Inbox::has_news`] reports it. Every due event gets a turn without
+//! An event is *due* when [`Inbox::has_due_input`] reports it. Every due event gets a turn without
 //! waiting for a timer, by this argument:
 //!
 //! 1. A producer adds its event to the inbox first. Then it tries to lock `running`, or it wakes
@@ -166,7 +166,7 @@ impl Turns {
     /// Runs the event loop while events are pending, unless another thread is already running it.
     fn run_inline(&self) {
         for _ in 0..INLINE_TURNS_MAX {
-            if !self.inbox.has_news() {
+            if !self.inbox.has_due_input() {
                 return;
             }
             let Some(mut running) = self.running.try_lock() else {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The maximum age of the cached free space. A fast disk writes a few megabytes in this time.
-const LOOK_EVERY_NS: u64 = 10_000_000;
+const POLL_INTERVAL_NS: u64 = 10_000_000;
 
 /// The volume's size and free space, as of the last poll.
 pub struct Volume {
@@ -43,7 +43,7 @@ impl Volume {
         // Only one caller polls at a time, because a hung disk would block every caller that did.
         if now_ns >= due_ns && self.begin_to_look(due_ns) {
             self.look();
-            let next_ns = now_ns + LOOK_EVERY_NS;
+            let next_ns = now_ns + POLL_INTERVAL_NS;
             self.next_look_ns.store(next_ns, Ordering::Relaxed);
         }
         Space {
@@ -118,7 +118,7 @@ mod tests {
         for is_full in [true, false] {
             disk.set_full(is_full);
             assert_ne!(volume.is_short(), is_full, "not for every question");
-            clock.advance(Duration::from_nanos(LOOK_EVERY_NS));
+            clock.advance(Duration::from_nanos(POLL_INTERVAL_NS));
             assert_eq!(volume.is_short(), is_full);
         }
     }

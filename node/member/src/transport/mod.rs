@@ -158,7 +158,7 @@ pub(crate) trait Sink: Send + Sync {
 }
 
 pub(crate) struct Transport {
-    who: Arc<receiver::Who>,
+    who: Arc<receiver::SharedLocal>,
     sink: Arc<dyn Sink>,
     acceptor: receiver::Acceptor,
     links: Arc<Links>,
@@ -170,10 +170,14 @@ type Links = Mutex<BTreeMap<u64, Arc<sender::Link>>>;
 impl Transport {
     /// Listens; refuses every caller with `NotReady` until [`Transport::identify`].
     pub fn start(port: PeerPort, sink: Arc<dyn Sink>) -> io::Result<Self> {
-        let who = Arc::new(receiver::Who::empty());
+        let who = Arc::new(receiver::SharedLocal::empty());
         let links = Arc::new(Links::default());
-        let known = (Arc::clone(&who), Arc::clone(&links));
-        let acceptor = receiver::Acceptor::start(port, known, Arc::clone(&sink))?;
+        let acceptor = receiver::Acceptor::start(
+            port,
+            Arc::clone(&who),
+            Arc::clone(&links),
+            Arc::clone(&sink),
+        )?;
         Ok(Self {
             who,
             sink,

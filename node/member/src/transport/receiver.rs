@@ -41,13 +41,13 @@ const HELLO_MS_MAX: u64 = 5_000;
 /// The time limit from a frame's first byte to its last. The largest frame needs about 1 MB/s.
 const FRAME_MS_MAX: u64 = 60_000;
 /// How often a connection that waits for a frame checks that time limit.
-const FRAME_LOOK: Duration = Duration::from_secs(5);
+const FRAME_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The memory limit for partly received frames, across all connections.
 const UNFINISHED_BYTES_MAX: usize = 256 << 20;
 
 /// This node's member identity, once it has one. It is shared with the acceptor, which starts
 /// earlier.
-pub(super) type Who = ArcSwapOption<Local>;
+pub(super) type SharedLocal = ArcSwapOption<Local>;
 
 #[derive(Debug, thiserror::Error)]
 enum Closed {
@@ -80,7 +80,7 @@ enum Closed {
 }
 
 struct Shared {
-    who: Arc<Who>,
+    who: Arc<SharedLocal>,
     links: Arc<Links>,
     sink: Arc<dyn Sink>,
     dialer: Dialer,
@@ -115,7 +115,8 @@ pub(super) struct Acceptor {
 impl Acceptor {
     pub(super) fn start(
         port: PeerPort,
-        (who, links): (Arc<Who>, Arc<Links>),
+        who: Arc<SharedLocal>,
+        links: Arc<Links>,
         sink: Arc<dyn Sink>,
     ) -> io::Result<Self> {
         let shared = Arc::new(Shared {
@@ -233,7 +234,7 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener, tls: Option<&Arc<Port>>
         }
         let (thread, tls) = (Arc::clone(shared), tls.cloned());
         let spawned = spawn("peer-receive", move || {
-            if let Err(reason) = serve(&thread, (number, from), &stream, tls.as_deref()) {
+            if let Err(reason) = serve(&thread, number, from, &stream, tls.as_deref()) {
                 report(&thread, from, &reason);
             }
             stream.shutdown(Shutdown::Both);
@@ -279,7 +280,8 @@ fn make_room(open: &mut BTreeMap<u64, Open>) -> bool {
 
 fn serve(
     shared: &Shared,
-    (number, address): (u64, SocketAddr),
+    number: u64,
+    address: SocketAddr,
     socket: &Arc<dyn Socket>,
     tls: Option<&Port>,
 ) -> Result<(), Closed> {
@@ -328,8 +330,8 @@ fn serve(
                 open.snapshot_from = hello.from;
             }
             if let Some(turn) = turn {
-                let ends = (local.member, hello.from);
-                transfer::receive(&*shared.sink, ends, turn, &mut reader, &stream);
+                let (to, from) = (local.member, hello.from);
+                transfer::receive(&*shared.sink, to, from, turn, &mut reader, &stream);
             }
             Ok(())
         }
@@ -341,7 +343,7 @@ fn serve(
             if let Some(link) = link {
                 link.called(address.ip(), &hello);
             }
-            socket.set_read_timeout(FRAME_LOOK)?;
+            socket.set_read_timeout(FRAME_CHECK_INTERVAL)?;
             let ended = receive(shared, &local, hello.from, &mut reader);
             socket.shutdown(Shutdown::Both);
             if !shared.stopping.load(Ordering::Acquire) {

@@ -99,7 +99,8 @@ pub fn send_snapshot(
     local: &Local,
     peer: u64,
     urls: &[String],
-    (id, offer): (u64, SnapshotOffer),
+    id: u64,
+    offer: SnapshotOffer,
     mut chunk: impl FnMut(u32) -> Result<Arc<[u8]>, TransferError>,
 ) -> Result<LogIndex, TransferError> {
     let stream = connect_snapshot(local, peer, urls)?;
@@ -159,7 +160,8 @@ pub fn send_snapshot(
 /// Receives a snapshot that `from` sends to member `local`, on the connection's thread.
 pub(super) fn receive(
     sink: &dyn Sink,
-    (local, from): (u64, u64),
+    local: u64,
+    from: u64,
     turn: SnapshotTurn,
     reader: &mut FrameReader<&PeerStream>,
     writer: &PeerStream,

@@ -77,7 +77,7 @@ fn only_a_member_that_is_outvoted_raises_the_alarm() {
 
 #[test]
 fn member_that_lags_behind_the_kept_digests_gets_a_request_in_return() {
-    let is_question = |it: &PeerMessage| matches!(it, PeerMessage::Compare { .. });
+    let is_question = |sent: &PeerMessage| matches!(sent, PeerMessage::Compare { .. });
     let mut ahead = follower(b"a");
     ahead.core.comparison = Comparison::new(false);
     let (index, digest) = (LogIndex(1), 7);
@@ -86,8 +86,8 @@ fn member_that_lags_behind_the_kept_digests_gets_a_request_in_return() {
     let mut lagging = follower(b"b");
     lagging.hear(lagging.peers[0], said(&mut ahead, is_question).remove(0));
     lagging.tick();
-    let answers = said(&mut lagging, |it| {
-        matches!(it, PeerMessage::Compared { .. })
+    let answers = said(&mut lagging, |sent| {
+        matches!(sent, PeerMessage::Compared { .. })
     });
     assert_eq!(answers, [PeerMessage::Compared { is_equal: false }]);
 }

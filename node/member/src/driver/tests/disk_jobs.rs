@@ -7,7 +7,7 @@ use crate::auto_compaction::tests::HandClock;
 use crate::core::tests::fixture::{entry, put};
 use crate::driver::disk::{DiskJob, DiskThread, Owner};
 use crate::driver::event::Event;
-use crate::driver::room::Room;
+use crate::driver::room::MessageBudget;
 use crate::driver::{Driver, Ended};
 use crate::lifecycle::genesis::NewMember;
 use crate::peer::PeerMessage;
@@ -79,7 +79,7 @@ fn replaced_by(new: &NewMember, value: &[u8]) -> Event {
     Event::Messages {
         from: leader,
         messages: vec![PeerMessage::Raft(envelope)],
-        held: Room::default().take(1, 0).unwrap(),
+        held: MessageBudget::default().take(1, 0).unwrap(),
     }
 }
 

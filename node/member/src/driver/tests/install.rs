@@ -317,7 +317,8 @@ pub fn received(disk: Arc<dyn Disk>, snapshot: &Snapshot) -> SnapshotReceiver {
 /// result.
 fn arrived(
     disk: &SimDisk,
-    (snapshot, meta): (&Snapshot, &SnapshotMeta),
+    snapshot: &Snapshot,
+    meta: &SnapshotMeta,
     from: u64,
 ) -> (ReceivedSnapshot, Answer<LogIndex>) {
     let (done, told) = Reply::channel();
@@ -349,13 +350,14 @@ pub fn install_whole(driver: &mut Driver, snapshot: ReceivedSnapshot) -> Result<
 fn install(
     base: &SimDisk,
     new: &NewMember,
-    (snapshot, meta): (&Snapshot, &SnapshotMeta),
+    snapshot: &Snapshot,
+    meta: &SnapshotMeta,
     changes: u64,
 ) -> (SimDisk, bool) {
     let disk = base.fork(0);
     let mut driver = driver(&disk, new);
     hear_leader(&mut driver);
-    let (received, mut told) = arrived(&disk, (snapshot, meta), LEADER);
+    let (received, mut told) = arrived(&disk, snapshot, meta, LEADER);
     disk.stop_after(changes);
     let ended = install_whole(&mut driver, received);
     let cut = disk.has_failed();
@@ -378,7 +380,7 @@ fn d03_d08_interrupted_installation_leaves_all_old_or_all_new_data() {
     loop {
         let mut cut = false;
         for loss in [Loss::Nothing, Loss::Unsynced, Loss::Torn] {
-            let (disk, was_cut) = install(&base, &new, (&snapshot, &meta), changes);
+            let (disk, was_cut) = install(&base, &new, &snapshot, &meta, changes);
             cut |= was_cut;
             disk.lose_power(loss);
             let at = format!("cut after {changes} changes, {loss:?}");
@@ -423,7 +425,7 @@ fn a_member_answers_only_its_leader_while_it_opens_a_received_state() {
     hear_leader(&mut driver);
     driver.core.collect();
     driver.core.take_effects();
-    let (snapshot, mut told) = arrived(&disk, (&snapshot, &meta), LEADER);
+    let (snapshot, mut told) = arrived(&disk, &snapshot, &meta, LEADER);
     driver.install(snapshot).unwrap();
     hear_leader(&mut driver);
     let voters = driver.core.raft().membership().all_voters();
@@ -466,7 +468,7 @@ fn snapshot_installs_even_if_its_entries_arrive_in_the_meantime() {
     let mut driver = driver(&disk, &new);
     hear_leader(&mut driver);
     driver
-        .install(arrived(&disk, (&snapshot, &meta), LEADER).0)
+        .install(arrived(&disk, &snapshot, &meta, LEADER).0)
         .unwrap();
     let all = log(&new, NEW);
     let append = Envelope {
@@ -585,9 +587,9 @@ fn a_snapshot_that_is_installed_already_is_confirmed_to_its_sender() {
     let (snapshot, meta, _) = snapshot(&new);
     let mut driver = driver(&disk, &new);
     hear_leader(&mut driver);
-    let (first, _lost) = arrived(&disk, (&snapshot, &meta), LEADER);
+    let (first, _lost) = arrived(&disk, &snapshot, &meta, LEADER);
     install_whole(&mut driver, first).unwrap();
-    let (again, mut told) = arrived(&disk, (&snapshot, &meta), LEADER);
+    let (again, mut told) = arrived(&disk, &snapshot, &meta, LEADER);
     driver.install(again).unwrap();
     assert_eq!(told.try_recv(), Ok(LogIndex(NEW)));
 }
@@ -616,7 +618,7 @@ fn installed_segments_are_trusted_only_while_behind_and_intact() {
         let (disk, _) = follower(&new);
         let mut driver = driver(&disk, &new);
         hear_leader(&mut driver);
-        let (received, _told) = arrived(&disk, (&snapshot, &meta), LEADER);
+        let (received, _told) = arrived(&disk, &snapshot, &meta, LEADER);
         install_whole(&mut driver, received).unwrap();
         assert_eq!(driver.shared.trusted_segments().last, LogIndex(NEW));
         end_trust(&mut driver, &disk);
@@ -632,7 +634,7 @@ fn d05_snapshot_from_a_non_leader_is_rejected_and_changes_nothing() {
     let mut driver = driver(&disk, &new);
     // The second snapshot comes from a former leader, after the current one is known.
     for from in [LEADER, LEADER + 1] {
-        let (snapshot, mut told) = arrived(&disk, (&snapshot, &meta), from);
+        let (snapshot, mut told) = arrived(&disk, &snapshot, &meta, from);
         driver.install(snapshot).unwrap();
         assert_eq!(told.try_recv(), Ok(LogIndex(0)), "not installed: {from}");
         assert_eq!(driver.core.applied().index, LogIndex(OLD));

@@ -95,7 +95,8 @@ fn hear(reader: &mut FrameReader<&PeerStream>) -> (usize, SnapshotMessage) {
 fn offer(
     stream: &PeerStream,
     reader: &mut FrameReader<&PeerStream>,
-    (snapshot, meta): (&Snapshot, &SnapshotMeta),
+    snapshot: &Snapshot,
+    meta: &SnapshotMeta,
 ) -> (usize, Vec<u32>) {
     let offer = SnapshotMessage::Offer {
         term: Term(TERM),
@@ -141,7 +142,7 @@ fn d05_a_new_leader_sends_its_snapshot_although_the_old_one_hangs() {
     let (snapshot, meta, _) = snapshot_at(&new, NEW);
     let hanging = leader.connect();
     let mut reader = FrameReader::new(&hanging);
-    offer(&hanging, &mut reader, (&snapshot, &meta));
+    offer(&hanging, &mut reader, &snapshot, &meta);
 
     let voters: Vec<_> = driver.core.raft().membership().all_voters().collect();
     let successor = voters.iter().find(|id| id.0 != new.member_id).unwrap();
@@ -174,7 +175,7 @@ fn d09_interrupted_transfer_resumes_and_excludes_other_transfers() {
 
     let (first, meta, _) = snapshot_at(&new, NEW);
     let stream = leader.connect();
-    let (_, wanted) = offer(&stream, &mut FrameReader::new(&stream), (&first, &meta));
+    let (_, wanted) = offer(&stream, &mut FrameReader::new(&stream), &first, &meta);
     assert_eq!(wanted.len(), first.chunk_count() as usize);
     let arrived = wanted.len() - 1;
     assert!(arrived > 2);
@@ -185,7 +186,7 @@ fn d09_interrupted_transfer_resumes_and_excludes_other_transfers() {
     let (second, meta, digest) = snapshot_at(&new, NEW + 10);
     let stream = leader.connect();
     let mut reader = FrameReader::new(&stream);
-    let (beats, wanted) = offer(&stream, &mut reader, (&second, &meta));
+    let (beats, wanted) = offer(&stream, &mut reader, &second, &meta);
     assert_eq!(wanted.len() + arrived, second.chunk_count() as usize);
     assert!(
         beats >= arrived,
