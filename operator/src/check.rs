@@ -40,7 +40,7 @@ pub fn check(file: &str, text: &str, settings: SettingsCheck) -> Result<Checked,
     let clusters = if parsed.len() > 1 || !keyspaces.is_empty() {
         parsed.iter().map(validated).collect::<Result<_, _>>()?
     } else {
-        // This also rejects a file without any resource of ours.
+        // `validated` also rejects a file that has neither a KvCluster nor a KvKeyspace.
         vec![manifest::validated(file, text, settings)?]
     };
     Ok(Checked {

@@ -66,7 +66,7 @@ named! {
 }
 
 named! {
-    /// The reason of a `KvCluster`'s condition. Those of the planner's notes also label metrics.
+    /// The `reason` of a `KvCluster` condition. The planner's reasons are also metric labels.
     pub enum Reason {
         Bootstrapping,
         Restoring,
@@ -104,7 +104,7 @@ named! {
         BootstrapLost,
         /// Volumes with cluster data exist, but the status has no record of that cluster.
         AdoptionRequired,
-        /// A member is lost and the policy is to report it.
+        /// A member is lost, and `spec.repair` says to report it instead of replacing it.
         MemberLost,
         CrashLooping,
         Resizing,
@@ -135,7 +135,7 @@ named! {
         Recovering,
         RecoveryRefused,
         StepFailed,
-        // The planner gives none of the following reasons.
+        // The reasons below come only from status reporting, never from the planner.
         AllReady,
         AuthorityReplaced,
         BackupPending,
@@ -194,7 +194,7 @@ named! {
 }
 
 impl Reason {
-    /// The spec requests this state, so there is nothing to wait for.
+    /// Returns whether the spec requests this state, in which case there is nothing to wait for.
     pub fn is_requested(self) -> bool {
         matches!(self, Reason::Paused | Reason::Hibernated | Reason::Standby)
     }

@@ -60,7 +60,7 @@ impl Desired {
     }
 }
 
-/// A one-time request by annotation. It is executed, recorded, and then removed from the object.
+/// A one-time request that a user makes by annotation. It is executed, recorded and removed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Once {
     pub annotation: &'static str,
@@ -72,7 +72,7 @@ pub struct Once {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Asks {
     Replace(ReplaceRequest),
-    /// Transfer leadership to the member in this slot.
+    /// Transfer leadership to the member with this pod ordinal.
     Lead(Slot),
     /// Abort the operation whose ID is [`Once::text`].
     Abort,
@@ -93,9 +93,9 @@ pub enum Bootstrap {
 /// The part of a restore that the planner acts on. The platform passes the rest to the node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Restore {
-    /// Remain a standby.
+    /// Keep following the archive as a standby, instead of starting the cluster.
     pub follow: bool,
-    /// An empty archive leads to an empty cluster.
+    /// Whether to create an empty cluster if the backup archive is empty.
     pub allow_empty: bool,
 }
 
@@ -107,7 +107,7 @@ pub enum VolumePolicy {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairPolicy {
-    /// Replace it in place, under a new ID.
+    /// Replace the lost member with one that has the same pod ordinal and a new ID.
     Replace,
     /// Report the loss and wait for the user.
     Report,
@@ -136,7 +136,7 @@ pub struct ReplaceRequest {
 /// A user's request to recover from quorum loss. The epoch makes it idempotent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoverRequest {
-    /// The slot of the surviving member. `None` selects the member with the most up-to-date log.
+    /// The survivor's pod ordinal. `None` selects the member with the most up-to-date log.
     pub from: Option<Slot>,
     /// The epoch whose quorum is lost.
     pub epoch: u64,

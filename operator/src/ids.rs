@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 pub struct Slot(pub u32);
 
 impl Slot {
-    /// Returns the number of slots that a StatefulSet needs in order to include this one.
+    /// Returns the replica count that a StatefulSet needs in order to include this ordinal.
     pub fn count(self) -> u32 {
         self.0.saturating_add(1)
     }

@@ -21,14 +21,14 @@ pub use crate::seen::Seen;
 pub struct Observed {
     /// The `KvCluster` object (or manifest file), read live.
     pub object: ObjectView,
-    /// The state that the operator has persisted: latches and the operation in progress.
+    /// The operator's persisted state: write-once facts and the operation in progress.
     pub record: Record,
     pub slots: Seen<SlotsView>,
-    /// The volume of each slot, including slots above the current count. A slot that is absent from
-    /// a known map has no volume.
+    /// The volumes by pod ordinal, including ordinals above the replica count. An ordinal that is
+    /// absent from a known map has no volume.
     pub volumes: Seen<BTreeMap<Slot, VolumeView>>,
-    /// The state that each slot's node reports. A slot without an entry was not queried, and counts
-    /// as unknown.
+    /// The state that each node reports, by pod ordinal. A node without an entry was not queried,
+    /// and its state counts as unknown.
     pub nodes: BTreeMap<Slot, Seen<NodeView>>,
     /// The membership by a linearizable read. Before bootstrap it is `Unknown`.
     pub membership: Seen<MembershipView>,
@@ -57,14 +57,14 @@ pub struct ObjectView {
     /// Generation of the spec; for a file, a counter of its accepted versions.
     pub generation: i64,
     pub deleting: bool,
-    /// Whether it is deleted with `--cascade=orphan`, so that its dependents keep running.
+    /// Whether the object is being deleted with `--cascade=orphan`, which keeps its pods running.
     pub orphans: bool,
     /// Whether the object has the operator's finalizer. A platform without finalizers reports
     /// `true` until `Step::DropFinalizer` has been applied.
     pub finalizer: bool,
-    /// The KvKeyspaces that have a partition in it. They are read only during its deletion.
+    /// The KvKeyspaces that have a partition in this cluster. Read only while it is being deleted.
     pub keyspaces: Seen<Vec<String>>,
-    /// Whether it may be deleted although it has keyspaces, because another one will replace it.
+    /// Whether the cluster is annotated as being replaced, so that keyspaces do not block deletion.
     pub is_replaced: bool,
     /// Whether request annotations are never removed, because they are in the user's manifest file.
     pub requests_stay: bool,
@@ -87,11 +87,11 @@ pub enum AuthView {
 /// The restore request that is built from `spec.bootstrap.restore` and its Secrets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RestoreSource {
-    /// The spec has no restore, or the cluster exists.
+    /// The spec requests no restore, or the cluster has already been created.
     Unused,
     /// A Secret is missing or incomplete; the text names it.
     SecretMissing(String),
-    /// The digest of the request. The platform keeps the content.
+    /// The digest of the restore request. The planner never sees the request's credentials.
     Digest(Seen<String>),
 }
 
@@ -101,7 +101,7 @@ pub enum Verification {
     /// Verification is disabled and its objects do not exist, or the platform does not support it.
     Off,
     Idle(VerificationStatus),
-    /// A run is in progress, which hides the outcome of the one before it.
+    /// A verification Job is running, so the outcome of the previous one is not visible.
     Running(VerificationStatus),
 }
 
@@ -116,26 +116,26 @@ pub struct Entropy {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SlotsView {
-    /// The StatefulSet's replica count: slots `0..count` run. `None` if it does not exist.
+    /// The StatefulSet's replica count, or `None` if the StatefulSet does not exist.
     pub count: Option<u32>,
     /// Why the platform could not create a pod or process, for status messages.
     pub refused: Option<String>,
     /// Whether a deleted KvCluster of this name orphaned the StatefulSet, and it is not adopted
     /// yet.
     pub left: bool,
-    /// The current or most recent instance in each slot. A slot below the count has no entry if
-    /// nothing has been started in it yet.
+    /// The current or most recent pod or process, by ordinal. An ordinal below `count` has no entry
+    /// if nothing has been started for it yet.
     pub lives: BTreeMap<Slot, InstanceView>,
     /// The template revision that a new pod would get. `None` if the platform has no templates, or
     /// has not processed the latest one yet.
     pub revision: Option<String>,
     /// The size in the StatefulSet's PVC template, in bytes. `None` if there is no such template.
     pub volume_bytes: Option<u64>,
-    /// The set's PVC template names another StorageClass than the spec.
+    /// Whether the StatefulSet's PVC template names a different StorageClass than the spec.
     pub other_class: bool,
 }
 
-/// One instance of the pod or process in a slot.
+/// One instance of a member's pod or local process.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InstanceView {
     pub uid: SlotUid,
@@ -143,46 +143,46 @@ pub struct InstanceView {
     pub began: Option<UnixMs>,
     pub ready: bool,
     pub ready_since: Option<UnixMs>,
-    /// Whether it was started from a template other than [`SlotsView::revision`]. `false` if that
-    /// is unknown.
+    /// Whether the pod was started from a template other than [`SlotsView::revision`]. `false` if
+    /// that is unknown.
     pub outdated: bool,
-    /// The epoch that it was started with, or `None` if none was specified.
+    /// The quorum recovery epoch that the pod was started with, if any.
     pub epoch: Option<u64>,
     pub volume: Option<VolumeUid>,
-    /// Its name in messages: the pod's name, or `slot 0`.
+    /// The name in messages: the pod's name, or `slot 0` for a local process.
     pub label: String,
     /// The client address, for display.
     pub endpoint: Option<String>,
-    /// The value of its role label. `None` if the label is unset or the platform has none.
+    /// The pod's role label. `None` if the label is unset or the platform has no labels.
     pub role_label: Option<Role>,
     /// Whether this platform has a role label, which must then match the membership.
     pub wants_role_label: bool,
-    /// Whether it has the labels that select it. Always `true` on a platform without labels.
+    /// Whether the pod has the cluster's selector labels. Always `true` for a local process.
     pub labelled: bool,
-    /// Why it is not running, as the platform reports it. Used in messages.
+    /// Why the pod is not running, as the platform reports it. Used in messages.
     pub trouble: Option<String>,
-    /// The machine it runs on, where there are several.
+    /// The Kubernetes node that runs the pod. `None` for a local process.
     pub host: Option<String>,
-    /// Whether no StatefulSet owns it. It would then be neither recreated nor stopped with one.
+    /// Whether no StatefulSet owns the pod, so that none would recreate or stop it.
     pub orphan: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LifeState {
-    /// It is starting and cannot be queried yet.
+    /// The process is starting and cannot be queried yet.
     Starting,
-    /// It has not started, for a reason that may be temporary.
+    /// The process has not started, for a reason that may be temporary.
     Pending(Pending),
     Running,
     Stopping,
-    /// Its process has exited, and the platform does not restart it automatically.
+    /// The process has exited, and the platform does not restart it automatically.
     Dead(Death),
-    /// Its process keeps exiting, and the platform restarts it automatically.
+    /// The process keeps exiting, and the platform restarts it automatically.
     CrashLooping {
-        /// The number of restarts since it last ran stably.
+        /// The number of restarts since the process last ran stably.
         restarts: u32,
         exit: String,
-        /// It was killed for using too much memory, which is no evidence of a bad disk.
+        /// Whether the process was OOM-killed, which is not evidence of a bad disk.
         out_of_memory: bool,
     },
 }
@@ -190,12 +190,12 @@ pub enum LifeState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pending {
     Unschedulable,
-    /// Its volume does not exist (kubernetes/kubernetes#74374).
+    /// The pod's PVC does not exist (kubernetes/kubernetes#74374).
     VolumeMissing,
-    /// Its PVC exists but is not bound yet.
+    /// The pod's PVC exists but is not bound yet.
     VolumeUnbound,
     Image,
-    /// Anything else: quota, admission, a mount that fails.
+    /// The pod is pending for another reason, such as a quota, admission or a failing mount.
     Other,
 }
 
@@ -206,30 +206,30 @@ pub struct Death {
     pub failures: u32,
     /// The exit code or signal, for messages.
     pub exit: String,
-    /// Whether it rejected its data directory (exit code 4). A restart alone will not fix that.
+    /// Whether the node rejected its data directory (exit code 4), which a restart will not fix.
     pub data_refused: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumeView {
-    /// The volume's UID. An unstamped directory has one as well.
+    /// The volume's UID. A local directory has one even without an ownership record.
     pub uid: VolumeUid,
-    /// The volume's owner, or `None` if it has no stamp.
+    /// The cluster and member that own the volume, or `None` if it has no ownership annotations.
     pub stamp: Option<Stamp>,
-    /// Whether its deletion was requested. The deletion completes when nothing uses the volume.
+    /// Whether the volume is terminating. It is deleted once no pod uses it.
     pub deleting: bool,
-    /// Whether its labels and annotations are up to date. Always `true` without label support.
+    /// Whether the PVC's labels and annotations are up to date. Always `true` for a directory.
     pub labelled: bool,
-    /// Whether it was never provisioned, so that it cannot hold data.
+    /// Whether the volume was never provisioned, so that it cannot hold data.
     pub never_provided: bool,
-    /// Whether `Step::ReleaseVolume` has marked it as retained after the deletion of its cluster.
+    /// Whether `Step::ReleaseVolume` has marked the volume as retained from a deleted cluster.
     pub released: bool,
     pub capacity_bytes: Option<u64>,
     /// The requested size, in bytes. `None` until the volume is provisioned, and on platforms
     /// without size requests.
     pub requested_bytes: Option<u64>,
     pub growth: Growth,
-    /// Whether it is bound to a node that no longer exists.
+    /// Whether the volume is bound to a Kubernetes node that no longer exists.
     pub node_gone: bool,
     /// Set if the spec names another StorageClass than the volume has.
     pub other_class: Option<OtherClass>,
@@ -240,7 +240,7 @@ pub struct VolumeView {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OtherClass {
     pub wanted: String,
-    /// Why no volume of that class can be requested.
+    /// Why no volume of this StorageClass can be requested, if there is such a reason.
     pub obstacle: Option<String>,
 }
 
@@ -269,11 +269,11 @@ pub struct Stamp {
     pub owner_uid: ObjectUid,
     pub slot: Slot,
     pub member: MemberId,
-    /// The slot's incarnation, which increases whenever its volume is replaced.
+    /// The number of volumes that this pod ordinal has had, including this one.
     pub incarnation: u64,
 }
 
-/// The owner of a volume that a stamp names, for messages.
+/// Describes the volume's owner, for messages.
 impl fmt::Display for Stamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Stamp {
@@ -299,20 +299,20 @@ impl Stamp {
 pub struct NodeView {
     pub state: NodeState,
     pub directory: Option<DirectoryId>,
-    /// The epoch of its data; 0 while unjoined.
+    /// The quorum recovery epoch of the node's data, or 0 before it has joined a cluster.
     pub epoch: u64,
     pub log: LogEnd,
     pub version: String,
     /// The feature level of the cluster, as this node knows it.
     pub feature_level: u32,
-    /// It serves linearizable reads.
+    /// Whether the node serves linearizable reads.
     pub ready: bool,
     pub settings: SettingsView,
     /// The active certificate of each TLS port, by port name.
     pub certificates: BTreeMap<String, PortCertificate>,
-    /// Why it rejects writes that add data, or `None` if it accepts them.
+    /// Why the node rejects writes that add data, or `None` if it accepts them.
     pub shortage: Option<Shortage>,
-    /// Writes to its disk have stopped completing.
+    /// Whether writes to the node's disk have stopped completing.
     pub is_disk_stalled: bool,
     /// The state of the archive. Only a leader that has read the archive reports it.
     pub backup: Option<BackupStatus>,
@@ -323,12 +323,12 @@ pub struct NodeView {
 /// The progress of a restore, as the node reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RestoreView {
-    /// Identifies the request that this describes.
+    /// The token of the restore request whose progress this is.
     pub token: String,
     pub state: RestoreState,
     pub problem: Option<String>,
     pub percent: Option<u8>,
-    /// Identifies the data in the directory exactly.
+    /// An opaque value that identifies exactly which data has been restored.
     pub position: String,
     pub point: RestorePoint,
 }
@@ -337,9 +337,9 @@ pub struct RestoreView {
 pub enum Shortage {
     /// The stored data has reached its quota.
     Quota { bytes: u64 },
-    /// The disk of its data directory is nearly full.
+    /// The disk that holds the node's data directory is nearly full.
     Disk { bytes: u64 },
-    /// The keys and leases fill the smallest member, which has this memory limit.
+    /// Keys and leases have filled the memory of the member with the lowest limit, `bytes`.
     Memory { bytes: u64 },
 }
 
@@ -371,18 +371,18 @@ pub struct LogEnd {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NodeState {
-    /// Its directory is empty: it waits for `Bootstrap` or `Join`.
+    /// The node's data directory is empty, and it waits for a `Bootstrap` or `Join` call.
     Unjoined,
     Joined {
         cluster_uuid: ClusterUuid,
         member: MemberId,
     },
-    /// It was this member, has been removed, and no longer participates.
+    /// The node's member has been removed from the cluster.
     Removed {
         cluster_uuid: ClusterUuid,
         member: MemberId,
     },
-    /// It holds this member's data, but does not participate.
+    /// The node holds a member's data, but does not participate in Raft.
     Refusing {
         cluster_uuid: Option<ClusterUuid>,
         member: Option<MemberId>,
@@ -395,10 +395,10 @@ pub enum NodeState {
 /// Why a node with data does not participate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusing {
-    /// Its directory was rolled back to an older copy, so it has lost votes and entries (H4).
+    /// The data directory was rolled back to an older copy, and has lost votes and entries (H4).
     RolledBack,
     Fenced,
-    /// It is restoring, or repairing from its peers, and will then participate automatically.
+    /// The node is restoring, or repairing from its peers, and will then participate automatically.
     Busy,
 }
 
@@ -429,14 +429,14 @@ pub struct MembershipView {
 /// One member, as the leader sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberView {
-    /// The slot that its address refers to, or `None` if the address is outside this cluster.
+    /// The pod ordinal in the member's peer address, or `None` if the address is not one of ours.
     pub slot: Option<Slot>,
     pub role: Role,
-    /// Whether its log is within the leader's allowed lag of the commit index.
+    /// Whether the member's log is within the allowed lag of the leader's commit index.
     pub caught_up: bool,
-    /// Whether the leader has heard from it within two election timeouts. True for the leader.
+    /// Whether the member contacted the leader within two election timeouts, or is the leader.
     pub in_contact: bool,
-    /// The number of log entries by which it lags.
+    /// The number of log entries by which the member lags behind the leader.
     pub lag: u64,
     pub db_size_bytes: u64,
 }

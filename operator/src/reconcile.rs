@@ -143,7 +143,7 @@ impl Memory {
 pub struct Pass<E> {
     /// The cluster's object as the pass read it, with the last valid spec.
     pub cluster: KvCluster,
-    /// What was decided; `None` when the spec was never valid.
+    /// The planner's decision, or `None` if the spec has never been valid.
     pub plan: Option<Plan>,
     pub status: KvClusterStatus,
     pub failure: Option<E>,

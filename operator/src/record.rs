@@ -43,12 +43,12 @@ pub struct Record {
     pub quorum_absent_since: Option<UnixMs>,
     /// The highest config index seen. A response with a lower one is stale and is discarded (H16).
     pub config_index_seen: u64,
-    /// The members by slot, as last published. They are the fallback while no member responds, for
-    /// example to scale up a StatefulSet that was scaled down externally.
+    /// The members by pod ordinal, as last published. They are the fallback while no member
+    /// responds, for example to scale up a StatefulSet that was scaled down externally.
     pub last_members: BTreeMap<Slot, LastMember>,
 }
 
-/// A row of the members table as last published.
+/// An entry of `status.members`, as last published.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LastMember {
     pub member: MemberId,
@@ -210,7 +210,7 @@ impl OperationKind {
     }
 }
 
-/// A rolling update, which restarts every slot with the latest template, the leader last.
+/// A rolling update, which restarts every pod with the latest template, the leader last.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Update {
     pub revision: String,
@@ -282,7 +282,7 @@ pub struct Newcomer {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Abort {
-    /// The spec no longer wants the new member's slot.
+    /// `spec.replicas` was lowered, and no longer includes the new member.
     Reverted,
     /// The learner did not catch up before its deadline (H15).
     LearnerStuck,
@@ -298,7 +298,7 @@ pub enum Abort {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hibernate {
     pub size: u32,
-    /// The highest slot with a member.
+    /// The highest pod ordinal that has a member.
     pub top: Slot,
 }
 
@@ -371,7 +371,7 @@ impl Record {
         self.requests.drain(..surplus);
     }
 
-    /// The voters as last published, by slot.
+    /// Returns the voters in the last published status, with their pod ordinals.
     pub fn last_voters(&self) -> impl Iterator<Item = (Slot, MemberId)> + '_ {
         let voters = self.last_members.iter().filter(|(_, last)| last.voter);
         voters.map(|(slot, last)| (*slot, last.member))

@@ -71,13 +71,13 @@ fn client_plaintext(spec: &KvClusterSpec) -> Settings {
     setting.into_iter().collect()
 }
 
-/// Otherwise the first client of a new cluster could make itself root before auth is enabled.
+/// Makes members reject clients until auth is enabled, so that no client can make itself root.
 fn await_auth(spec: &KvClusterSpec) -> Option<(String, String)> {
     let enabled = spec.auth.as_ref().is_some_and(|auth| auth.enabled);
     enabled.then(|| ("await-auth".to_owned(), "true".to_owned()))
 }
 
-/// Omits the default, because a version without a console would reject the settings file.
+/// Returns the console setting, unless it is the default: older members would reject the key.
 fn console(spec: &KvClusterSpec) -> Option<(String, String)> {
     let mode = match spec.console {
         ConsoleMode::Enabled => return None,

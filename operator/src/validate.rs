@@ -32,7 +32,7 @@ pub type SettingsCheck = fn(&BTreeMap<String, String>) -> Result<Vec<String>, St
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{path}: {problem}")]
 pub struct FieldError {
-    /// The field, `spec.storage.size`.
+    /// The path of the field, as in `spec.storage.size`.
     pub path: String,
     pub problem: String,
 }

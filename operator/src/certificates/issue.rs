@@ -112,7 +112,7 @@ impl Authority {
         &self.kept
     }
 
-    /// Signs a certificate for a holder.
+    /// Signs a leaf certificate with the subject names of `holder`.
     pub fn issue(
         &self,
         names: &ClusterNames,

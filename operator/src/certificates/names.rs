@@ -24,7 +24,7 @@ impl Use {
 /// Who holds a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// Every member, on its peer and admin ports, in both directions.
+    /// Every member, as both server and client on its peer and admin ports.
     Member,
     /// Every member, on its client port.
     ClientPort,
@@ -37,7 +37,7 @@ pub enum Holder {
 /// The names under which a cluster is reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterNames {
-    /// The object's name.
+    /// The name of the `KvCluster`.
     pub cluster: String,
     /// Its namespace.
     pub namespace: String,
@@ -76,7 +76,7 @@ impl ClusterNames {
                 // For clients that connect to individual members, and for port forwarding.
                 self.members(&mut names);
             }
-            // These holders are only clients, so they need no server names.
+            // The operator and applications are only TLS clients, so they need no server names.
             Holder::Operator | Holder::Client => {}
         }
         names

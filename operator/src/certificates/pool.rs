@@ -1,8 +1,8 @@
-//! Chooses the CA for a certificate that every cluster of a pool must accept. Pure.
+//! Chooses the CA for a certificate that all clusters of a pool (which share a client CA) accept.
 //!
 //! The clusters rotate their shared CA independently, so they can be in different phases.
 //!
-//! Must not know: Secrets, keyspaces.
+//! Pure. Must not know: Secrets, keyspaces.
 
 use super::issue::Authority;
 use super::rotation::Phase;
@@ -38,7 +38,7 @@ impl<'a> Authorities<'a> {
     }
 }
 
-/// Returns the newest CA that all members have loaded, or else one that they are all loading.
+/// Returns the newest CA that all these clusters trust, preferring one that is fully rolled out.
 pub fn common_signer<'a>(clusters: &[Authorities<'a>]) -> Option<&'a Authority> {
     let mut common = clusters.first()?.offered();
     common.retain(|authority| clusters.iter().all(|it| it.offers(authority)));

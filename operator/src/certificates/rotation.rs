@@ -99,7 +99,7 @@ pub struct LeafFacts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberFacts {
     pub name: String,
-    /// The leaf serial and bundle digest that it reports, or `None` if it cannot be queried.
+    /// The leaf serial and CA bundle digest that the member reports, or `None` if unreachable.
     pub report: Option<(String, String)>,
 }
 
@@ -110,19 +110,19 @@ pub struct Facts {
     pub phase: Phase,
     /// The current CA, or `None` if none has been created yet.
     pub current: Option<AuthorityFacts>,
-    /// The CA that will replace it. `None` in phase `Stable`.
+    /// The CA that will replace `current`. `None` in phase `Stable`.
     pub next: Option<AuthorityFacts>,
     /// Digests of the three bundles: current CA, both CAs, next CA. Empty if a CA is missing.
     pub hashes: [String; 3],
     /// The leaf in the members' Secret.
     pub leaf: Option<LeafFacts>,
-    /// Digest of the bundle in that Secret; empty without one.
+    /// The digest of the CA bundle in the members' Secret, or empty if it has no bundle.
     pub bundle: String,
     pub members: Vec<MemberFacts>,
     /// The earliest time at which `TrustBoth` or `NewLeaves` may end, in seconds since 1970. This
     /// is the grace period for clients, which do not report the files that they have loaded.
     pub held_until_s: i64,
-    /// The keyspaces whose clients the next phase would reject.
+    /// The keyspaces whose clients would be rejected in the next phase of the CA rotation.
     pub held_for: Vec<String>,
     pub request: Option<Request>,
 }

@@ -27,7 +27,7 @@ const WHEN_RESTARTED: &str = "The operator restarts members one at a time (with 
 pub enum Encryption {
     /// The platform does not provide certificates.
     NotOffered,
-    /// The certificates for each use. A use that the spec disables has no entry.
+    /// The peer and client certificates. A kind that the spec disables has no entry.
     Offered(Seen<BTreeMap<Use, UseView>>),
 }
 
@@ -56,10 +56,10 @@ pub struct UseView {
 /// Certificates that the user or cert-manager provides.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Provided {
-    /// Their location, for messages: `Secret orders-tls`.
+    /// Where the certificates are stored, for messages: `Secret orders-tls`.
     pub source: String,
     pub problem: Option<Problem>,
-    /// The leaf, once it can be read.
+    /// The leaf certificate, or `None` if it cannot be read yet.
     pub leaf: Option<ProvidedLeaf>,
     pub members: Vec<MemberFacts>,
 }
@@ -80,9 +80,9 @@ pub enum Problem {
     Absent(String),
     /// Members would not trust each other.
     NotShared(String),
-    /// They have expired, were issued for other names, or are malformed.
+    /// The certificates have expired, were issued for other names, or are malformed.
     Unusable(String),
-    /// Members must load other files first, which they do automatically.
+    /// Members must first reload their certificate files, which they do automatically.
     Awaited(String),
 }
 
@@ -157,7 +157,7 @@ impl UseView {
         }
     }
 
-    /// Returns the `TLSReady` verdict for this use, or `None` if there is nothing to report.
+    /// Returns `TLSReady` for the peer or client certificates, or `None` if there is no finding.
     pub fn verdict(&self, of: Use, now_s: i64) -> Option<Verdict> {
         if !self.in_the_clear.is_empty() {
             let text = format!(

@@ -27,7 +27,7 @@ pub const CRON: Syntax = Syntax {
 };
 pub const REGION: &str = "^[-A-Za-z0-9_]+$";
 pub const KEPT_SNAPSHOT: &str = "://.*/kept/[^/]+/?$";
-/// Every duration that matches is at least an hour.
+/// The pattern of `spec.backup.retention`: `0`, or a duration in hours, days or weeks.
 pub const RETENTION: &str = "^(0|([1-9][0-9]{0,4}[hdw])+)$";
 pub const RESTORE_TARGET: &str = "^([1-9][0-9]{0,17}|[0-9]{4}-[01][0-9]-[0-3][0-9][T ][0-2][0-9]:[0-5][0-9]:[0-5][0-9]([.][0-9]{1,9})?(Z| UTC| ?[+-][0-9]{2}:[0-9]{2}))$";
 

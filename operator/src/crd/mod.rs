@@ -83,7 +83,7 @@ pub const OWN_SECRETS: [&str; 5] = [
 /// Flags that every member has on its command line. They are allowed in `spec.config`, but not as
 /// variables in `spec.env`.
 pub const GIVEN_FLAGS: [&str; 2] = ["log-format", "managed"];
-/// Settings of the node that the operator renders itself.
+/// The `quorate node` flags that the operator sets itself, so `spec.config` must not.
 pub const RESERVED_CONFIG: [&str; 27] = [
     "admin-cert-allowed-cn",
     "admin-cert-file",

@@ -33,7 +33,7 @@ const KEYS: &str = "self.all(k, !format.qualifiedName().validate(k).hasValue())"
 const KEYS_MESSAGE: &str = "a key must have an optional DNS prefix with '/', followed by at most 63 letters, digits, '-', '_' and '.'";
 const POSITIVE: &str = "self.matches('[1-9]')";
 const POSITIVE_MESSAGE: &str = "must be a duration above zero, as in 15m or 1h30m";
-// CEL cannot parse days and weeks.
+// CEL's `duration()` cannot parse days or weeks, so such values are matched by a pattern.
 const LIFETIME: &str = "self.duration.matches('[1-9].*[dw]') || duration(self.duration) >= duration(self.mode == 'CertManager' ? '1h' : '10m')";
 const LIFETIME_MESSAGE: &str =
     "duration must be at least 10m, and at least 1h with mode CertManager";

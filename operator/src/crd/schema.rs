@@ -107,7 +107,7 @@ fn add_rule(schema: &mut Value, path: &[&str], rule: &str, message: &str) {
         return;
     };
     let mut entry = json!({ "rule": rule, "message": message });
-    // Otherwise a rule that names `oldSelf` is not evaluated for new objects.
+    // Without `optionalOldSelf`, a rule that uses `oldSelf` is skipped for new objects.
     if rule.contains("oldSelf.hasValue()") {
         entry["optionalOldSelf"] = json!(true);
     }

@@ -7,8 +7,8 @@ use super::Observed;
 use crate::crd::{CredentialsStatus, KvKeyspace};
 use crate::ids::UnixMs;
 
-/// The common name of the keyspace's certificate. A later resource with the same name has another.
-/// A local keyspace has no UID, and its client is the user with its name.
+/// Returns the common name of the keyspace's client certificate. It includes the resource's UID, so
+/// a recreated resource gets another. With `quorate up`, it is just the keyspace's name.
 pub fn client_name(keyspace: &KvKeyspace) -> String {
     let name = keyspace.name_any();
     match (keyspace.uid(), keyspace.spec.credentials_revision) {
@@ -18,7 +18,7 @@ pub fn client_name(keyspace: &KvKeyspace) -> String {
     }
 }
 
-/// Returns the UID in the name of a client that the operator has given to the keyspace `name`.
+/// Extracts the resource UID from a client name that `client_name` built for keyspace `name`.
 fn uid_in<'a>(client: &'a str, name: &str) -> Option<&'a str> {
     let rest = client.strip_prefix(name)?.strip_prefix(".keyspace.")?;
     rest.split('.').next()
@@ -62,7 +62,7 @@ pub fn without_strays(
     })
 }
 
-/// Returns the CAs of the stored Secret, with the times at which they have changed.
+/// Returns `status.credentials`, updated with the CAs in the Secret and the time of any change.
 pub(super) fn followed(keyspace: &KvKeyspace, observed: &Observed) -> Option<CredentialsStatus> {
     let before = keyspace
         .status
@@ -88,8 +88,8 @@ pub(super) fn followed(keyspace: &KvKeyspace, observed: &Observed) -> Option<Cre
     Some(status)
 }
 
-/// Returns the issuers of the certificates that clients may use, if they have loaded everything
-/// that was written until `since`.
+/// Returns the issuers of the certificates that clients may still present, assuming that they have
+/// loaded every Secret update made before `since`.
 pub(super) fn issuers_in_use(
     credentials: &CredentialsStatus,
     since: UnixMs,
@@ -99,17 +99,17 @@ pub(super) fn issuers_in_use(
     previous.into_iter().chain([&credentials.issuer])
 }
 
-/// Returns whether those clients trust a CA.
+/// Returns whether clients trust a CA, assuming they loaded the Secret as it was at `since`.
 pub(super) fn is_loaded(credentials: &CredentialsStatus, authority: &str, since: UnixMs) -> bool {
     let is_new =
         credentials.added_time > Some(since) && credentials.added.iter().any(|it| it == authority);
     !is_new && credentials.trusted.iter().any(|it| it == authority)
 }
 
-/// Returns whether a keyspace's clients need a cluster to stay in its phase of a CA rotation.
+/// Returns whether advancing a CA rotation would lock out the clients of a keyspace.
 ///
-/// Until its members present certificates of the `new` CA, `dropped` is `None`. Then it is the CA
-/// that they are about to distrust. Clients have loaded what was written before `since`.
+/// `dropped` is the CA that members are about to distrust, or `None` until they present
+/// certificates from the `new` CA. Clients have loaded every Secret update made before `since`.
 pub fn depends_on_old_ca(
     keyspace: &KvKeyspace,
     new: &str,

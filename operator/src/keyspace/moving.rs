@@ -1,34 +1,34 @@
-//! Decides the next step of a move, from the keyspace's rows in the source and in the target.
+//! Decides the next step of moving a keyspace, from its records in the source and target clusters.
 //!
-//! The rows are the only state, so any process can continue a move. Every step carries the
+//! Those records are the only state, so any process can continue a move. Every step carries the
 //! generation that was read. `docs/design/keyspace-moves.md` explains why this is safe.
 
 use quorate_api::keyspace::v1::cursor::Position;
 use quorate_api::keyspace::v1::move_request::{Empty, Prepare, Seal, Serve, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
 
-/// From this feature level on, a move is exact: it keeps the identity and the mod revisions.
+/// The lowest feature level at which a moved keyspace keeps its identity and its mod revisions.
 pub const EXACT_LEVEL: u32 = 4;
-/// An exact copy starts to serve this far above the revision of the sealed source. A response that
-/// was under way at the seal may carry a later revision.
+/// How far above the source's last revision a revision-preserving copy starts to serve. A response
+/// that was in flight when the source stopped serving may carry a later revision.
 const MARGIN: i64 = 100_000;
-/// Any other copy starts this far above the source's revision, which keeps rising during the move.
+/// How far above the source's revision a copy starts if the move cannot preserve revisions.
 const LEAP: i64 = 1_000_000_000;
-/// The source is frozen after a round with at most this many pages of keys.
+/// Writes to the source are frozen once a copy round needs at most this many pages of keys.
 const QUIET_PAGES_MAX: u32 = 2;
-/// It is frozen after this many rounds in any case, so that a busy keyspace moves too.
+/// The most copy rounds before writes to the source are frozen, so that a busy keyspace moves too.
 const ROUNDS_MAX: u32 = 16;
 
-/// A move that is wanted, or that is to be canceled.
+/// A request to move a keyspace to another cluster, or to cancel that move.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Order {
     /// The name of the keyspace.
     pub name: String,
-    /// From [`move_id`].
+    /// The ID of the move, as returned by [`move_id`].
     pub id: u64,
     /// False cancels the move, unless it has passed the point of no return.
     pub is_wanted: bool,
-    /// The URLs of the target for clients. Empty if their endpoint stays the same.
+    /// The target cluster's client URLs. Empty if clients keep using the same endpoint.
     pub endpoints: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ pub enum Outcome {
     Moved,
     /// The source serves it, and the target has no copy.
     Canceled,
-    /// More steps are needed.
+    /// The move needs more steps.
     Unfinished,
     /// The move is blocked temporarily, for the given reason.
     Waiting(String),
@@ -51,11 +51,11 @@ pub enum Outcome {
 pub enum Next {
     Source(Step),
     Target(Step),
-    /// Gives the target the settings and the routes of the source.
+    /// Copies the keyspace's settings and routing table from the source cluster to the target.
     Configure(pb::SetRequest),
-    /// Copies the page that starts at this progress.
+    /// Copies the next page of keys, starting at this position.
     Copy(pb::Progress),
-    /// Compares the checksums after this complete round.
+    /// Compares the checksums of source and target after this completed round of copying.
     Verify(pb::Progress),
     Stop(Outcome),
 }
@@ -65,7 +65,7 @@ fn mix(first: u64, second: u64) -> u64 {
     mixed ^ (mixed >> 29)
 }
 
-/// Returns the ID of the move of a keyspace between two clusters. A repeated move has the same.
+/// Returns the ID of a keyspace's move between two clusters. A retried move gets the same ID.
 pub fn move_id(source_cluster: u64, keyspace: &pb::Keyspace, target_cluster: u64) -> u64 {
     mix(mix(source_cluster, keyspace.id), target_cluster).max(1)
 }
@@ -75,13 +75,13 @@ pub fn has_arrived(keyspace: &pb::Keyspace, id: u64) -> bool {
     keyspace.arrived_by == id && keyspace.stage() != Stage::Filling
 }
 
-/// Returns whether a target has everything that its source had when that was frozen.
+/// Returns whether the target of a move has copied all data of the write-frozen source.
 pub fn is_complete(target: &pb::Keyspace) -> bool {
     let progress = target.progress.as_ref();
     progress.is_some_and(|it| it.next.is_none() && it.frozen_generation != 0)
 }
 
-/// Returns whether the source was sealed after the last round of this target, and then removed.
+/// Returns whether the source's tombstone proves that `target` is a complete, final copy.
 pub fn is_sealed_for(source: &pb::ListResponse, target: &pb::Keyspace) -> bool {
     let frozen = target.progress.as_ref().map(|it| it.frozen_generation);
     let is_seal =
@@ -107,8 +107,8 @@ fn waiting(why: &str) -> Next {
     Next::Stop(Outcome::Waiting(why.to_owned()))
 }
 
-/// `target` must have been read before `source`. `is_caught_up` says that the caller's last step
-/// has completed a round.
+/// Returns the next step of a move. `target` must have been read before `source`. `is_caught_up`
+/// means that the caller's previous step completed a round of copying.
 pub fn next(
     order: &Order,
     source: &pb::ListResponse,
@@ -192,7 +192,7 @@ fn fill(
     let is_final = stage != Stage::Active
         && progress.next.is_none()
         && progress.frozen_generation == from.generation;
-    // The entry that raises the revision by `LEAP` has the revision before `created_revision`.
+    // `created_revision - 1` is the revision that the target jumped to when the copy started.
     let below_revision = if progress.exact {
         i64::MAX
     } else {

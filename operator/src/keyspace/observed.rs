@@ -1,4 +1,4 @@
-//! The state that one pass over a keyspace has observed.
+//! The state that one reconcile pass over a keyspace has observed.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,11 @@ pub struct Observed {
     pub homes: BTreeMap<String, Home>,
     /// The IDs of the Services and Secrets that differ from the rendered ones.
     pub objects_due: Vec<String>,
-    /// The IDs of those among them that belong to something else.
+    /// The IDs in `objects_due` whose objects have another owner.
     pub foreign_objects: Vec<String>,
     /// The missing clusters whose pods still exist, as after `--cascade=orphan`.
     pub abandoned: Vec<String>,
-    /// The CAs in the stored credentials, without their history.
+    /// The CAs in the keyspace's credentials Secret, without the times of their changes.
     pub credentials: Option<CredentialsStatus>,
     /// Whether the status was rebuilt from the clusters, so that all of them must respond.
     pub needs_all_homes: bool,
@@ -45,23 +45,23 @@ pub enum Home {
 #[derive(Clone, Debug)]
 pub struct Cluster {
     pub is_deleting: bool,
-    /// Whether its status shows that it has been bootstrapped.
+    /// Whether the cluster's status shows that it has been bootstrapped.
     pub exists: bool,
-    /// `Hibernated` or `Standby`, if its spec keeps it from serving.
+    /// `Hibernated` or `Standby`, if the cluster's spec keeps it from serving.
     pub rest: Option<Reason>,
-    /// The subjects of the client CAs that it trusts.
+    /// The subjects of the client CAs that the cluster trusts.
     pub trusted: Vec<String>,
-    /// The subject of the CA of its server certificates.
+    /// The subject of the CA that signed the cluster's server certificates.
     pub signer: String,
-    /// The time that its clients get to load a new certificate.
+    /// The time that the cluster's clients get to load a new certificate.
     pub grace_ms: i64,
-    /// Its `spec.tls.client.authoritySecretName`.
+    /// The cluster's `spec.tls.client.authoritySecretName`, which names its shared client CA.
     pub authority: Option<String>,
-    /// The last revision in its archive, or `None` if it has no backup.
+    /// The last revision in the cluster's backup archive, or `None` if it has no backup.
     pub archived: Option<i64>,
-    /// The URLs of its members, if clients connect to those and not to a Service.
+    /// The members' URLs if clients connect to them directly, or empty if they use a Service.
     pub endpoints: Vec<String>,
-    /// Its keyspace with the resource's name, by a linearizable read.
+    /// The result of a linearizable lookup of the keyspace in this cluster.
     pub listed: Seen<pb::ListResponse>,
 }
 
@@ -105,8 +105,8 @@ impl Observed {
         problem(rest.unwrap_or(Reason::Unreachable), message)
     }
 
-    /// Like [`Observed::stored`], for a cluster other than the partition's home. If that cluster is
-    /// hibernated or a standby, it counts as unreachable, because this keyspace needs it.
+    /// Like [`Observed::stored`], for a cluster that does not serve the partition. If that cluster
+    /// is hibernated or a standby, it counts as unreachable, because this keyspace needs it.
     pub fn required(&self, name: &str) -> Result<Option<&pb::Keyspace>, Problem> {
         self.stored(name)
             .map_err(|problem| match problem.reason.is_at_rest() {

@@ -59,7 +59,7 @@ impl<'a> Partition<'a> {
         problem(Reason::ClusterNotInPool, message)
     }
 
-    /// Makes the partition match its settings and its routes.
+    /// Returns the call that creates the partition or updates its settings and routing table.
     pub fn ensure(&self, settings: pb::Settings, mut routes: Option<pb::RouteChange>) -> Decision {
         let (name, cluster) = (self.keyspace.name_any(), &self.place.cluster);
         self.check_pool(cluster)?;
@@ -231,7 +231,7 @@ impl<'a> Partition<'a> {
         Ok(Some(Call::Move { from, to, order }))
     }
 
-    /// Gives clients the time to load the credentials that they need in the target of their move.
+    /// Waits until clients have had time to load credentials that the target cluster accepts.
     fn check_trust(&self, target: &str) -> Result<(), Problem> {
         let grace_ms = self
             .observed
@@ -302,8 +302,8 @@ impl<'a> Partition<'a> {
         occupant(self.places, cluster).is_none().then_some(stored)
     }
 
-    /// Whether clients may still arrive at a former cluster. The copy there tells them to connect
-    /// again. Without a Service, it is needed until a partition wants that cluster.
+    /// Whether the copy in a former cluster is still needed to redirect clients. If clients do not
+    /// connect through a Service, it is needed until a partition is assigned to that cluster.
     fn redirects_clients(&self, cluster: &str) -> bool {
         match self
             .observed
@@ -337,7 +337,7 @@ impl<'a> Partition<'a> {
                     .cluster(&self.place.cluster)
                     .and_then(|it| it.archived);
                 let is_safe = |home: &pb::Keyspace| {
-                    // A restored home can be older than the copy.
+                    // If the serving cluster was restored, its data can be older than this copy.
                     home.stage() == Stage::Active
                         && home.created_revision > copy.created_revision
                         && archived.is_none_or(|it| it >= home.created_revision)

@@ -184,7 +184,7 @@ fn leave(place: &mut PartitionStatus, cluster: String) {
     former.truncate(FORMER_CLUSTERS_MAX);
 }
 
-/// Ends the recorded move if it has arrived or was canceled.
+/// Clears the move from the partition's status once it has completed or was canceled.
 fn follow_move(
     keyspace: &KvKeyspace,
     spec: &PartitionSpec,
@@ -222,7 +222,7 @@ pub fn rediscovered(observed: &Observed) -> Vec<PartitionStatus> {
         let is_named =
             |row: &pb::Keyspace| row.stage() != Stage::Filling && name_of(row) == Some(name);
         let copies = Vec::from_iter(rows.iter().filter(|(_, row)| is_named(row)));
-        // A move raises the revision, so the latest copy has the highest.
+        // A move raises the revision, so the latest copy has the highest `created_revision`.
         let (home, source) = **copies.iter().max_by_key(|(_, row)| row.created_revision)?;
         let former = copies
             .iter()
@@ -242,7 +242,7 @@ pub fn rediscovered(observed: &Observed) -> Vec<PartitionStatus> {
         }
         Some(place)
     };
-    // A partition that the spec omits is listed too, so that the spec is rejected.
+    // Include partitions that the spec omits, so that such a spec is rejected.
     let names = BTreeSet::from_iter(rows.iter().filter_map(|(_, row)| name_of(row)));
     names.into_iter().filter_map(find).collect()
 }

@@ -21,7 +21,7 @@ pub enum Step {
     EnsureObject(String),
 }
 
-/// A call to the named clusters.
+/// An admin RPC that a keyspace's reconcile pass makes to one or two clusters.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Call {
     Set(String, pb::SetRequest),
@@ -133,7 +133,7 @@ impl Plan {
     }
 }
 
-/// A call if one is needed, or why none can be made.
+/// The admin RPC to make, `None` if none is needed, or the problem that prevents it.
 pub(super) type Decision = Result<Option<Call>, Problem>;
 
 pub(super) fn problem<T>(reason: Reason, message: String) -> Result<T, Problem> {
@@ -208,7 +208,7 @@ fn maintain(
         plan.add(problem(Reason::WaitingForCa, message.to_owned()));
     }
     for partition in partitions {
-        // A pass has time for one move.
+        // Plan at most one move, because a reconcile pass has no time for more.
         let is_first = !plan.steps.iter().any(Step::is_move);
         plan.add(partition.relocate().map(|call| call.filter(|_| is_first)));
     }

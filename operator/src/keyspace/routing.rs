@@ -27,7 +27,7 @@ pub fn route_change(
     let current = stored[index].and_then(|it| it.routes.as_ref());
     let commit = match stored[index].and_then(|it| it.next_routes.as_ref()) {
         None if current == Some(&routes) => return None,
-        // A change of endpoints moves no key, unless the partition takes another name.
+        // If only endpoints change, no key changes its owner, so commit in one step.
         None => is_like_wanted(current) && is_named(current, &routes),
         Some(next) if *next != routes => false,
         Some(_) => {

@@ -24,7 +24,7 @@ pub fn status(
     message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
     let api_server_flags = api_server_flags(keyspace, &places);
     let partitions = match reason {
-        // The recorded partitions must outlast a spec that omits them.
+        // An invalid spec may omit partitions that exist, so keep those in the status.
         Reason::InvalidSpec => before.partitions.clone(),
         _ => places,
     };
@@ -73,10 +73,10 @@ pub fn status(
     (status, reason)
 }
 
-/// The reason and the message of an event about something that a user may not have meant.
+/// The reason and message of a Warning event about a possibly unintended spec change.
 pub type Warning = (&'static str, String);
 
-/// Returns the warnings about the placements that are about to be recorded.
+/// Returns warnings about the partition-to-cluster assignments that are about to be recorded.
 pub fn warnings(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Warning> {
     let has_backup = |name: &str| {
         observed
@@ -123,7 +123,7 @@ pub fn warnings(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Warning> {
         .collect()
 }
 
-/// Returns whether clients were served under this spec. Steps are then only maintenance.
+/// Returns whether the current spec generation has already been applied once.
 fn was_applied(keyspace: &KvKeyspace) -> bool {
     let applied = [Reason::Ready, Reason::Suspended, Reason::Moving].map(|it| Some(it.name()));
     keyspace.status.as_ref().is_some_and(|it| {
@@ -137,7 +137,7 @@ fn summary(
     plan: &Plan,
     (places, observed): (&[PartitionStatus], &Observed),
 ) -> (Reason, String) {
-    // A reason that needs no attention must not hide one that does.
+    // Sort problems by severity, so that a harmless one does not hide one that needs the user.
     let rank = |it: &&Problem| {
         (
             !it.reason.is_stalled(),

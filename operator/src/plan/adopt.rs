@@ -1,7 +1,7 @@
 //! Adopts a cluster from the volumes that it has left behind.
 //!
-//! The stamp on a volume names its cluster. A PVC that was recreated for a retained
-//! PersistentVolume has no stamp. In that case the operator starts the members, and records the
+//! A PVC's ownership annotations name its cluster. A PVC that was recreated for a retained
+//! PersistentVolume has none. In that case the operator starts the members, and records the
 //! identity only after a quorum of them has reported it (H71). A member changes no data by
 //! starting.
 

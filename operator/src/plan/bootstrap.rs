@@ -86,7 +86,7 @@ fn begin(facts: &Facts) -> Result<Step, Note> {
     if let Some(cluster_uuid) = facts.own_lost_cluster() {
         return adopt::begin(facts, Some(cluster_uuid));
     }
-    // A new identity could never be changed, and would keep the user from adopting this volume.
+    // A new cluster identity is permanent, and would keep the user from adopting this volume.
     if let Some((_, volume)) = facts.unstamped().find(|(slot, _)| **slot == FIRST) {
         let claim = facts.claim(FIRST, volume);
         let choice = adopt::choice(facts, None);
@@ -131,7 +131,7 @@ fn volume<'a>(
     match volume {
         None if issued => Err(lost("its volume is missing")),
         None => Ok(Err(Step::EnsureVolume { stamp, adopt: None })),
-        // The StatefulSet would recreate the PVC with the class that the user has corrected.
+        // Delete the StatefulSet first, or it would recreate the PVC with the wrong StorageClass.
         Some(volume) if is_wrong_class(volume) && has_set => Ok(Err(Step::DeleteSlots)),
         // A volume that was never provisioned holds no data.
         Some(volume)
@@ -163,7 +163,7 @@ fn volume<'a>(
     }
 }
 
-/// Returns the first node's report, once it runs on `volume`.
+/// Returns the state that the first member's node reports, once it runs on `volume`.
 fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note> {
     let (life, pod) = (facts.life(FIRST), facts.pod(FIRST));
     let running = life.filter(|life| matches!(life.state, LifeState::Running));

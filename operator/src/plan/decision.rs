@@ -13,11 +13,11 @@ pub(super) enum Decision {
     Act(Step),
     /// Reports a note without blocking other rules.
     Mention(Note),
-    /// The rule is waiting or blocked. Only later rules that run during a wait may still act.
+    /// The rule is waiting or blocked. Later rules run only if their `RunWhen` allows that.
     Wait(Note),
-    /// No later rule may act.
+    /// Reports a note and stops planning, so that no later rule acts.
     Halt(Note),
-    /// No later rule may act, except the one that restarts slots on their own volumes.
+    /// Reports foreign data. Of the later rules, only the restart of exited processes may act.
     Conflict(Note),
 }
 
@@ -45,7 +45,7 @@ pub(super) fn note(reason: Reason, message: impl Into<String>) -> Note {
     }
 }
 
-/// Returns the note for a rule that must wait because there is no trusted membership.
+/// Returns the reason to report when a rule must wait because the membership is unknown or stale.
 pub(super) fn unread(facts: &Facts) -> Note {
     note(Reason::Unreachable, facts.unread())
 }

@@ -1,7 +1,7 @@
 //! Deletes a cluster: first the StatefulSet, then the volumes if the retention policy specifies it.
 //!
-//! Deletion contacts no member and needs no quorum (H27). It affects only volumes stamped with this
-//! object's UID, because a later object with the same name is a different owner (H32). With
+//! Deletion contacts no member and needs no quorum (H27). It affects only volumes annotated with
+//! this object's UID, because a later object with the same name is a different owner (H32). With
 //! `--cascade=orphan`, only the KvCluster is deleted.
 
 use super::{Decision, Facts, Note, Reason, Step, Verdict, note};
@@ -41,7 +41,7 @@ fn next(facts: &Facts) -> Result<Step, Note> {
     let has_members = slots.count.is_some() || !slots.lives.is_empty();
     let when_deleted = match check_keyspaces(&object.keyspaces) {
         Err(why) if !object.is_replaced && has_members => return Err(waiting(why)),
-        // The volumes may hold the last copy of their tenants.
+        // Keyspaces may still use the cluster, and the volumes may hold their only copy.
         Err(_) => VolumePolicy::Retain,
         Ok(()) => facts.desired.when_deleted,
     };
@@ -91,7 +91,7 @@ fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, No
                 )));
             }
             VolumePolicy::Delete => return Ok(Step::DeleteVolume { slot, uid }),
-            // It holds no data, and would block a new cluster with the same name.
+            // An unprovisioned PVC holds no data, and would block a new cluster of this name.
             VolumePolicy::Retain if volume.never_provided && !volume.deleting => {
                 return Ok(Step::DeleteVolume { slot, uid });
             }

@@ -39,7 +39,7 @@ impl Sized<'_> {
     }
 }
 
-/// Returns this cluster's volumes in the StatefulSet's slots, in slot order.
+/// Returns the volumes of the StatefulSet's pods, in ordinal order.
 fn sized<'a>(facts: &Facts<'a>) -> Vec<Sized<'a>> {
     let (Seen::Known(volumes), Seen::Known(slots)) =
         (&facts.observed.volumes, &facts.observed.slots)
@@ -48,7 +48,7 @@ fn sized<'a>(facts: &Facts<'a>) -> Vec<Sized<'a>> {
     };
     let ours = |volume: &VolumeView| {
         let stamp = volume.stamp.as_ref();
-        // A volume of another class is replaced by one that has the new size.
+        // Skip a volume of the wrong StorageClass, because its replacement gets the new size.
         let stays = !volume.deleting && volume.other_class.is_none();
         stamp.is_some_and(|stamp| Some(stamp.cluster_uuid) == facts.cluster()) && stays
     };
@@ -225,13 +225,13 @@ pub(super) fn resume(
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return waiting(format!("The pods could not be read: {why}.")),
     };
-    // Recreate the StatefulSet first, with no gate. Until then, a deleted pod is not replaced.
+    // Recreate the StatefulSet before anything else, because only it replaces deleted pods.
     let Some(count) = slots.count else {
         let count = expand.slots.max(facts.bound().unwrap_or(0));
         return Decision::Act(Step::SetSlots { count, was: None });
     };
     let volumes = sized(facts);
-    // The intent holds no membership state, so aborting is safe. A replacement has priority, and an
+    // An expansion changes no membership, so aborting is safe. A replacement has priority, and an
     // impossible expansion must not block other work. The expansion restarts automatically.
     if replace::is_due(facts) || obstacle(facts, &volumes).is_some() {
         return end(operation, Outcome::Aborted);
@@ -277,8 +277,8 @@ fn grow(facts: &Facts, volume: &Sized, wanted: u64, verdicts: &mut Vec<Verdict>)
     }
 }
 
-/// Restarts the pod of an expanded volume if its file system is not resized online. The restart of
-/// a voter must pass the `STOP` gate.
+/// Restarts the pod of an expanded volume if its file system is not resized online. A voter is
+/// restarted only if the quorum checks in `STOP` pass.
 fn remount(facts: &Facts, slot: Slot, since: UnixMs, verdicts: &mut Vec<Verdict>) -> Decision {
     let pod = facts.pod(slot);
     let hint = format!("The file system on the volume of {pod} grows when it is next mounted.");
@@ -297,7 +297,7 @@ fn remount(facts: &Facts, slot: Slot, since: UnixMs, verdicts: &mut Vec<Verdict>
     {
         return Decision::Wait(note(refusal.reason, format!("{hint} {}", refusal.message)));
     }
-    // With one or two voters, `CanStop` always fails. Such a spec accepts the interruption.
+    // With one or two voters, any stop loses the quorum, so skip the `CanStop` check.
     let asking = member.filter(|_| facts.voters.len() > 2);
     Decision::Act(Step::StopSlot {
         slot,

@@ -97,7 +97,7 @@ impl<'a> Facts<'a> {
         self.cluster().is_some() || (adopts && self.unstamped().next().is_some())
     }
 
-    /// Returns the volumes that may hold data and have no stamp.
+    /// Returns the volumes that may hold data but have no ownership annotations.
     pub fn unstamped(&self) -> impl Iterator<Item = (&'a Slot, &'a VolumeView)> + use<'a> {
         let volumes = self.observed.volumes.known().into_iter().flatten();
         volumes.filter(|(_, it)| it.stamp.is_none() && !it.never_provided && !it.deleting)
@@ -111,7 +111,7 @@ impl<'a> Facts<'a> {
         self.membership?.members.get(&id)
     }
 
-    /// Returns the member whose address refers to this slot.
+    /// Returns the member whose peer address has this pod ordinal.
     pub fn member_in(&self, slot: Slot) -> Option<MemberId> {
         let mut members = self.membership?.members.iter();
         members
@@ -119,12 +119,12 @@ impl<'a> Facts<'a> {
             .map(|(id, _)| *id)
     }
 
-    /// Returns the state that the slot's node reported, if it responded.
+    /// Returns the state that the node with this pod ordinal reported, if it responded.
     pub fn node(&self, slot: Slot) -> Option<&'a NodeState> {
         Some(&self.observed.nodes.get(&slot)?.known()?.state)
     }
 
-    /// Returns whether the slot's node reports that it is this member of this cluster.
+    /// Returns whether the node with this pod ordinal reports being member `id` of this cluster.
     pub fn is_joined(&self, slot: Slot, id: MemberId) -> bool {
         match self.node(slot) {
             Some(NodeState::Joined {
@@ -135,8 +135,8 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Returns the slot's member if it runs on this volume and confirms its identity. Its report
-    /// takes precedence over the volume's stamp.
+    /// Returns the member that runs on this volume and has confirmed its identity. Its report takes
+    /// precedence over the volume's ownership annotations.
     pub fn tenant(&self, slot: Slot, volume: &VolumeView) -> Option<MemberId> {
         let id = self.member_in(slot)?;
         let life = self.life(slot)?;
@@ -144,9 +144,9 @@ impl<'a> Facts<'a> {
         (runs_on_it && self.is_joined(slot, id)).then_some(id)
     }
 
-    /// Returns the cluster that belongs to this object although none is recorded. Either the
-    /// volumes are stamped for this object and its record was lost, or an earlier object of this
-    /// name was deleted with its members orphaned.
+    /// Returns the UUID of this object's cluster when the status does not record one. Either the
+    /// status was lost and the volumes still name this object as their owner, or an earlier object
+    /// of this name was deleted with its members orphaned.
     pub fn own_lost_cluster(&self) -> Option<ClusterUuid> {
         let owner = &self.observed.object.uid;
         let volumes = self.observed.volumes.known()?.values();
@@ -157,12 +157,12 @@ impl<'a> Facts<'a> {
         ours.map(|stamp| stamp.cluster_uuid)
     }
 
-    /// Returns the name of a slot's pod or process, whether or not it exists.
+    /// Returns the name of the pod or process with this ordinal, whether or not it exists.
     pub fn pod(&self, slot: Slot) -> String {
         format!("{}-{slot}", self.observed.object.name)
     }
 
-    /// Returns the name of a slot's volume, for use as the subject of a sentence.
+    /// Returns the name of a volume, for use as the subject of a sentence.
     pub fn claim(&self, slot: Slot, volume: &VolumeView) -> String {
         match &volume.name {
             Some(name) => format!("PVC {name}"),
@@ -176,7 +176,7 @@ impl<'a> Facts<'a> {
         failed.find(|failed| failed.step == *step && self.observed.now < failed.again)
     }
 
-    /// The volume in a slot; `Err` when it could not be read.
+    /// Returns the volume of this pod ordinal, or `Err` if the volumes could not be read.
     pub fn volume(&self, slot: Slot) -> Result<Option<&'a VolumeView>, &'a str> {
         match &self.observed.volumes {
             Seen::Known(volumes) => Ok(volumes.get(&slot)),
@@ -188,13 +188,13 @@ impl<'a> Facts<'a> {
         self.observed.slots.known()?.lives.get(&slot)
     }
 
-    /// Returns whether a pod or process in the slot may still use its volume.
+    /// Returns whether the pod or process with this ordinal may still use its volume.
     pub fn is_occupied(&self, slot: Slot) -> bool {
         self.life(slot)
             .is_some_and(|life| !matches!(life.state, LifeState::Dead(_)))
     }
 
-    /// Returns one more than the highest slot with a member, or `None` without a membership.
+    /// Returns the highest pod ordinal of any member plus one, or `None` without a membership.
     pub fn bound(&self) -> Option<u32> {
         let members = self.membership?.members.values();
         Some(
@@ -206,7 +206,7 @@ impl<'a> Facts<'a> {
         )
     }
 
-    /// Returns the number of voters in slots below `spec.replicas`.
+    /// Returns the number of voters whose pod ordinal is below `spec.replicas`.
     pub fn voters_in_range(&self) -> u32 {
         let wanted = |slot: &Slot| slot.0 < self.desired.replicas;
         let members = self
@@ -232,7 +232,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Returns one more than the highest known incarnation of a slot.
+    /// Returns the sequence number for the next volume of this pod ordinal.
     pub fn next_incarnation(&self, slot: Slot) -> u64 {
         let stamp = self
             .volume(slot)

@@ -20,7 +20,7 @@ pub struct Verdict {
     pub why: String,
 }
 
-/// A named check. `target` is the member the step is about.
+/// A named precondition of a membership change or a restart, evaluated for one member.
 pub(super) struct Guard {
     name: &'static str,
     reason: Reason,
@@ -93,7 +93,7 @@ pub(super) const PROMOTE: &[Guard] = &[
     QUORUM_WITH,
     BUDGET_RAISED,
 ];
-/// The gate for choosing a voter to remove.
+/// The preconditions for choosing a voter to remove.
 pub(super) const CHOOSE_VICTIM: &[Guard] = &[
     MEMBERSHIP_KNOWN,
     QUORUM_PRESENT,
@@ -108,9 +108,9 @@ pub(super) const REMOVE_VOTER: &[Guard] = &[
     LAST_TWO_ALIVE,
     SURVIVOR_LEADS,
 ];
-/// The gate for restarting a serving voter.
+/// The preconditions for restarting a serving voter.
 pub(super) const STOP: &[Guard] = &[MEMBERSHIP_KNOWN, SETTLED, QUORUM_WHILE_STOPPED];
-/// The gate for removing a learner. It has no vote, but the change needs a quorum to commit.
+/// The preconditions for removing a learner. It has no vote, but the change needs a quorum.
 pub(super) const REMOVE_LEARNER: &[Guard] = &[MEMBERSHIP_KNOWN, SETTLED, QUORUM_PRESENT];
 
 /// Evaluates the guards in order, records each verdict, and stops at the first failure.
@@ -219,7 +219,7 @@ fn quorum_while_stopped(facts: &Facts, target: MemberId) -> (bool, String) {
     }
 }
 
-/// If one of two dies before the other learns of the removal, the change can never commit (H24).
+/// Checks that both of two voters are healthy, or else removing one might never commit (H24).
 fn last_two_alive(facts: &Facts, _: MemberId) -> (bool, String) {
     let alive = facts.healthy.len();
     if facts.voters.len() != 2 {

@@ -1,6 +1,6 @@
 //! Hibernation stops every pod and keeps the volumes and the membership.
 //!
-//! Waking never bootstraps a cluster. It starts the same slots on the same volumes.
+//! Waking never bootstraps a cluster. It starts the same pods on the same volumes.
 
 use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, quorum, restore};
 use crate::ids::Slot;
@@ -15,7 +15,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     else {
         return Decision::Pass;
     };
-    // A pending restore has no members, and stops its pod without an operation.
+    // A cluster that is still being restored has no members. `restore` stops its pod instead.
     if !facts.desired.hibernate || !may_interrupt(facts) || restore::pending(facts).is_some() {
         return Decision::Pass;
     }
@@ -52,7 +52,7 @@ fn may_interrupt(facts: &Facts) -> bool {
     match facts.operation().map(|operation| &operation.kind) {
         None | Some(OperationKind::Update(_)) => true,
         Some(OperationKind::Hibernate(_)) => false,
-        // Pods that the recreated StatefulSet does not own yet would not stop.
+        // Scaling to zero would not stop pods that the recreated StatefulSet has yet to adopt.
         Some(OperationKind::ExpandVolumes(_)) => {
             let slots = facts.observed.slots.known();
             slots.is_some_and(|slots| slots.count.is_some())

@@ -1,4 +1,4 @@
-//! Halts the plan if a member or volume belongs to another cluster or another slot.
+//! Halts the plan if a member or volume belongs to another cluster or another pod ordinal.
 //!
 //! The operator must never bind, join or delete foreign data, so the user has to resolve this.
 
@@ -10,7 +10,7 @@ use crate::observed::{NodeState, Seen, Stamp, VolumeView};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Conflict {
     pub reason: Reason,
-    /// What was found where, and what to do.
+    /// Describes the foreign data, its location and the remedy.
     pub message: String,
 }
 
@@ -21,7 +21,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// Returns the first conflict in slot order. Nodes are checked before volumes.
+/// Returns the first identity conflict by pod ordinal. Nodes are checked before volumes.
 pub fn conflict(facts: &Facts) -> Option<Conflict> {
     let nodes = facts.observed.nodes.iter();
     let of_nodes = nodes.filter_map(|(slot, node)| Some((*slot, &node.known()?.state)));
@@ -66,8 +66,8 @@ fn of_node(facts: &Facts, slot: Slot, state: &NodeState) -> Option<Conflict> {
 }
 
 fn of_volume(facts: &Facts, slot: Slot, volume: &VolumeView) -> Option<Conflict> {
-    // The report of a member that runs on the volume overrides the stamp (H61). A volume that was
-    // never provisioned holds no data.
+    // A running member's own report overrides the ownership annotations of its volume (H61). A
+    // volume that was never provisioned holds no data.
     if facts.tenant(slot, volume).is_some() || volume.never_provided {
         return None;
     }
@@ -88,13 +88,13 @@ fn of_volume(facts: &Facts, slot: Slot, volume: &VolumeView) -> Option<Conflict>
     misplaced(facts, slot, volume, stamp)
 }
 
-/// Reports a current member's volume that is in the wrong slot. Deleting it would lose a voter.
+/// Reports a member's volume that is attached to the wrong pod. Deleting it would lose a voter.
 fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> Option<Conflict> {
     let gone = facts.membership.is_some() && facts.member(stamp.member).is_none();
     if stamp.slot == slot || gone {
         return None;
     }
-    // A copy is not a conflict if the original is in place. This slot has just lost its volume.
+    // If the member still has its own volume, this one is a copy, which counts as a lost volume.
     let home = facts
         .volume(stamp.slot)
         .ok()
@@ -146,7 +146,7 @@ fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict>
     })
 }
 
-/// Returns the clusters that the stamps and the running members name.
+/// Returns the cluster UUIDs that the volumes' annotations and the running members name.
 fn clusters<'a>(facts: &'a Facts) -> impl Iterator<Item = ClusterUuid> + 'a {
     let volumes = facts.observed.volumes.known().into_iter().flatten();
     let stamped = volumes.filter_map(|(_, volume)| Some(volume.stamp.as_ref()?.cluster_uuid));

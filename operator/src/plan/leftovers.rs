@@ -1,6 +1,6 @@
 //! Cleans up after operations that have finished or whose record was lost.
 //!
-//! This covers learners without an operation, surplus slots, volumes of removed members, and role
+//! This covers learners without an operation, surplus pods, volumes of removed members, and role
 //! labels. They are recognized by their current state, regardless of how they arose.
 
 use super::guard::{REMOVE_LEARNER, pass};
@@ -40,7 +40,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     above_bound(facts).map_or(Decision::Pass, Decision::Act)
 }
 
-/// Returns whether a learner in one of our slots has no operation and cannot be promoted. A learner
+/// Returns whether a learner in one of our pods has no operation and cannot be promoted. A learner
 /// with a foreign address was added outside the operator, and is only reported.
 fn is_abandoned(facts: &Facts, id: MemberId, slot: Option<Slot>) -> bool {
     let Some(slot) = slot else { return false };
@@ -57,7 +57,7 @@ fn is_abandoned(facts: &Facts, id: MemberId, slot: Option<Slot>) -> bool {
     !promotable
 }
 
-/// Removes the slots above the highest member, and then the volumes of removed members there.
+/// Scales away the pods above the highest member's ordinal, then deletes removed members' volumes.
 fn above_bound(facts: &Facts) -> Option<Step> {
     let bound = facts.bound()?;
     let slots = facts.observed.slots.known()?;

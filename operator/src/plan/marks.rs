@@ -1,8 +1,8 @@
-//! Restores the finalizer, pod and PVC labels, and volume stamps if they are removed. Clears stale
-//! role labels.
+//! Restores the finalizer, pod and PVC labels, and PVC ownership annotations if they are removed.
+//! Clears stale role labels.
 //!
-//! If a member responds from its volume, the stamp is set from the member's report, and never the
-//! reverse.
+//! If a member responds from its volume, the annotations are set from the member's report, and
+//! never the reverse.
 //!
 //! Must not know: what selects by these labels.
 
@@ -34,7 +34,7 @@ fn of_volumes(facts: &Facts) -> Option<Step> {
     due.next()
 }
 
-/// Returns the stamp that a volume should have, or `None` if it is not known to be ours.
+/// Returns the ownership annotations for a volume, or `None` if it is not known to be ours.
 fn stamp(facts: &Facts, cluster: ClusterUuid, slot: Slot, volume: &VolumeView) -> Option<Stamp> {
     let written = volume.stamp.as_ref();
     if let Some(member) = facts.tenant(slot, volume) {
@@ -70,7 +70,7 @@ fn of_lives(facts: &Facts) -> Option<Step> {
 }
 
 /// Clears the role label of a pod whose member was removed. Clients and the disruption budget must
-/// not count that pod (H38), even briefly until its slot is removed.
+/// not count that pod (H38), even briefly until it is deleted.
 fn label_of_nobody(facts: &Facts) -> Option<Step> {
     // Only a known membership can show that the member was removed.
     facts.membership?;

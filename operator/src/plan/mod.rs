@@ -65,7 +65,7 @@ use crate::desired::Desired;
 use crate::observed::Observed;
 use decision::{Decision, end, note, unread};
 
-/// What to do now, and why.
+/// The planner's result for one reconcile pass: at most one step, and the reasons.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
     /// The name, as in `RULES`, of the rule that decided, or else of the first that added a note.
@@ -86,7 +86,7 @@ pub enum Requeue {
     Now,
     /// A rule is waiting (Kubernetes 2-5 s, local 100 ms).
     Soon,
-    /// A refusal blocks progress (Kubernetes 15 s, local 1 s).
+    /// A rejected change blocks progress (retry after 15 s on Kubernetes, 1 s locally).
     Refused,
     /// Nothing to do (Kubernetes 60 s, local 1 s).
     Idle,
@@ -95,11 +95,11 @@ pub enum Requeue {
 /// When a rule still runs, depending on the decisions of earlier rules.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RunWhen {
-    /// Only if no earlier rule is waiting.
+    /// The rule runs only if no earlier rule is waiting.
     Idle,
-    /// Also while an earlier rule is waiting.
+    /// The rule runs even while an earlier rule is waiting.
     Waiting,
-    /// Also when identities conflict.
+    /// The rule runs even if a member or volume of another cluster was found.
     DespiteConflict,
 }
 
@@ -225,11 +225,11 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
     }
 }
 
-/// Decides what may continue while a failed step waits for its retry (H65).
+/// Decides whether later rules may run while a failed step waits for its retry (H65).
 ///
-/// Once the cluster exists, a rule that never waits for others does not block them either. Before
-/// that it does, so that the cluster starts with everything in its spec. During deletion or
-/// recovery, no other rule runs.
+/// Once the cluster exists, they may, unless the failed rule is `RunWhen::Idle`. Before that, they
+/// wait, so that the cluster starts with everything in its spec. During deletion or recovery, no
+/// other rule runs.
 fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
     let record = &facts.observed.record;
     let why = failed.why.trim_end_matches('.');

@@ -21,7 +21,7 @@ pub(super) struct Arrival<'a> {
     pub operation: &'a Operation,
     pub newcomer: &'a Newcomer,
     pub abort: Option<Abort>,
-    /// The volume that the intent records as lost.
+    /// The lost volume that is being replaced, which may therefore be deleted.
     pub condemned: Option<&'a VolumeUid>,
     /// The reason to report while the member is being added.
     pub reason: Reason,
@@ -80,7 +80,7 @@ pub(super) fn begin(facts: &Facts, slot: Slot) -> Newcomer {
     }
 }
 
-/// Promotes a learner if the `PROMOTE` gate passes.
+/// Promotes a learner if the preconditions in `PROMOTE` hold.
 pub(super) fn promote(facts: &Facts, member: MemberId, verdicts: &mut Vec<Verdict>) -> Decision {
     let expected = facts.config_index();
     match pass(PROMOTE, facts, member, verdicts) {
@@ -89,7 +89,7 @@ pub(super) fn promote(facts: &Facts, member: MemberId, verdicts: &mut Vec<Verdic
     }
 }
 
-/// Returns the step that corrects a slot's role label, if the platform has one and it is wrong.
+/// Returns the step that corrects a pod's role label, if the platform has one and it is wrong.
 pub(super) fn label(facts: &Facts, slot: Slot, role: Role) -> Option<Decision> {
     let life = facts.life(slot)?;
     if !life.wants_role_label || life.role_label == Some(role) {
@@ -191,7 +191,7 @@ fn add(facts: &Facts, arrival: &Arrival, node: &NodeView, verdicts: &mut Vec<Ver
         NodeState::Removed { member, .. } | NodeState::Joined { member, .. } => {
             facts.member(*member).is_none()
         }
-        // The same applies to a fenced directory from an earlier epoch.
+        // The join also moves aside data from before a quorum recovery.
         NodeState::Refusing {
             why: Refusing::Fenced,
             member: Some(member),
@@ -253,7 +253,7 @@ fn join(facts: &Facts, arrival: &Arrival, state: &NodeState) -> Decision {
     })
 }
 
-/// Rolls back the addition: removes the learner, its slot, and then its volume (3.5 steps 4 to 9).
+/// Rolls back the addition of a member: removes the learner, its pod, and then its volume.
 fn undo(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdict>) -> Decision {
     let newcomer = arrival.newcomer;
     if facts.member(newcomer.member).is_some() {
@@ -281,13 +281,13 @@ fn undo(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdict>) -> Decisi
     })
 }
 
-/// Removes a former member's slot and then its volume, unless a member has a higher slot.
+/// Removes a former member's pod and then its volume, unless a member has a higher ordinal.
 pub(super) fn vacate(facts: &Facts, slot: Slot, member: MemberId, reason: Reason) -> Decision {
     let wait = |message: String| Decision::Wait(note(reason, message));
     let (Some(bound), Seen::Known(slots)) = (facts.bound(), &facts.observed.slots) else {
         return wait("The pods could not be read.".to_owned());
     };
-    // Ordinals are contiguous, so a slot stays until all members above it are removed.
+    // StatefulSet ordinals are contiguous, so a pod stays until all members above it are removed.
     if slot.0 < bound {
         return Decision::Pass;
     }

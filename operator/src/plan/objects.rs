@@ -19,8 +19,8 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// Returns the step for the first due object. An object that is waiting for a retry is skipped, so
-/// that it does not block the others.
+/// Returns the step that applies the first outdated Kubernetes object. One that is waiting for a
+/// retry is skipped, so that it does not block the others.
 fn next(facts: &Facts, due: &[String]) -> Option<Step> {
     let mut steps = due
         .iter()
@@ -36,7 +36,7 @@ fn next(facts: &Facts, due: &[String]) -> Option<Step> {
 /// Scales the StatefulSet up to include every member (H33, H60). Never scales it down.
 ///
 /// If no member responds, perhaps because all pods were stopped, the last published members
-/// determine the count. An extra slot is harmless, but a missing one costs a voter.
+/// determine the count. An extra pod is harmless, but a missing one costs a voter.
 pub(super) fn raise_slots(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let asleep = facts
         .operation()

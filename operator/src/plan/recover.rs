@@ -58,7 +58,7 @@ fn called_off(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// A voter that can be the survivor of a recovery.
+/// A voter whose data a quorum recovery could keep and restart the cluster from.
 struct Candidate {
     slot: Slot,
     member: MemberId,
@@ -141,12 +141,12 @@ fn write(facts: &Facts, request: &RecoverRequest, found: &Candidate) -> Decision
     }))
 }
 
-/// Returns the survivor: the requested member, or else the one with the most up-to-date log.
+/// Chooses the member to recover from: the requested one, or the one with the most recent log.
 fn survivor(facts: &Facts, request: &RecoverRequest) -> Result<Candidate, String> {
     let Some(slot) = request.from else {
         let voters = facts.observed.record.last_voters();
         let found = voters.filter_map(|(slot, member)| candidate(facts, slot, member).ok());
-        // The lowest slot wins a tie.
+        // The lowest pod ordinal wins a tie.
         let best = found.max_by_key(|found| (found.log, std::cmp::Reverse(found.slot)));
         return best.ok_or_else(|| {
             "No responding voter has its data, so none can be the survivor. Restore the volume \
@@ -164,7 +164,7 @@ fn survivor(facts: &Facts, request: &RecoverRequest) -> Result<Candidate, String
     candidate(facts, slot, member)
 }
 
-/// Returns the slot's last known voter as a candidate, or why it cannot be the survivor.
+/// Checks whether a quorum recovery can restart the cluster from this voter's data.
 fn candidate(facts: &Facts, slot: Slot, member: MemberId) -> Result<Candidate, String> {
     let (_, words) = what_is_known(facts, slot, member);
     let node = facts.observed.nodes.get(&slot).and_then(Seen::known);
@@ -206,7 +206,7 @@ fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> De
     let begun = node.is_some_and(|node| node.epoch >= recovery.new_epoch);
     match facts.membership {
         Some(view) if view.epoch >= recovery.new_epoch => return finish(facts, recovery, view),
-        // The old quorum has returned, and the survivor has not started the new epoch.
+        // Cancel the recovery, because the old quorum returned before the new epoch started.
         Some(_) if !begun => return cancel(facts, recovery),
         _ => {}
     }
@@ -233,7 +233,7 @@ fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> De
     if let Some(node) = node {
         return tell(facts, recovery, node);
     }
-    // The survivor may have started from a template that has since been corrected.
+    // The surviving member's pod may run a bad template that has since been corrected.
     match update::broken(facts, verdicts) {
         Decision::Act(step) => Decision::Act(step),
         _ => wait(facts, recovery, "is not responding yet".to_owned()),
@@ -361,7 +361,7 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
     }
 }
 
-/// Instructs the survivor, which is fenced like all data of the old epoch, to start the new one.
+/// Tells the surviving member to start the new epoch as the only voter.
 fn tell(facts: &Facts, recovery: &Recovery, node: &NodeView) -> Decision {
     let Some(cluster_uuid) = facts.cluster() else {
         return Decision::Pass;
@@ -398,7 +398,7 @@ fn tell(facts: &Facts, recovery: &Recovery, node: &NodeView) -> Decision {
     }
 }
 
-/// Returns whether a voter has certainly lost its data, so that it can never be the survivor.
+/// Returns whether a voter has certainly lost its data, so that no recovery can start from it.
 pub fn has_lost_its_data(facts: &Facts, slot: Slot) -> bool {
     let is_empty = facts.node(slot) == Some(&NodeState::Unjoined);
     is_empty || (!facts.is_occupied(slot) && facts.volume(slot) == Ok(None))

@@ -1,4 +1,4 @@
-//! Replaces one lost member in its slot, and only on positive evidence.
+//! Replaces one lost member at the same pod ordinal, and only on positive evidence.
 //!
 //! An unreachable member is not a lost member. A timeout, a pending pod or a dead process is not
 //! evidence, however long it lasts (H8, H59). Evidence is a volume that is missing or belongs to
@@ -20,11 +20,11 @@ pub struct Evidence {
     pub slot: Slot,
     pub member: MemberId,
     pub what: String,
-    /// The policy is to replace it; otherwise it is reported.
+    /// Whether `spec.repair` says to replace the member, rather than only report it.
     pub replace: bool,
 }
 
-/// Returns the evidence for each lost member, in slot order.
+/// Returns, for each lost member, why it is known to be lost. Sorted by pod ordinal.
 pub fn evidence(facts: &Facts) -> Vec<Evidence> {
     let members = facts
         .membership
@@ -64,11 +64,11 @@ fn about(facts: &Facts, member: MemberId, slot: Slot) -> Option<Evidence> {
     by_exits(facts, slot).and_then(|what| found(what, repair.crash_loop))
 }
 
-/// Returns the evidence if the volume is missing, being deleted, or stamped for another member.
+/// Returns why a member is lost if its volume is missing, terminating, or another member's.
 ///
-/// A member that responds has its data, regardless of its volume's stamp (H61). While a pod runs in
-/// the slot, only its node can report what an unstamped volume holds, or whether a volume that was
-/// not found is really lost.
+/// A member that responds has its data, regardless of its volume's annotations (H61). While its pod
+/// runs, only the node can report what a volume without ownership annotations holds, or whether a
+/// volume that was not found is really lost.
 fn by_volume(facts: &Facts, member: MemberId, slot: Slot) -> Option<String> {
     let volume = facts.volume(slot).ok()?;
     if volume.is_some_and(|volume| volume.deleting) {
@@ -112,7 +112,7 @@ fn by_node(facts: &Facts, member: MemberId, slot: Slot) -> Option<(String, Repai
     }
 }
 
-/// Returns the evidence if the process is in a crash loop that is not caused by OOM kills.
+/// Returns why a member counts as lost if it is in a crash loop that OOM kills do not explain.
 fn by_exits(facts: &Facts, slot: Slot) -> Option<String> {
     let threshold = facts.desired.repair.crash_loop_threshold;
     let (ends, exit) = match &facts.life(slot)?.state {
@@ -165,7 +165,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
             continue;
         }
         if facts.voters.len() == 1 {
-            // Only a scale-up can resolve this, so the note must not block it.
+            // Only a scale-up can resolve this, so report it without blocking later rules.
             let message = format!(
                 "{place} must be replaced, but it is the only voter: {what}. Raise spec.replicas \
                  to 3; it will be replaced once other members hold the data."
@@ -219,7 +219,7 @@ pub(super) fn resume(
     newcomer::resume(facts, &arrival, verdicts)
 }
 
-/// Checks the evidence and the gate again, and then removes the member. This is irreversible.
+/// Rechecks that the member is lost and that removing it is safe, then irreversibly removes it.
 fn remove(
     facts: &Facts,
     operation: &Operation,
@@ -256,7 +256,7 @@ fn remove(
     }
 }
 
-/// Transfers leadership first if the old member leads, which it can while its volume is deleted.
+/// Transfers leadership away from the replaced member, which can lead while its PVC terminates.
 fn transfer(facts: &Facts, operation: &Operation, replace: &Replace) -> Option<Decision> {
     let leader = facts
         .membership?

@@ -48,7 +48,7 @@ pub(super) fn lead(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     wanted.map_or(Decision::Pass, Decision::Act)
 }
 
-/// Returns the slot's member if it is a healthy voter.
+/// Returns the member with this pod ordinal if it is a healthy voter.
 fn candidate(facts: &Facts, slot: Slot) -> Option<MemberId> {
     let lives_there = |id: &&MemberId| facts.member(**id).is_some_and(|row| row.slot == Some(slot));
     facts.healthy.iter().find(lives_there).copied()

@@ -1,7 +1,7 @@
 //! Restarts a process that has exited, but only on its own volume.
 //!
 //! This rule never waits for an operation, because the operation may be waiting for the dead voter.
-//! If the volume is missing, unstamped or foreign, the slot is left to `replace`.
+//! A member whose volume is missing or has another owner is left to `replace`.
 
 use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::ids::Slot;
@@ -59,10 +59,10 @@ fn pause_ms(death: &Death) -> i64 {
     }
 }
 
-/// Returns whether the slot's volume is stamped for this slot and for a current or joining member.
+/// Returns whether the volume at this ordinal belongs to a current or joining member there.
 ///
-/// An unstamped volume also qualifies. Only its node can report whether it is empty, and a node
-/// that starts on foreign data does not change it.
+/// A volume without a recorded owner also qualifies. Only its node can report whether it is empty,
+/// and a node that starts on foreign data does not change it.
 fn runs_on_its_own(facts: &Facts, slot: Slot) -> bool {
     let Ok(Some(volume)) = facts.volume(slot) else {
         return false;

@@ -14,7 +14,7 @@ use crate::desired::{Bootstrap, Restore};
 use crate::observed::{NodeState, NodeView, RestoreSource, RestoreView, Seen};
 use crate::record::{BootstrapRecord, BootstrapState, Newcomer};
 
-/// What the first member's directory holds, or the step towards that.
+/// The data in the first member's directory, or the next step toward restoring it.
 pub(super) enum Data<'a> {
     Empty,
     Restored(&'a RestoreView),
@@ -123,7 +123,7 @@ pub(super) fn upkeep(facts: &Facts) -> Decision {
     }
 }
 
-/// `bootstrap` starts the pod again when the spec no longer requests this.
+/// Stops the restoring pod. `bootstrap` starts it again once `spec.hibernate` is false.
 fn hibernate(facts: &Facts) -> Decision {
     let Seen::Known(slots) = &facts.observed.slots else {
         return Decision::Pass;
@@ -154,7 +154,7 @@ fn start_over(facts: &Facts, latch: &BootstrapRecord) -> Decision {
         || facts
             .node(FIRST)
             .is_some_and(|it| *it != NodeState::Unjoined);
-    // `bootstrap` reports foreign data, and recreates the StatefulSet for a wrong StorageClass.
+    // Leave these cases to `bootstrap`, which handles foreign data and a wrong StorageClass.
     if is_foreign || (volume.never_provided && volume.other_class.is_some()) {
         return Decision::Pass;
     }

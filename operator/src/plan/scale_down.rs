@@ -1,4 +1,4 @@
-//! Removes one member. The gate checks the resulting configuration, and the leader is removed last.
+//! Removes one member if the remaining ones keep a quorum. The leader is removed last.
 
 use super::guard::{CHOOSE_VICTIM, REMOVE_VOTER, pass};
 use super::newcomer::vacate;
@@ -18,7 +18,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// Starts removing a voter in a slot at or above `spec.replicas`. This rule runs after scale-up.
+/// Starts removing a voter whose ordinal is `spec.replicas` or higher. Runs after scale-up.
 pub(super) fn decide_out_of_range(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     begin(facts, verdicts)
 }
@@ -52,7 +52,7 @@ fn begin(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }))
 }
 
-/// Returns the voters in slots that are no longer wanted.
+/// Returns the voters whose pod ordinals the spec no longer includes.
 fn surplus<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a {
     let members = facts
         .membership
@@ -64,7 +64,7 @@ fn surplus<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a 
         .filter(|(slot, _)| slot.0 >= facts.desired.replicas)
 }
 
-/// Chooses the voter to remove: unhealthy first, then followers by descending slot, leader last.
+/// Chooses the voter to remove: unhealthy first, then followers by descending ordinal, leader last.
 fn choose(facts: &Facts) -> Option<(Slot, MemberId)> {
     let leader = facts.membership?.leader;
     surplus(facts).max_by_key(|(slot, id)| {
@@ -92,7 +92,7 @@ pub(super) fn resume(
     }
 }
 
-/// Moves leadership to a remaining voter, checks the gate, and removes the chosen member.
+/// Moves leadership to a remaining voter, checks the preconditions, and removes the member.
 fn remove(
     facts: &Facts,
     operation: &Operation,
@@ -118,8 +118,8 @@ fn remove(
     }
 }
 
-/// Handles a failed gate. Aborts the operation if removing another voter would pass the gate, or if
-/// a lost member must be replaced. This is safe, because nothing has changed yet.
+/// Handles a failed precondition. Aborts the scale-down if another voter could be removed instead,
+/// or if a lost member must be replaced. This is safe, because nothing has changed yet.
 fn give_way(facts: &Facts, operation: &Operation, down: &ScaleDown, note: Note) -> Decision {
     let other = choose(facts).filter(|(_, id)| *id != down.victim);
     let better =

@@ -6,7 +6,7 @@ use super::{Decision, Facts, Reason, Step, Verdict, note, replace, unread};
 use crate::ids::Slot;
 use crate::record::{Abort, Operation, OperationKind, ScaleUp};
 
-/// Starts a scale-up in the lowest free slot.
+/// Starts a scale-up at the lowest pod ordinal that has no member.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.record.is_bootstrapped() || facts.operation().is_some() {
         return Decision::Pass;
@@ -59,7 +59,7 @@ pub(super) fn resume(
     newcomer::resume(facts, &arrival, verdicts)
 }
 
-/// Returns why to abort a scale-up: the spec no longer wants the slot, or a voter is lost. Its
+/// Returns why to abort a scale-up: `spec.replicas` was lowered again, or a voter is lost. Its
 /// replacement must not wait for a new pod, which may be blocked on capacity or a quota.
 fn unwanted(facts: &Facts, up: &ScaleUp) -> Option<Abort> {
     let newcomer = &up.newcomer;
@@ -70,7 +70,7 @@ fn unwanted(facts: &Facts, up: &ScaleUp) -> Option<Abort> {
     (!is_added && replace::is_due(facts)).then_some(Abort::MadeWay)
 }
 
-/// Promotes a learner that has no operation, if it has caught up and the spec wants its slot.
+/// Promotes a learner that no operation tracks, if it has caught up and the spec includes it.
 pub(super) fn promote(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     if facts.operation().is_some() || facts.voters_in_range() >= facts.desired.replicas {
         return Decision::Pass;

@@ -22,11 +22,11 @@ pub enum Step {
     AddFinalizer,
     /// Remove the operator's finalizer. Afterward, the operator no longer manages the cluster.
     DropFinalizer,
-    /// Write a latch, compare-and-set. See [`Step::recorded`].
+    /// Record a write-once fact in the status, compare-and-set. See [`Step::recorded`].
     Latch(Latch),
-    /// Write or rewrite the intent, compare-and-set. Durable before this returns.
+    /// Durably record or update the operation in progress, compare-and-set.
     WriteIntent(Operation),
-    /// Clear the intent of that ID, compare-and-set, and remember the backoff in the same write.
+    /// Clear the recorded operation with this ID and store the backoff, in one compare-and-set.
     ClearIntent {
         id: String,
         outcome: Outcome,
@@ -63,15 +63,15 @@ pub enum Step {
         of: Use,
         step: certificates::Step,
     },
-    /// Make the slot's volume exist with this stamp. Creation and stamp are one atomic effect. With
-    /// `adopt`, the existing volume of that UID gets the stamp instead, and its content stays. An
-    /// existing volume with another UID or stamp is a conflict: refuse, change nothing.
+    /// Atomically create a member's volume with these ownership annotations. With `adopt`, the
+    /// existing volume of that UID gets the annotations instead, and keeps its content. An existing
+    /// volume with another UID or owner is a conflict, and is left unchanged.
     EnsureVolume {
         stamp: Stamp,
         adopt: Option<VolumeUid>,
     },
-    /// Delete the slot's volume with this UID. A volume in use is only marked (`deleting`) until
-    /// its pod stops. Does nothing if the volume is absent or has another UID.
+    /// Delete the volume with this UID. A volume in use is only marked (`deleting`) until its pod
+    /// stops. Does nothing if the volume is absent or has another UID.
     DeleteVolume {
         slot: Slot,
         uid: VolumeUid,
@@ -81,15 +81,15 @@ pub enum Step {
         slot: Slot,
         uid: VolumeUid,
     },
-    /// Request a new size for the slot's volume with this UID. It is a conflict if the UID differs
-    /// or the volume has changed since it was read.
+    /// Request a new size for the volume with this UID. It is a conflict if the UID differs or the
+    /// volume has changed since it was read.
     ResizeVolume {
         slot: Slot,
         uid: VolumeUid,
         bytes: u64,
     },
-    /// Create or scale the StatefulSet to slots `0..count`. Missing slots start, and higher ones
-    /// stop gracefully. It is a conflict if the current count differs from `was`.
+    /// Create or scale the StatefulSet to `count` replicas. Surplus pods stop gracefully. It is a
+    /// conflict if the current count differs from `was`.
     SetSlots {
         count: u32,
         was: Option<u32>,
@@ -104,55 +104,55 @@ pub enum Step {
     StopSlot {
         slot: Slot,
         uid: SlotUid,
-        /// The serving voter in the slot. If set, the platform calls `CanStop` for it just before
-        /// the effect, and does nothing if the call denies the stop.
+        /// The serving voter in the pod. If set, the platform calls `CanStop` for it just before
+        /// stopping the pod, and does nothing if the call denies the stop.
         asking: Option<MemberId>,
     },
-    /// Restart a slot whose process with this UID has exited.
+    /// Restart the exited process that has this UID.
     RestartSlot {
         slot: Slot,
         uid: SlotUid,
     },
-    /// Set the role label of the slot's pod.
+    /// Set the role label of a member's pod.
     LabelSlot {
         slot: Slot,
         uid: SlotUid,
         /// The new role. `None` removes the label.
         role: Option<Role>,
     },
-    /// Send the unjoined node in a slot the restore request that this pass has read.
+    /// Send the restore request to a node that has not joined a cluster yet.
     Restore {
         slot: Slot,
         token: String,
         mode: RestoreMode,
     },
-    /// Tell the unjoined node in a slot to bootstrap the cluster, alone.
+    /// Tell a node that has not joined a cluster to bootstrap one as its only member.
     Bootstrap {
         slot: Slot,
         cluster_uuid: ClusterUuid,
         member: MemberId,
-        /// The position of its restored data. The node rejects the call if it has any other data.
+        /// Identifies the restored data. The node rejects the bootstrap if it has any other data.
         restored: Option<String>,
     },
-    /// Tell the fenced node in a slot to begin the epoch as the only member.
+    /// Tell the surviving node of a lost quorum to start a new epoch as the only member.
     Recover {
         slot: Slot,
         cluster_uuid: ClusterUuid,
         epoch: u64,
     },
-    /// Add a learner whose address is that of a slot.
+    /// Add a learner with the peer address of this pod ordinal.
     MemberAdd {
         slot: Slot,
-        /// Its ID, never used before.
+        /// The new member's ID, which has never been used before.
         member: MemberId,
         expected: u64,
     },
-    /// Tell the node in a slot which member it is.
+    /// Tell a new node to join the cluster with this member ID.
     Join {
         slot: Slot,
         cluster_uuid: ClusterUuid,
         member: MemberId,
-        /// The slots of the voters that it can contact.
+        /// The pod ordinals of the voters that the joining node can contact.
         seeds: Vec<Slot>,
         /// The removed member whose retained directory is moved aside.
         displaces: Option<MemberId>,
@@ -166,7 +166,7 @@ pub enum Step {
         /// A voter that has caught up.
         to: MemberId,
     },
-    /// Remove a member. Absence is success.
+    /// Remove a member. Succeeds if the member has already been removed.
     MemberRemove {
         member: MemberId,
         expected: u64,
@@ -202,7 +202,7 @@ pub enum Latch {
     /// The bootstrap instruction is about to be sent to this volume and directory.
     Issued(BootstrapRecord),
     Done {
-        /// The cluster; differs from what is latched only in an adoption.
+        /// The cluster's UUID. It differs from the recorded one only if a cluster is adopted.
         cluster_uuid: ClusterUuid,
         /// The first member, in state `Done`.
         bootstrap: BootstrapRecord,
@@ -217,7 +217,7 @@ pub enum Latch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
     Done,
-    /// Undone, or given up before its first effect.
+    /// The operation was rolled back, or was abandoned before it changed anything.
     Aborted,
 }
 

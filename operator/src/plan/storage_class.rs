@@ -9,7 +9,7 @@ use crate::ids::{MemberId, Slot};
 use crate::observed::{MemberView, OtherClass};
 use crate::record::{OperationKind, Replace};
 
-/// The start of the evidence in a replacement that this module has begun.
+/// The prefix of the recorded reason for a replacement that changes the StorageClass.
 const MOVE: &str = "its volume moves to StorageClass";
 
 /// Returns whether a replacement changes the StorageClass of a healthy member.

@@ -1,7 +1,7 @@
 //! Rolling update: restarts members with the latest template, one at a time and the leader last.
 //!
-//! The rule is level-triggered: it acts on any slot that runs an older template. A member that is
-//! not serving is restarted without a gate. That cannot reduce availability, and it is how a
+//! The rule is level-triggered: it acts on any pod that runs an older template. A member that is
+//! not serving is restarted unconditionally. That cannot reduce availability, and it is how a
 //! cluster recovers from a bad template (H44). A serving member is stopped only if the others form
 //! a quorum and every restarted member is serving again.
 
@@ -56,7 +56,7 @@ pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     })
 }
 
-/// Returns whether it is stopping, or starting with the latest template. A pod that is stuck
+/// Returns whether a pod is stopping, or starting with the latest template. A pod that is stuck
 /// terminating does not count, because its node may never return.
 fn is_restarting(life: &InstanceView) -> bool {
     let is_updating = life.state == LifeState::Starting && !life.outdated;
@@ -79,7 +79,7 @@ fn unproven_template(facts: &Facts, slot: Slot, runs: &InstanceView) -> super::N
     note(Reason::UpdateStalled, message)
 }
 
-/// The rank of a crash-looping or pending pod. Stopping it costs no availability.
+/// The restart rank of a crash-looping or pending pod, which goes first because it is not serving.
 const DEAD: u8 = 0;
 
 /// Returns the restart order: crash-looping or pending, then starting, then running but not ready.
@@ -110,7 +110,7 @@ pub(super) fn is_settled(facts: &Facts, id: MemberId, life: &InstanceView) -> bo
     facts.healthy.contains(&id) && life.ready && long_enough
 }
 
-/// Returns the voters in slot order, each with its pod.
+/// Returns the voters in ordinal order, each with its pod.
 fn voters<'a>(facts: &'a Facts) -> Vec<(Slot, MemberId, Option<&'a InstanceView>)> {
     let members = facts
         .membership
@@ -166,8 +166,8 @@ pub(super) fn resume(
     let Some(membership) = facts.membership else {
         return Decision::Wait(unread(facts));
     };
-    // The intent holds no membership state, so aborting is safe. A replacement has priority, and
-    // the update restarts automatically.
+    // An update changes no membership, so aborting is safe. A replacement has priority, and the
+    // update restarts automatically.
     if facts.desired.manual_update || replace::is_due(facts) {
         return end(operation, Outcome::Aborted);
     }
@@ -205,7 +205,7 @@ pub(super) fn resume(
         }
     }
     let due = voters.iter().filter(|(_, _, life)| due(life));
-    // Update followers from the highest slot down, and the leader last.
+    // Update followers from the highest ordinal down, and the leader last.
     let next = due.max_by_key(|(slot, id, _)| (membership.leader != Some(*id), *slot));
     let Some((slot, id, Some(life))) = next else {
         return end(operation, Outcome::Done);
@@ -218,8 +218,8 @@ pub(super) fn resume(
     stop(facts, (operation, update), (*slot, *id, life), verdicts)
 }
 
-/// Returns whether the slot's voter is surplus, and is lost or overdue. It would not be replaced,
-/// and the scale-down that removes it waits for the update.
+/// Returns whether the update skips a lost or overdue voter beyond `spec.replicas`. It would never
+/// be replaced, and the scale-down that removes it waits for the update.
 fn is_given_up(facts: &Facts, update: &Update, slot: Slot) -> bool {
     let is_lost = || replace::evidence(facts).iter().any(|it| it.slot == slot);
     slot.0 >= facts.desired.replicas && (is_late(facts, update) || is_lost())
@@ -230,7 +230,7 @@ fn is_late(facts: &Facts, update: &Update) -> bool {
     at.is_some_and(|at| facts.observed.now >= at.deadline)
 }
 
-/// Checks the gate, records which pod is being restarted, and then stops it.
+/// Checks that the quorum survives, records which pod is being restarted, and then stops it.
 fn stop(
     facts: &Facts,
     (operation, update): (&Operation, &Update),
@@ -258,7 +258,7 @@ fn stop(
             },
         );
     }
-    // With one or two voters, `CanStop` always fails. Such a spec accepts the interruption.
+    // With one or two voters, any stop loses the quorum, so skip the `CanStop` check.
     let asking = (facts.voters.len() > 2).then_some(id);
     Decision::Act(Step::StopSlot {
         slot,

@@ -1,8 +1,8 @@
-//! Provides an empty volume for a new member, in a slot that may still hold an old one.
+//! Provides an empty volume for a new member, at a pod ordinal that may still have an old one.
 //!
-//! The volume of a current member is never deleted. An unstamped volume is deleted only if an
-//! intent names it. Otherwise it is adopted if its node reports that it is empty, and left to the
-//! user if not. Assumes that the membership is known.
+//! The volume of a current member is never deleted. One without ownership annotations is deleted
+//! only if the recorded operation names it. Otherwise it is adopted if its node reports that it is
+//! empty, and left to the user if not. Assumes that the membership is known.
 
 use super::objects::raise_to;
 use super::{Decision, Facts, Reason, Step, note};
@@ -11,9 +11,8 @@ use crate::ids::{ClusterUuid, Slot, VolumeUid};
 use crate::observed::{InstanceView, LifeState, NodeState, Pending, Stamp, VolumeView};
 use crate::record::Newcomer;
 
-/// Returns `Pass` if the slot has the new member's volume, or else the next step toward that.
-///
-/// `condemned` is the volume that the intent records as lost.
+/// Returns `Pass` if the new member's volume exists, or else the next step toward creating it.
+/// `condemned` is the lost volume that is being replaced.
 pub(super) fn fresh(
     facts: &Facts,
     cluster: ClusterUuid,
@@ -38,7 +37,7 @@ pub(super) fn fresh(
             adopt: None,
         }),
         Some(volume) if volume.deleting => release(facts, slot, volume, reason),
-        // The user has corrected a StorageClass that provides no volume.
+        // This PVC was never provisioned and the spec names another StorageClass, so recreate it.
         Some(volume) if volume.never_provided && volume.other_class.is_some() => {
             let uid = volume.uid.clone();
             Decision::Act(Step::DeleteVolume { slot, uid })
@@ -65,7 +64,7 @@ fn release(facts: &Facts, slot: Slot, volume: &VolumeView, reason: Reason) -> De
     }
 }
 
-/// Restarts a pod that was started without the slot's current volume.
+/// Restarts a pod that was started without its current volume.
 fn mounted(facts: &Facts, slot: Slot, volume: &VolumeView) -> Decision {
     let Some(life) = facts.life(slot) else {
         return Decision::Pass;
@@ -92,7 +91,7 @@ fn restart(slot: Slot, life: &InstanceView) -> Step {
     }
 }
 
-/// Deletes, adopts or reports a volume in the slot that is not the new member's.
+/// Deletes, adopts or reports an existing volume that is in the place of the new member's.
 fn displace(
     facts: &Facts,
     wanted: Stamp,
@@ -132,7 +131,7 @@ fn displace(
     Decision::Act(Step::DeleteVolume { slot, uid })
 }
 
-/// Deletes, adopts or reports an unstamped volume in the new member's slot.
+/// Deletes, adopts or reports a volume without ownership annotations at the new member's ordinal.
 fn claim_unstamped(
     facts: &Facts,
     wanted: Stamp,
@@ -153,7 +152,7 @@ fn claim_unstamped(
                 adopt: Some(uid),
             });
         }
-        // The volume belongs to a former member of this cluster, and has only lost its stamp.
+        // The volume belongs to a former member of this cluster, and has only lost its annotations.
         Some(
             NodeState::Joined {
                 cluster_uuid,

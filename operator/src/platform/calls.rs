@@ -24,8 +24,8 @@ use super::members::{
 };
 use super::restore::Source;
 
-/// Returns the slots whose members can report the membership. The last known leader comes first,
-/// because it can respond without contacting another member.
+/// Returns the pod ordinals of the members to query for the membership. The last known leader comes
+/// first, because it can respond without contacting another member.
 pub(super) fn who_can_say(
     record: &Record,
     nodes: &BTreeMap<Slot, Seen<NodeView>>,
@@ -43,12 +43,12 @@ pub(super) fn who_can_say(
         node.is_some_and(|node| matches!(node.state, NodeState::Joined { .. }))
     };
     let mut members: Vec<Slot> = nodes.keys().filter(joined).copied().collect();
-    // `false` sorts first.
+    // Put the leader first (`false` sorts before `true`).
     members.sort_by_key(|slot| Some(*slot) != leader);
     Ok(members)
 }
 
-/// Returns the slot to send changes to: the leader's, or else that of any member.
+/// Returns the pod ordinal to send membership changes to: the leader's, or else any member's.
 fn through(membership: &Seen<MembershipView>) -> Result<Slot, Error> {
     let view = membership.known();
     view.and_then(|view| {
@@ -58,7 +58,7 @@ fn through(membership: &Seen<MembershipView>) -> Result<Slot, Error> {
 }
 
 impl<A: Addresses> Members<A> {
-    /// Makes the admin call for a step. `name` returns the name of the node in a slot.
+    /// Makes the admin RPC for a step. `name` maps a pod ordinal to the name of its node.
     pub async fn call(
         &mut self,
         observed: &Observed,
@@ -195,7 +195,7 @@ impl<A: Addresses> Members<A> {
         Ok(self.ask(through(membership)?, limit, call).await?.changes)
     }
 
-    /// Sends a membership change or a leader transfer to the member in the slot `through`.
+    /// Sends a membership change or a leader transfer to the member with the pod ordinal `through`.
     async fn change(
         &mut self,
         through: Slot,
@@ -257,7 +257,7 @@ impl<A: Addresses> Members<A> {
     }
 
     /// Checks, right before a member is stopped, that the cluster keeps its quorum without it. A
-    /// slot without a member needs no check. If there is no response, the stop is not allowed.
+    /// pod without a member needs no check. If there is no response, the stop is not allowed.
     pub async fn ask_to_stop(
         &mut self,
         observed: &Observed,

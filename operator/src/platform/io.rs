@@ -69,7 +69,7 @@ pub(super) fn entropy() -> Entropy {
     };
     let number = || {
         let (high, low) = uuid().as_u64_pair();
-        // The version and variant bits are constant; mixing the halves hides them.
+        // A UUID's version and variant bits are constant, so mix its halves to randomize every bit.
         (high ^ low.rotate_left(32)).max(1)
     };
     Entropy {

@@ -13,7 +13,7 @@ use crate::keyspace::{
 };
 use crate::plan::Requeue;
 
-/// What a pass needs from its platform.
+/// The reads and writes that a keyspace's reconcile pass needs from its platform.
 pub trait Host {
     /// Reads the clusters and the objects. A platform that stores no status rebuilds it.
     async fn observe(&mut self, keyspace: &mut KvKeyspace) -> Result<Observed, Error>;
@@ -39,9 +39,9 @@ pub enum Applied {
     Done,
     /// The move waits until the platform's limit on concurrent moves lets it start.
     Queued,
-    /// A move needs another pass.
+    /// A keyspace move is incomplete, and continues in the next reconcile pass.
     Unfinished,
-    /// A move has activated its target.
+    /// A keyspace move has completed, and the target cluster serves the partition.
     Moved,
 }
 
@@ -127,7 +127,7 @@ async fn round(
             .steps
             .retain(|step| matches!(step, Step::EnsureObject(_)));
     }
-    // A pass has time for only one move.
+    // Run at most one move, because a reconcile pass has no time for more.
     let has_moved = pass.steps.iter().any(|(step, _)| step.is_move());
     planned.steps.retain(|step| !(has_moved && step.is_move()));
     let mut is_moved = false;

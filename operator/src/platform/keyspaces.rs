@@ -17,12 +17,12 @@ use crate::ids::Slot;
 use crate::keyspace::Call;
 use crate::keyspace::moving::Outcome;
 
-/// A pass copies for this long, and leaves the rest of a move to the next one.
+/// How long one reconcile pass copies the data of a moving keyspace. The next pass continues.
 const COPY_MS: i64 = 10_000;
 /// The timeout of an export. It is long because a checksum reads the whole partition.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// The member of a cluster that a pass calls.
+/// The connection to the one member of a cluster that receives the keyspace RPCs.
 pub(super) struct Contact<A> {
     pub cluster: String,
     pub members: Members<A>,
@@ -55,7 +55,7 @@ impl<A: Addresses> Contact<A> {
         let name = name.to_owned();
         let list = async |mut client: Client| {
             match client.list_keyspaces(pb::ListRequest { name }).await {
-                // A member of an older version cannot be in a cluster that has keyspaces.
+                // A member too old to know this RPC implies that its cluster has no keyspaces.
                 Err(status) if status.code() == Code::Unimplemented => {
                     Ok(Response::new(pb::ListResponse::default()))
                 }

@@ -67,11 +67,11 @@ pub(super) enum Error {
 }
 
 pub(super) trait Addresses {
-    /// `scheme://host:port` of the slot's admin service; `None` while it has no address.
+    /// Returns a node's admin URL, `scheme://host:port`, or `None` while it has no address.
     fn admin_url(&self, slot: Slot) -> Option<String>;
     fn peer_url(&self, slot: Slot) -> String;
     fn slot_of_peer_url(&self, url: &str) -> Option<Slot>;
-    /// Returns the name that the slot's certificate must have, if it differs from the URL's host.
+    /// Returns the name that a node's certificate must have, if it differs from the URL's host.
     fn server_name(&self, slot: Slot) -> Option<String>;
 }
 
@@ -87,11 +87,11 @@ pub(super) enum Security {
     Missing(String),
 }
 
-/// The client for the admin services of all slots. It connects on demand, and reconnects.
+/// The client for the admin services of all nodes. It connects on demand, and reconnects.
 #[derive(Clone, Debug)]
 pub(super) struct Members<A> {
     pub addresses: A,
-    /// Connections by URL, so that a slot whose address changes gets a new connection.
+    /// Connections by URL, so that a node whose address changes gets a new connection.
     channels: BTreeMap<String, Connection>,
     security: Security,
     /// The declaration that the users and roles were last compared with.
@@ -134,7 +134,7 @@ impl<A: Addresses> Members<A> {
         self.security = security;
     }
 
-    /// Forgets connections to addresses that no slot has any more.
+    /// Drops connections to addresses that none of these nodes has any more.
     pub fn prune(&mut self, slots: &[Slot]) {
         let urls: Vec<String> = slots
             .iter()
@@ -175,7 +175,7 @@ impl<A: Addresses> Members<A> {
         }
     }
 
-    /// Makes one call to the node in a slot, with the timeout `limit`. An error names the slot.
+    /// Makes one call to the node with this ordinal, with the timeout `limit`.
     pub async fn ask<T>(
         &mut self,
         slot: Slot,
@@ -189,7 +189,7 @@ impl<A: Addresses> Members<A> {
         answer.map_err(|status| failed(slot, &status, &self.security))
     }
 
-    /// Queries the identities of the nodes in these slots concurrently.
+    /// Queries the identities of the nodes with these ordinals concurrently.
     pub async fn identities(&mut self, slots: &[Slot]) -> BTreeMap<Slot, Seen<Answer>> {
         let mut asked = Vec::new();
         for slot in slots {
@@ -221,7 +221,7 @@ impl<A: Addresses> Members<A> {
         join_all(clients.map(tell)).await;
     }
 
-    /// Reads the membership linearizably, from the first of these slots that responds.
+    /// Reads the membership linearizably, from the first of these nodes that responds.
     pub async fn membership(&mut self, slots: &[Slot]) -> Seen<MembershipView> {
         let mut silence = "no member is running".to_owned();
         for slot in slots {

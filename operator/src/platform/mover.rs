@@ -31,11 +31,11 @@ pub trait Side {
 
 /// One attempt to move a keyspace. It may be dropped at any point, and repeated.
 pub struct Mover<'a, S> {
-    /// The move.
+    /// The keyspace move to perform or cancel.
     pub order: &'a Order,
     /// The cluster that the keyspace leaves.
     pub source: &'a mut S,
-    /// The cluster that it moves to.
+    /// The cluster that the keyspace moves to.
     pub target: &'a mut S,
 }
 
@@ -46,7 +46,7 @@ impl<S: Side> Mover<'_, S> {
         let mut may_be_frozen = false;
         let outcome = self.take_steps(&mut may_be_frozen, go_on).await;
         if may_be_frozen && !matches!(outcome, Ok(Outcome::Moved | Outcome::Canceled)) {
-            // If this fails too, the source's leader thaws the keyspace.
+            // Best effort: if this fails too, the source's leader unfreezes the keyspace itself.
             let _ = self.thaw().await;
         }
         outcome
@@ -98,7 +98,7 @@ impl<S: Side> Mover<'_, S> {
                 },
             };
             if !is_readable {
-                // A compaction of the source has overtaken the copy.
+                // The source has compacted the revision that was being copied.
                 self.thaw().await?;
                 self.target
                     .step(self.request(&to, prepare(&source, &from, &target)))
@@ -107,7 +107,7 @@ impl<S: Side> Mover<'_, S> {
         }
     }
 
-    /// Returns whether the page has completed the round, or `None` if it is no longer readable.
+    /// Copies one page. Returns whether it was the round's last, or `None` if it was compacted.
     async fn copy(
         &mut self,
         to: &pb::Keyspace,
@@ -132,7 +132,7 @@ impl<S: Side> Mover<'_, S> {
         Ok(Some(is_complete))
     }
 
-    /// Returns whether the checksums match, or `None` if the source's is no longer readable.
+    /// Returns whether the checksums of source and target match, or `None` after a compaction.
     async fn verify(
         &mut self,
         to: &pb::Keyspace,

@@ -26,7 +26,7 @@ use crate::platform::keyspace_pass::{Applied, Pass};
 use crate::platform::kubernetes::Error;
 use crate::platform::kubernetes::keyspace::{Keyspaces, Turns};
 
-/// The prefix of a queue key that names a cluster. Its pass revokes tenants that a restore revived.
+/// The prefix of a queue key that names a cluster to check for tenants revived by a restore.
 const CLUSTER: &str = "kvcluster/";
 
 /// Runs until it is dropped, which is safe at any point.

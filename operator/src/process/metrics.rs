@@ -283,7 +283,7 @@ impl Metrics {
                 .into_iter()
                 .chain(more)
                 .collect();
-            // The series may not exist.
+            // Ignore the error, because the series may not exist.
             let _ = family.remove_label_values(&labels);
         }
     }

@@ -53,7 +53,7 @@ pub enum Ended {
 struct Entry {
     due: Instant,
     running: bool,
-    /// A change was seen while a pass ran.
+    /// Whether a watch event arrived during the running pass, so that another must follow.
     touched: bool,
     /// The entry must be removed when its running pass ends.
     dropped: bool,
@@ -98,7 +98,7 @@ impl Queue {
         }
     }
 
-    /// Touches every entry in a namespace.
+    /// Schedules a reconcile pass for every queued resource in a namespace.
     pub fn touch_namespace(&mut self, namespace: &str, now: Instant) {
         let keys = self.entries.keys();
         let inside = keys.filter(|key| key.namespace == namespace && self.contains(key));

@@ -22,13 +22,13 @@ use crate::platform::kubernetes::{LABEL_CLUSTER, LABEL_KEYSPACE};
 
 #[derive(Debug)]
 pub enum Sign {
-    /// A resource exists, or has changed.
+    /// A KvCluster or KvKeyspace was found, or has changed.
     Changed(Key),
-    /// An object of a cluster has changed.
+    /// A Kubernetes object that belongs to this cluster has changed.
     Part(Key),
-    /// An object of a keyspace has changed.
+    /// A Kubernetes object that belongs to this keyspace has changed.
     Owned(Key),
-    /// A cluster has changed, in the watches for keyspaces.
+    /// A KvCluster has changed. Only the watches for keyspaces send this.
     Cluster(Key),
     /// A resource was deleted, or no longer matches the selector.
     Left(Key),
@@ -38,7 +38,7 @@ pub enum Sign {
     Failed(String),
 }
 
-/// All watches of one namespace, or of all.
+/// The merged stream of all watches, across the managed namespaces.
 pub type Signs = SelectAll<BoxStream<'static, Sign>>;
 
 /// Starts the watches for clusters. `selector` filters only the KvClusters, so the caller must

@@ -45,8 +45,8 @@ pub(super) struct Worker {
     memory: Memory,
     /// The last logged reason for waiting, which is kept so that it is logged only once.
     awaited: String,
-    /// The last note and its recorder, by reason and slot. A recorder merges repeated events even
-    /// if their notes differ, so a new note needs a new recorder.
+    /// The last event note and its recorder, by reason and pod ordinal. A recorder merges repeated
+    /// events even if their notes differ, so a new note needs a new recorder.
     said: BTreeMap<(&'static str, Option<Slot>), (String, Recorder)>,
 }
 
@@ -210,7 +210,7 @@ pub(super) fn noted(mut text: String) -> String {
     text
 }
 
-/// Formats a step for the log. An intent is shortened to its kind and ordinal.
+/// Formats a step for the log. A recorded operation is shortened to its kind and ordinal.
 fn brief(step: &Step) -> String {
     match step {
         Step::WriteIntent(operation) => {

@@ -14,9 +14,9 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
 
-/// The name of the one cluster.
+/// The name of the simulated `KvCluster`.
 pub const CLUSTER: &str = "orders";
-/// Its namespace.
+/// The namespace of the simulated `KvCluster`.
 pub const NAMESPACE: &str = "data";
 
 /// A fault that is injected into one write request.
@@ -72,13 +72,13 @@ pub struct Store {
     pub calls: BTreeSet<(String, String)>,
     /// The time of day, in seconds.
     pub clock: i64,
-    /// Set if the test also edits objects, so that a size may briefly be too small.
+    /// Whether the test edits objects directly, so that a size may briefly be too small.
     pub edited: bool,
     /// If set, the garbage collector delays the orphan deletion of a `KvCluster`.
     pub collector_waits: bool,
-    /// A quota forbids pods.
+    /// If set, a simulated quota rejects the creation of pods.
     pub no_pods: bool,
-    /// No volume can grow any more.
+    /// If set, no volume can be expanded.
     pub full: bool,
 }
 

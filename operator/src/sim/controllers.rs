@@ -209,7 +209,7 @@ fn reconcile_sets(store: &mut Store) {
                 continue;
             }
             if live.is_none() {
-                // The PVC has no stamp, because only the operator knows its owner.
+                // The PVC gets no ownership annotations, as only the operator knows its member.
                 let mut body = set["spec"]["volumeClaimTemplates"][0].clone();
                 body["metadata"]["name"] = json!(claim);
                 make(store, "persistentvolumeclaims", body);

@@ -85,7 +85,7 @@ fn verification(
         Seen::Unknown(_) => previous,
         Seen::Known(Verification::Off) => None,
         Seen::Known(Verification::Idle(current)) => Some(current.clone()),
-        // Another attempt does not clear a failure until it has succeeded.
+        // While a verification runs, keep reporting the previous failure until one succeeds.
         Seen::Known(Verification::Running(current)) => {
             let previous = previous.filter(|it| it.last_success_time == current.last_success_time);
             Some(VerificationStatus {
@@ -137,7 +137,7 @@ pub(super) fn condition(inputs: &Inputs) -> Finding {
     };
     let problem = status.problem.map(|it| format!(": {it}"));
     let mut message = format!("{summary}{}.", problem.unwrap_or_default());
-    // The member knows only the path at which the Secret is mounted.
+    // Name the Secret in the message, because the member knows only its mount path.
     let archive = inputs.resource.spec.archive();
     if let Some(secret) = archive.and_then(|it| it.access.credentials_secret())
         && matches!(reason, Reason::Denied | Reason::Misconfigured)

@@ -339,7 +339,7 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
     finding(type_, Truth::True, Reason::Ready, format!("{ports}.{more}"))
 }
 
-/// The refusals that concern volumes.
+/// The condition reasons that mean that a change to the volumes is blocked.
 const REFUSED: [Reason; 6] = [
     Reason::StorageClassBlocked,
     Reason::StaleVolume,
@@ -414,7 +414,7 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     }
 }
 
-/// Returns the members and their slots. Without a quorum, these are the members last published.
+/// Returns the members with their pod ordinals. Without a quorum, uses the last published ones.
 fn homes<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a {
     let members = facts.membership.iter().flat_map(|it| &it.members);
     let current = members.filter_map(|(id, member)| Some((member.slot?, *id)));
@@ -451,7 +451,7 @@ fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
                 format!("The volume of {pod} is empty."),
             ));
         }
-        // A missing stamp is restored as soon as the member responds.
+        // Missing ownership annotations are restored as soon as the member responds.
         (volume.stamp.as_ref()?.member != id).then(|| {
             (
                 Reason::StaleVolume,

@@ -1,6 +1,6 @@
-//! The members table, with one row for each slot that has a pod, a volume or a member.
+//! Builds `status.members`, with one row for each ordinal that has a pod, a volume or a member.
 //!
-//! Rows are sorted by slot. They are matched by ID and slot, never by position (H57).
+//! Rows are sorted by ordinal. They are matched by ID and ordinal, never by position (H57).
 
 use std::collections::BTreeSet;
 
@@ -100,7 +100,7 @@ fn row(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus, slot: Slot) -
     row
 }
 
-/// Returns the one-word state of a slot.
+/// Returns the one-word state of the member with this pod ordinal.
 fn state(facts: &Facts, slot: Slot) -> &'static str {
     let Some(life) = facts.life(slot) else {
         return "Absent";

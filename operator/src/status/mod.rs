@@ -35,7 +35,7 @@ use crate::quantity::show_bytes;
 use crate::record::{OperationKind, Record};
 
 impl KvClusterStatus {
-    /// Returns the conditions that tools display. The others repeat parts of them.
+    /// Returns the conditions that tools display. The remaining ones repeat parts of these.
     pub fn main_conditions(&self) -> impl Iterator<Item = &ConditionStatus> {
         let all = self.conditions.iter();
         let has_backup = self.backup.as_ref().is_some_and(|it| it.url.is_some());
@@ -66,7 +66,7 @@ pub struct Inputs<'a> {
     pub observed: &'a Observed,
     pub record: &'a Record,
     pub plan: &'a Plan,
-    /// The steps that had failed before.
+    /// The steps that failed in earlier reconcile passes.
     pub failed: &'a [Failed],
     /// Why the latest spec is invalid, if it is.
     pub invalid: Option<&'a str>,

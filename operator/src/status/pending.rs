@@ -10,7 +10,7 @@ use crate::condition::{Reason, Truth, Type};
 use crate::observed::Seen;
 use crate::plan::Facts;
 
-/// Returns the reason and the message for the first such part.
+/// Returns the reason and message for the first part of the spec that is not in effect yet.
 pub(super) fn work(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
     if let Some(note) = noted(inputs, &[Reason::ChangingStorageClass, Reason::Hibernating]) {
         return Some((note.reason, note.message.clone()));

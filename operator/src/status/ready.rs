@@ -15,7 +15,7 @@ use crate::observed::{AuthView, Seen};
 use crate::plan::{Facts, Note, is_move};
 use crate::record::OperationKind;
 
-/// A reason and a sentence.
+/// The reason and the message of a condition.
 type Said = (Reason, String);
 
 /// Derives `Ready`, which is `True` when all desired members are ready and no work remains.

@@ -49,7 +49,7 @@ fn reported(inputs: &Inputs, slot: Slot, previous: &RestoreStatus) -> RestoreSta
     let node = inputs.observed.nodes.get(&slot).and_then(Seen::known);
     let node = node.filter(|it| it.state == NodeState::Unjoined);
     let report = node.and_then(|it| it.restore.as_ref());
-    // A forced promotion would use the last known data, so it stays visible during a failure.
+    // Keep showing the last restored point during a failure, since a forced promotion would use it.
     let point = report
         .map(|it| &it.point)
         .filter(|it| it.revision.is_some());

@@ -6,7 +6,7 @@ use crate::certificates::Use;
 use crate::observed::Role;
 use crate::plan::{Facts, Latch, Step};
 
-/// As in "Restarting demo-1".
+/// Describes a step as the start of a sentence, as in "Restarting demo-1".
 pub(super) fn words(facts: &Facts, step: &Step) -> String {
     let pod = |slot| facts.pod(slot);
     match step {

@@ -39,7 +39,7 @@ struct Member {
     up: bool,
 }
 
-/// Secrets and members.
+/// A model of the certificate Secrets and of the members that load them.
 #[derive(Default)]
 struct Model {
     now_s: i64,
@@ -258,7 +258,7 @@ fn every_script_yields_its_recorded_rotation() {
 #[derive(Clone, Debug)]
 enum Move {
     Step,
-    /// The step is decided and lost: a crash before the effect.
+    /// The operator plans a step but crashes before applying it.
     Lost,
     Sync(usize),
     Down(usize),

@@ -128,7 +128,7 @@ fn run(seed: u64) {
         "members"
     );
     assert_eq!(world.count, Some(world.desired.replicas), "slots");
-    // A volume that lost its stamp is left to the user, unless a new member needs its slot.
+    // A volume without a recorded owner is left to the user, unless a new member needs its place.
     let stamped = world
         .volumes
         .values()
@@ -145,7 +145,7 @@ fn run(seed: u64) {
         assert_eq!(world.template_bytes, Some(size), "the size in the set");
     }
     assert!(world.record.operation.is_none(), "operation");
-    // Converged means nothing more happens.
+    // A converged cluster must need no further step.
     let again = world.pass();
     assert_eq!(again.step, None, "a step after convergence");
 }
@@ -174,7 +174,7 @@ fn every_size_can_be_scaled_to_every_other() {
         let mut world = World::new(from);
         world.converge(1_000).expect("the first size");
         for to in 1..=7 {
-            // `check` compares slots and members after every single step.
+            // `check` asserts after every step that the pods and the membership are consistent.
             world.desired.replicas = to;
             world.converge(1_000).expect("the next size");
             assert_eq!(world.voters().len(), usize::try_from(to).expect("small"));

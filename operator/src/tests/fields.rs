@@ -315,7 +315,7 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
         restarted_at: None,
         exists: true,
     };
-    // Without the annotations, which have a digest of the whole spec.
+    // Compare only `spec`, because the annotations hold a digest that changes with any field.
     let set = set(&inputs).expect("rendered").body["spec"].clone();
     let mut objects = render(&inputs).expect("rendered");
     objects.extend(verification(&inputs, None).expect("rendered"));
@@ -372,7 +372,7 @@ fn least(schema: &Value) -> Value {
     }
 }
 
-/// Two values of a leaf.
+/// Returns two different valid values for a schema leaf.
 fn values(schema: &Value, path: &str) -> [Value; 2] {
     if let Some(choices) = schema["enum"].as_array() {
         let texts = || choices.iter().filter(|choice| choice.is_string());
@@ -391,7 +391,7 @@ fn values(schema: &Value, path: &str) -> [Value; 2] {
         }
         Some("object") => [json!({"a": 1}), json!({"a": 2})],
         Some("string") => texts(schema, path).map(Value::from),
-        // A number or a text, as quantities are.
+        // The field accepts a number or a string, like a Kubernetes quantity.
         _ => [json!("1"), json!("2")],
     }
 }

@@ -20,7 +20,7 @@ use crate::platform::kubernetes::Error;
 use crate::platform::mover::{Mover, Side};
 use crate::seen::Seen;
 
-/// A cluster with at most one keyspace. Its number of keys stands for its data.
+/// A model cluster with at most one keyspace, whose data is represented by its key count.
 #[derive(Clone, Default)]
 struct Store {
     row: Option<pb::Keyspace>,
@@ -113,7 +113,7 @@ async fn write(world: &RefCell<World>, change: impl FnOnce(&mut World)) {
 struct Link<'a>(&'a RefCell<World>, &'a str);
 
 impl Link<'_> {
-    /// Changes the row, which must have this generation.
+    /// Changes the stored keyspace, which must have this generation.
     async fn change(
         &self,
         generation: u64,

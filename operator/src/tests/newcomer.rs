@@ -16,7 +16,7 @@ use crate::status::{Inputs, render, render_invalid};
 
 use crate::tests::world::World;
 
-/// The pod states and platform messages that override the model, by slot.
+/// The pod states and platform messages that override the model, by pod ordinal.
 type Troubles = BTreeMap<Slot, (LifeState, &'static str)>;
 
 fn resource(world: &World, status: Option<KvClusterStatus>) -> KvCluster {
@@ -117,7 +117,7 @@ fn beginning() -> World {
     panic!("no pod after 100 passes");
 }
 
-/// A cluster of three that serves, and its status.
+/// Returns a model of a healthy three-member cluster, and its status.
 fn serving() -> (World, KvClusterStatus) {
     let mut world = World::new(3);
     world.converge(1_000).expect("a cluster");

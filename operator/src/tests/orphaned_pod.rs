@@ -8,7 +8,7 @@ use crate::tests::world::World;
 
 const SLOT: Slot = Slot(2);
 
-/// A replacement in progress, with a new pod on a PVC that the operator has not stamped.
+/// Returns a model in mid-replacement, whose new pod has a PVC without ownership annotations.
 fn replacing_on_an_unstamped_volume() -> World {
     let mut world = World::new(3);
     world.converge(1_000).unwrap();

@@ -60,7 +60,7 @@ use crate::tests::world::{Growing, World};
 /// The model, and the membership that `remember` has saved for `stale`.
 struct Script(World, Option<MembershipView>);
 
-/// A step as a line of a script.
+/// Formats a step as a line of a golden script's output.
 fn show(step: &Step) -> String {
     match step {
         Step::Latch(latch) => show_latch(latch),
@@ -580,7 +580,7 @@ fn bucket(state: &str) -> Result<Bucket, String> {
     })
 }
 
-/// Moves leadership to the slot's member, without the operator.
+/// Moves leadership to the member with this ordinal, bypassing the operator.
 fn lead(world: &mut World, slot: Slot) -> Result<(), &'static str> {
     let group = world.group.as_mut().ok_or("no cluster")?;
     let member = group.members.iter().find(|(_, row)| row.0 == Some(slot));

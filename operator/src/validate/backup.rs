@@ -42,7 +42,7 @@ pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut F
     if matches(KEPT_SNAPSHOT, archive.url) {
         found.refuse("spec.backup.url", NOT_KEPT);
     }
-    // A location that the patterns accept and the members reject would stop every restarted member.
+    // Also run the members' own check, since a location they reject would keep them from starting.
     if found.errors.len() == errors
         && let Err(why) = settings(&location(archive))
     {

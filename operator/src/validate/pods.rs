@@ -121,7 +121,7 @@ pub(super) fn check_resources(spec: &KvClusterSpec, found: &mut Findings) {
 
 pub(super) fn check_image(image: &ImageSpec, found: &mut Findings) {
     let name = image.repository.rsplit('/').next().unwrap_or_default();
-    // A tag in front of a digest is a valid reference.
+    // An image reference may have both a tag and a digest, so a tag is allowed with a digest.
     if image.repository.contains('@') || (name.contains(':') && image.digest.is_none()) {
         let problem = "must not contain a tag or a digest; use spec.image.tag or spec.image.digest";
         found.refuse("spec.image.repository", problem);

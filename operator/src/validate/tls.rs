@@ -138,7 +138,7 @@ pub(super) fn check_extra_names(spec: &KvClusterSpec, found: &mut Findings) {
     }
 }
 
-/// Every cluster of a pool accepts the certificates of all its tenants, so it must check users.
+/// Requires authentication with a shared client CA, which lets in every tenant's certificate.
 pub(super) fn check_shared_authority(name: &str, spec: &KvClusterSpec, found: &mut Findings) {
     let (path, client) = ("spec.tls.client.authoritySecretName", &spec.tls.client);
     let Some(shared) = &client.authority_secret_name else {

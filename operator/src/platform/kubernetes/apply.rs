@@ -400,8 +400,8 @@ impl Kubernetes {
         }
     }
 
-    /// Stamps a PVC that has lost its annotations, or that another client created, such as the
-    /// StatefulSet controller. The PVC then no longer counts as retained from an earlier cluster.
+    /// Writes the ownership annotations to a PVC that lost them, or that another client such as the
+    /// StatefulSet controller created. The PVC then no longer counts as retained.
     async fn adopt_volume(
         &self,
         live: &LiveObjects,

@@ -1,4 +1,4 @@
-//! The labels and annotations of a PVC, other than its stamp. Pure.
+//! The labels and annotations of a PVC, other than its ownership annotations. Pure.
 //!
 //! The operator lists the keys that it has copied from the spec in an annotation of the PVC. That
 //! lets it remove a key that the spec no longer has, and keep the keys of other controllers.

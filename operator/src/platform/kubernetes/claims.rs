@@ -1,8 +1,8 @@
-//! Builds stamped PVCs, and converts live PVCs into the planner's volumes. Pure.
+//! Builds PVCs, and converts live PVCs into the planner's volumes. Pure.
 //!
-//! The stamp is a set of annotations. The operator creates a PVC and its stamp in one request,
-//! before it scales up the StatefulSet. After a PVC is lost, the StatefulSet controller may
-//! recreate it first. That PVC has no stamp, and so no owner until the planner adopts it.
+//! The operator creates a PVC together with its ownership annotations (its `Stamp`), before it
+//! scales up the StatefulSet. After a PVC is lost, the StatefulSet controller may recreate it
+//! first. That PVC has no such annotations, and so no owner until the planner adopts it.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ pub fn spec(storage: &StorageSpec) -> PersistentVolumeClaimSpec {
     }
 }
 
-/// Builds the stamped PVC of a slot. It has no owner reference, so that it can outlive its cluster.
+/// Builds a member's PVC. It has no owner reference, so that it can outlive its cluster.
 pub(super) fn claim(names: &Names, storage: &StorageSpec, stamp: &Stamp) -> PersistentVolumeClaim {
     let mut all = claim_metadata::annotations(storage);
     all.extend(annotations(stamp));
@@ -78,7 +78,7 @@ pub(super) fn annotations(stamp: &Stamp) -> BTreeMap<String, String> {
     ])
 }
 
-/// Returns the stamp of a PVC, or `None` if any of its annotations is missing or invalid.
+/// Parses the ownership annotations of a PVC. Returns `None` if any is missing or invalid.
 pub(super) fn stamp(claim: &PersistentVolumeClaim) -> Option<Stamp> {
     let annotations = claim.metadata.annotations.as_ref()?;
     let text = |key: &str| annotations.get(key);
@@ -228,7 +228,7 @@ mod tests {
             let (_, mut claim) = stamped();
             claim.status = Some(serde_json::from_value(status).unwrap());
             assert_eq!(view(&claim).growth, expected, "{type_} {stage}");
-            // This is the default size. It is reported only for a bound PVC, which can be resized.
+            // 8Gi is the default size. Only a bound PVC can be resized, so only it reports one.
             assert_eq!(view(&claim).requested_bytes, Some(8 << 30));
         }
         let (_, unbound) = stamped();

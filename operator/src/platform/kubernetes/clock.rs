@@ -86,14 +86,14 @@ mod tests {
     #[test]
     fn server_date_corrects_the_clock_only_as_far_as_needed() {
         let minutes = |count: i64| count * 60_000;
-        // Previous offset, response date, request and response times, expected offset.
+        // Columns: previous offset, response date, request and response times, expected offset.
         let table = [
             (0, 5_000, (5_100, 5_200), 0),
             (0, 5_000, (5_900, 6_000), 0),
             (0, minutes(20), (10, 20), minutes(20) - 20),
             (0, 0, (minutes(20), minutes(20) + 50), 999 - minutes(20)),
             (minutes(20), minutes(20), (0, 40), minutes(20)),
-            // The local clock was corrected.
+            // The local clock has been corrected, so the offset shrinks.
             (
                 minutes(20),
                 minutes(20),

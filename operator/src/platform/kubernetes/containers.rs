@@ -63,8 +63,8 @@ fn last_exit(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
     current.or_else(|| container.last_state.as_ref()?.terminated.as_ref())
 }
 
-/// Returns how many runs of the container precede the series of short runs that its status shows,
-/// or `None` if the status shows no long run.
+/// Returns the container's restart count as of its last long run, or `None` if neither its current
+/// nor its previous run lasted `STAYED_UP_MS`.
 pub(super) fn restarts_until_long_run(container: &ContainerStatus, now: UnixMs) -> Option<i32> {
     let running = container.state.as_ref().and_then(|it| it.running.as_ref());
     let since = running
@@ -119,7 +119,7 @@ fn is_out_of_memory(exit: &ContainerStateTerminated) -> bool {
     }
 }
 
-/// The number of restarts covers the pod's lifetime. `Crashes` reduces it to the latest series.
+/// Describes a crash loop. `Crashes` later reduces the restart count to consecutive crashes.
 fn crashed(
     container: &ContainerStatus,
     last: &ContainerStateTerminated,

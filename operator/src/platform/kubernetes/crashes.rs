@@ -14,7 +14,7 @@ use crate::observed::{InstanceView, LifeState};
 
 #[derive(Clone, Copy, Debug)]
 struct Series {
-    /// The restarts that precede the series.
+    /// The container's restart count before its current series of consecutive crashes.
     earlier: i32,
     observed: UnixMs,
 }

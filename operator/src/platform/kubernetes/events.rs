@@ -187,7 +187,7 @@ fn of_restore(mode: RestoreMode, before: &KvClusterStatus) -> Said {
     }
 }
 
-/// Reports a new timeline that interrupts the archive. The first base is not a warning.
+/// Warns about a gap in the backup archive, or about a new timeline that lacks a full backup.
 fn of_timeline(before: &KvClusterStatus, after: &KvClusterStatus) -> Option<Said> {
     let (before, after) = (before.backup.as_ref()?, after.backup.as_ref()?);
     let is_new = before.gap.is_none() || before.timeline != after.timeline;
@@ -210,7 +210,7 @@ fn of_recovery(recovery: &Recovery) -> Said {
     Said::warning("RecoveryStarted", note).about(recovery.slot)
 }
 
-/// Reports only the start of an update, although its intent is rewritten as it progresses.
+/// Returns the event for a recorded operation. A rolling update gets one only when it starts.
 fn of_intent(kind: &OperationKind, before: &KvClusterStatus) -> Option<Said> {
     match kind {
         OperationKind::Update(update) if before.operation.is_none() => {

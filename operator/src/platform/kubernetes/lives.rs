@@ -18,8 +18,8 @@ const REVISION: &str = "controller-revision-hash";
 /// A terminating pod is reported as stuck this many seconds after its grace period has ended.
 const STUCK_S: i64 = 30;
 
-/// Returns the planner's view of a pod. `claim` is the current PVC of its slot. `revision` is the
-/// StatefulSet's latest revision, if its controller has observed the latest spec.
+/// Returns the planner's view of a pod. `claim` is the current PVC for its ordinal. `revision` is
+/// the StatefulSet's latest revision, if its controller has observed the latest spec.
 pub(super) fn view(
     pod: &Pod,
     claim: Option<&PersistentVolumeClaim>,
@@ -206,7 +206,7 @@ fn unbound(claim: &PersistentVolumeClaim, why: &str) -> String {
 }
 
 fn stuck(pod: &Pod, deleted: &Time, now: UnixMs) -> Option<String> {
-    // The timestamp is when the grace period ends.
+    // `deletionTimestamp` is the end of the grace period, not the time of the request.
     let late = now >= UnixMs::from(deleted).plus(STUCK_S * 1_000);
     let host = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
     late.then(|| {

@@ -16,7 +16,7 @@ pub const FIELD_MANAGER: &str = "quorate-operator";
 pub const LABEL_CLUSTER: &str = "quorate.dev/cluster";
 /// Pod label: the role of the pod's member.
 pub const LABEL_ROLE: &str = "quorate.dev/role";
-/// Pod label: the epoch that the pod was started in.
+/// Pod label: the quorum recovery epoch that the pod was started in.
 pub const LABEL_EPOCH: &str = "quorate.dev/epoch";
 
 pub const PORT_CLIENT: u16 = 2379;

@@ -39,7 +39,7 @@ use crate::record::{Operation, Record};
 
 type Nodes = BTreeMap<Slot, Seen<NodeView>>;
 type Claims = Seen<BTreeMap<Slot, PersistentVolumeClaim>>;
-/// The functions that map a slot to the name of its object, and a name back to its slot.
+/// The functions that map a pod ordinal to the name of its pod or PVC, and back.
 type ByName = (fn(&Names, Slot) -> String, fn(&Names, &str) -> Option<Slot>);
 
 impl Kubernetes {
@@ -179,7 +179,7 @@ impl Kubernetes {
             Ok(pods) => pods,
             Err(error) => return Seen::Unknown(error.to_string()),
         };
-        // A pod without the cluster's labels still belongs to it if it uses the PVC of its slot.
+        // A pod without the cluster's labels still belongs to it if it uses its ordinal's PVC.
         let is_ours = |slot: &Slot, pod: &Pod| {
             names.are_on(&pod.metadata) || lives::holds(pod, &names.claim(*slot))
         };
@@ -199,8 +199,8 @@ impl Kubernetes {
         }
     }
 
-    /// Returns the pods or PVCs by slot. It lists them by label, and reads by name those of the
-    /// first `known` slots that the list lacks. A removed label therefore hides no object (H61).
+    /// Returns the pods or PVCs by ordinal. It lists them by label, and reads by name those below
+    /// ordinal `known` that the list lacks. A removed label therefore hides no object (H61).
     async fn find<K>(
         &self,
         api: &Api<K>,
@@ -350,7 +350,7 @@ impl Kubernetes {
                 Err(why) => return Seen::Unknown(format!("they cannot be rendered: {why}")),
             };
         rendered.extend(self.unused_settings(live, &rendered, pods).await);
-        // Only a new generation can leave a Certificate behind, so a quiet cluster costs no reads.
+        // Only a spec change can make a Certificate obsolete, so check once per generation.
         if self.certificates_checked != cluster.metadata.generation {
             let unused = self.unused_certificates(&live.names, tls).await;
             if unused.as_ref().is_some_and(Vec::is_empty) && *tls == cluster.spec.tls {
@@ -467,7 +467,7 @@ fn is_budget_due(rendered: &[Object], due: &Seen<Vec<String>>) -> bool {
         .any(|object| due.contains(&object.id))
 }
 
-/// Returns the number of slots that could have a pod or a PVC, according to the spec and records.
+/// Returns how many ordinals could have a pod or a PVC, according to the spec and the status.
 fn known_slots(object: &KvCluster, record: &Record) -> u32 {
     let wanted = u32::try_from(object.spec.replicas).unwrap_or(0);
     let members = record.last_members.keys().copied();
@@ -476,8 +476,8 @@ fn known_slots(object: &KvCluster, record: &Record) -> u32 {
     slots.fold(wanted, u32::max)
 }
 
-/// Returns the certificate state that this pass has read. It includes the slots of the last known
-/// members, so that a member that is down delays a CA rotation.
+/// Returns the certificate state that this pass has read. It includes all last known members, so
+/// that a member that is down delays a CA rotation.
 fn encryption(
     secrets: &Result<Secrets, Error>,
     (object, names, (spec, kept)): (&KvCluster, &Names, &(TlsSpec, Option<Problem>)),

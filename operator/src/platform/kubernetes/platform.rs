@@ -36,12 +36,12 @@ pub struct Kubernetes {
     pub(super) clock: Clock,
     pub(super) ready_since: ReadySince,
     pub(super) crashes: Crashes,
-    /// The generation for which no unused cert-manager Certificate exists.
+    /// The last spec generation that was found to have no unused cert-manager Certificate.
     pub(super) certificates_checked: Option<i64>,
     pub(super) members: Option<Members<PodAddresses>>,
     /// The operator's client certificate for the admin service.
     pub(super) credentials: Option<AdminCredentials>,
-    /// The slot of the last known leader, which is queried first.
+    /// The pod ordinal of the last known leader, which is queried first.
     pub(super) leader: Option<Slot>,
     /// The last applied digest and the resulting resourceVersion, by object ID. While both match,
     /// the live object is up to date.

@@ -36,7 +36,7 @@ impl Kubernetes {
         cluster.map(Some).map_err(|error| wrong(error.to_string()))
     }
 
-    /// Writes the records as they are after this step.
+    /// Applies a step to the operator's persistent record, and writes that to the status.
     pub(super) async fn write_record(
         &self,
         observation: &mut Observation,

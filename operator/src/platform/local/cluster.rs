@@ -2,9 +2,9 @@
 //!
 //! Before every pass, `keep` does the work of the kubelet and the StatefulSet controller. It
 //! detects exits, kills processes that do not stop, removes volumes that are marked for deletion,
-//! writes the reloadable settings and the backup Secrets, and starts slots that have not run yet.
-//! Everything else is a step (`platform.rs`). Disk I/O blocks, because the files are small and the
-//! process has no other work.
+//! writes the reloadable settings and the backup Secrets, and starts processes that have not run
+//! yet. Everything else is a step (`platform.rs`). Disk I/O blocks, because the files are small and
+//! the process has no other work.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -33,7 +33,7 @@ use crate::platform::backup::member_flags;
 use crate::platform::io::now;
 use crate::platform::members::{Addresses as _, Members};
 
-/// The default client port of slot 0.
+/// The default client port of the first member.
 pub(super) const BASE_PORT_DEFAULT: u16 = 2379;
 
 /// The options for running a local cluster.
@@ -43,7 +43,7 @@ pub struct Options {
     pub manifest: PathBuf,
     /// The directory for all state and data. The default is `.quorate/NAME`.
     pub data_dir: Option<PathBuf>,
-    /// The client port of slot 0. The default is the port stored in the directory, or else 2379.
+    /// The first member's client port. Defaults to the port stored in the directory, or else 2379.
     pub base_port: Option<u16>,
     /// The binary whose `node` subcommand runs a member.
     pub executable: PathBuf,
@@ -70,7 +70,7 @@ pub struct Local {
     state_file: StateFile,
     pub(super) state: State,
     pub(super) keepers: BTreeMap<Slot, Keeper>,
-    /// The slot of the last known leader, which is queried first.
+    /// The ordinal of the last known leader, which is queried first.
     pub(super) leader: Option<Slot>,
 }
 
@@ -152,7 +152,7 @@ impl Local {
         &self.dir
     }
 
-    /// The client port of slot 0.
+    /// The client port of the first member.
     pub fn base_port(&self) -> u16 {
         self.state.base_port
     }
@@ -189,7 +189,7 @@ impl Local {
                 keeper.stop(&uid, now())?;
                 all_ended = false;
             } else {
-                // Forget a requested stop, so that the next run treats it as a first start.
+                // Drop the record of a requested stop, so the next run starts the process afresh.
                 let asked = keeper
                     .life()
                     .is_some_and(|life| life.stopping_since.is_some());

@@ -25,7 +25,7 @@ use crate::seen::Seen;
 const SOON: Duration = Duration::from_millis(50);
 const IDLE: Duration = Duration::from_millis(500);
 
-/// The last report of a cluster.
+/// The ports and the latest reported status of a local cluster.
 #[derive(Clone)]
 pub(super) struct Sighting {
     ports: Ports,
@@ -237,7 +237,7 @@ async fn observe(name: &str, sighting: &Sighting, keyspace: &str) -> (Home, Cont
         trusted: Vec::new(),
         signer: String::new(),
         grace_ms: 0,
-        // Local clusters have no CA, so they all belong to one pool.
+        // Local clusters have no CA, so treat them all as sharing one.
         authority: Some(String::new()),
         archived: status
             .backup

@@ -1,4 +1,4 @@
-//! The child process of a slot, tracked in a file that outlives the operator.
+//! The child process of a local member, tracked in a file that outlives the operator.
 //!
 //! If the operator is killed, its children keep running and the next operator adopts them. It finds
 //! them through `life.json`, or by their command line if that file was not written yet. Assumes
@@ -44,11 +44,11 @@ pub(super) struct Program {
     pub args: Vec<OsString>,
     pub volume: VolumeUid,
     pub epoch: u64,
-    /// The digest of the rest of the startup configuration.
+    /// The digest of the startup configuration, by which an outdated process is recognized.
     pub revision: String,
 }
 
-/// One run of a slot's process, as stored in `life.json`.
+/// One run of a member's process, as stored in `life.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Life {
@@ -113,7 +113,7 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    /// Adopts the process that the last operator left in this slot directory. An unreadable record
+    /// Adopts the process that the last operator left in a member's directory. An unreadable record
     /// is an error, because a process may still be running and no second one may start.
     pub fn resume(
         dir: PathBuf,
@@ -220,7 +220,7 @@ impl Keeper {
         self.signal(Signal::TERM)
     }
 
-    /// Removes the record of an exited process, as if the slot had never run one.
+    /// Removes the record of an exited process, as if none had ever been started.
     pub fn forget(&mut self) -> Result<(), Error> {
         if self.life.as_ref().is_some_and(|life| !life.runs()) {
             files::remove(&self.record_path())?;
@@ -369,7 +369,7 @@ mod tests {
 
     const NOW: UnixMs = UnixMs(1_000_000);
 
-    /// A directory whose slot's process is killed when the test ends, however it ends.
+    /// A temporary member directory whose process is killed when the test ends, even by a panic.
     struct Fixture {
         dir: tempfile::TempDir,
     }
@@ -456,7 +456,7 @@ mod tests {
         let mut second = fixture.keeper();
         assert_eq!(second.life(), Some(&life));
         second.stop(&life.uid, NOW).unwrap();
-        // The first keeper is still the parent, so it reaps the process.
+        // The process is still a child of `first`, which must therefore reap it.
         ended(&mut first, NOW);
         assert!(!life.process.runs());
     }

@@ -13,7 +13,7 @@ use super::{Error, files};
 /// The lock, held until it is dropped or the process ends, however it ends.
 #[derive(Debug)]
 pub(super) struct Lock {
-    // Closing it releases the lock; children do not inherit it.
+    // Closing the file releases the lock. Child processes do not inherit it.
     _file: File,
 }
 

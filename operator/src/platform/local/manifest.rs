@@ -97,7 +97,7 @@ fn stamp(path: &Path) -> Option<Stamp> {
 pub(super) fn parse(path: &Path, text: &str, name: Option<&str>) -> Result<KvCluster, String> {
     let parsed = crate::manifest::parse_named(&path.display().to_string(), text, name);
     let mut cluster = parsed.map_err(|error| error.to_string())?;
-    // Local members always run this binary, so a manifest of an earlier release selects it too.
+    // Local members always run this binary, so raise an older `spec.version` to its version.
     let numbers = |it: &str| {
         it.split('.')
             .map(str::parse)

@@ -80,7 +80,7 @@ impl Local {
                     self.life_view(*slot, life, nodes.get(slot), &revision),
                 );
             } else if self.state.slots.is_some_and(|count| slot.0 < count) {
-                // `keep` did not start this slot although it should run, so it has no volume.
+                // A process that should run but was not started is waiting for its volume.
                 let name = self.node_name(*slot);
                 lives.insert(*slot, waiting_for_volume(*slot, name, epoch));
             }
@@ -184,7 +184,7 @@ impl Local {
         self.admin.prepare_restore(source.map_err(with_secret_hint))
     }
 
-    /// Writes the records as they are after this step.
+    /// Applies a step to the operator's persistent record, and saves that.
     fn record(&mut self, step: &Step) -> Result<(), Error> {
         let mut status = self.state.status.clone();
         let record = step.recorded(&status.record());
@@ -390,7 +390,7 @@ fn with_secret_hint(why: String) -> String {
     why + " For a local cluster, add the Secret to the manifest as another YAML document."
 }
 
-/// Returns the view of a slot that has no process yet. `epoch` is the one it will start with.
+/// Returns the view of a member that has no process yet. `epoch` is the one it will start with.
 fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
     InstanceView {
         epoch: Some(epoch),

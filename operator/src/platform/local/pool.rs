@@ -17,7 +17,7 @@ use super::state::StateFile;
 use super::{Ended, Error, Local, Options, Progress, Report, Until, run};
 use crate::manifest;
 
-/// The distance between the base ports of two clusters, which leaves room for all their slots.
+/// The distance between the base ports of two clusters, which leaves room for all their members.
 const PORT_STRIDE: u16 = 200;
 const CLUSTERS_MAX: usize = 16;
 
@@ -148,7 +148,7 @@ fn base_ports(stored: &[Option<u16>], wanted: Option<u16>) -> Vec<u16> {
         .or(taken.iter().min().copied())
         .unwrap_or(BASE_PORT_DEFAULT);
     let mut choose = |(index, stored): (usize, &Option<u16>)| match (stored, wanted) {
-        // `Local::open` rejects this if it differs from the stored port.
+        // `Local::open` rejects a requested port that differs from the stored one.
         (Some(_), Some(wanted)) if index == 0 && !taken.contains(&wanted) => wanted,
         (Some(port), _) => *port,
         (None, _) => {
@@ -161,7 +161,7 @@ fn base_ports(stored: &[Option<u16>], wanted: Option<u16>) -> Vec<u16> {
     stored.iter().enumerate().map(&mut choose).collect()
 }
 
-/// Passes reports on, and keeps the latest of each cluster for the keyspaces.
+/// Forwards progress reports, and keeps each cluster's latest one for the keyspace reconciler.
 struct Tap<'a, R> {
     report: &'a mut R,
     sightings: &'a RefCell<BTreeMap<String, Sighting>>,

@@ -1,4 +1,4 @@
-//! The ports of a slot: client, peer and admin, starting at the base port plus 10 per slot.
+//! A local member's client, peer and admin ports, starting at the base port plus 10 per ordinal.
 //!
 //! Must not know: what listens on them.
 
@@ -7,42 +7,42 @@ use std::net::{Ipv4Addr, SocketAddr};
 use crate::ids::Slot;
 use crate::platform::members::Addresses;
 
-/// The distance between the ports of consecutive slots.
+/// The distance between the ports of members with consecutive ordinals.
 const STRIDE: u16 = 10;
 
-/// The maximum number of slots, which exceeds the size of any cluster.
+/// The maximum number of member processes, which exceeds the size of any cluster.
 pub const SLOTS_MAX: u32 = 16;
 
-/// The addresses of all slots, all of them on loopback.
+/// The loopback addresses of all members of a local cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
     base: u16,
 }
 
 impl Ports {
-    /// Uses `base` as the client port of slot 0. Returns `None` if any port would be out of range.
+    /// Uses `base` as the first member's client port. Returns `None` if any port is out of range.
     pub fn from_base(base: u16) -> Option<Ports> {
         let last = u32::from(base) + SLOTS_MAX * u32::from(STRIDE);
         (base > 0 && last <= u32::from(u16::MAX)).then_some(Ports { base })
     }
 
-    /// Returns the slot's client address.
+    /// Returns the client address of the member with this ordinal.
     pub fn client(self, slot: Slot) -> SocketAddr {
         self.at(slot, 0)
     }
 
-    /// Returns the slot's peer address.
+    /// Returns the peer address of the member with this ordinal.
     pub fn peer(self, slot: Slot) -> SocketAddr {
         self.at(slot, 1)
     }
 
-    /// Returns the slot's admin address.
+    /// Returns the admin address of the member with this ordinal.
     pub fn admin(self, slot: Slot) -> SocketAddr {
         self.at(slot, 2)
     }
 
     fn at(self, slot: Slot, offset: u16) -> SocketAddr {
-        // Slots above the maximum are rejected before a process is started in them.
+        // Ordinals above the maximum are rejected before a process is started for them.
         let slot = u16::try_from(slot.0.min(SLOTS_MAX)).expect("the maximum fits");
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.base + slot * STRIDE + offset))
     }

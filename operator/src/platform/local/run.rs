@@ -167,7 +167,7 @@ async fn rest(local: &mut Local, pause: Duration) -> Result<(), Error> {
 fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
     let mut conditions = pass.status.conditions.iter();
     let working = conditions.find(|it| it.is(Type::Reconciling, Truth::True));
-    // The condition also describes a failure, which is reported separately here.
+    // After a failure, skip the `Reconciling` message, which would repeat the reported error.
     let working = working.filter(|_| matches!(pass.failure, None | Some(Error::NotYet(_))));
     let doing = match pass.plan.as_ref().map(|plan| (&plan.step, foremost(plan))) {
         None => "the spec has never been valid".to_owned(),

@@ -23,13 +23,13 @@ pub(super) struct State {
     pub name: String,
     /// Generated when the data directory is initialized.
     pub uid: ObjectUid,
-    /// The client port of slot 0. Members address each other by port, so it is fixed at bootstrap.
+    /// The first member's client port. Members address each other by port, so bootstrap fixes it.
     pub base_port: u16,
     /// Counts the accepted versions of the spec.
     pub generation: i64,
     /// The last manifest that was accepted, as text.
     pub manifest: String,
-    /// The number of slots that should run, or `None` for the equivalent of a missing StatefulSet.
+    /// The number of member processes that should run. `None` is like a missing StatefulSet.
     pub slots: Option<u32>,
     /// The status, with the operator's records in it.
     pub status: KvClusterStatus,

@@ -1,7 +1,7 @@
-//! The volume of a slot: a directory with a stamp that identifies its owner.
+//! A local member's volume: a directory with a file that identifies its owner.
 //!
-//! `slot-N/volume/` holds `stamp.json` and `data/`, the node's data directory. A single rename
-//! creates the volume together with its stamp, and another removes it.
+//! `slot-N/volume/` holds that file, `stamp.json`, and `data/`, the node's data directory. A single
+//! rename creates the volume together with the file, and another removes it.
 //!
 //! Must not know: processes.
 
@@ -24,7 +24,7 @@ struct StampFile {
     stamp: Stamp,
 }
 
-/// The location of a slot's volume, which may not exist.
+/// The location of a local member's volume, which may not exist.
 #[derive(Clone, Debug)]
 pub(super) struct Volume {
     path: PathBuf,
@@ -41,8 +41,8 @@ impl Volume {
         self.path.join("data")
     }
 
-    /// Returns the volume, or `None` if it does not exist. A damaged or missing stamp is not an
-    /// error: the volume then has no owner. After an error, the state of the volume is unknown.
+    /// Returns the volume, or `None` if it does not exist. A damaged or missing `stamp.json` is not
+    /// an error: the volume then has no owner. After an error, the state of the volume is unknown.
     pub fn view(&self) -> Result<Option<VolumeView>, Error> {
         let metadata = match fs::metadata(&self.path) {
             Ok(metadata) => metadata,
@@ -74,7 +74,7 @@ impl Volume {
         }))
     }
 
-    /// Atomically creates the volume with this stamp, unless it exists. A different volume in its
+    /// Atomically creates the volume with this owner, unless it exists. A different volume in its
     /// place is a conflict, and is left unchanged.
     pub fn ensure(&self, stamp: &Stamp) -> Result<(), Error> {
         if let Some(view) = self.view()? {
@@ -102,7 +102,7 @@ impl Volume {
         files::sync_parent(&self.path)
     }
 
-    /// Puts a stamp on the volume of that UID and keeps its content.
+    /// Records a new owner for the volume with this UID, and keeps its content.
     pub fn adopt(&self, wanted: &VolumeUid, stamp: &Stamp) -> Result<(), Error> {
         match self.view()? {
             Some(view) if view.stamp.as_ref() == Some(stamp) => Ok(()),

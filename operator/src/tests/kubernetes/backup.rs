@@ -191,7 +191,7 @@ async fn failed_verification_is_reported_until_one_succeeds() {
             .api
             .store()
             .edit("cronjobs", "orders-verify", &change);
-        // The simulated controllers know only the members' pods, so they must not see this one.
+        // Skip the simulated controllers, which cannot handle a pod that is not a member's.
         make(&mut around.api.store(), "pods", pod.clone());
         operator.reconcile().await;
         let mut store = around.api.store();

@@ -103,7 +103,7 @@ async fn certificates_exist_before_the_first_pod_starts() {
     let theirs = leaf(&around, "orders-client-credentials");
     assert_eq!(theirs.issuer, leaf(&around, "orders-client-tls").issuer);
     assert_ne!(theirs.issuer, leaf(&around, "orders-peer-tls").issuer);
-    // Nothing is written to a quiet cluster, and another operator finds it as it is.
+    // An idle cluster needs no writes, even from a newly started operator.
     let mut next = Operator::new(&around);
     for _ in 0..10 {
         operator.rests(1).await;
@@ -333,7 +333,7 @@ async fn applications_get_a_grace_period_in_a_ca_rotation() {
     assert_eq!(leaf(&around, "orders-client-tls").issuer, before);
     assert_eq!(ready(&around), yes("WaitingForClients"));
     assert_eq!(operator.pass().await, Some(Requeue::Idle), "a day is long");
-    // A day later.
+    // Backdate the rotation phase, so that the clients' grace period of one day has passed.
     let path = format!("{}/orders-client-ca", collection("secrets"));
     for _ in 0..2 {
         {
@@ -385,7 +385,7 @@ async fn encryption_between_members_cannot_be_switched() {
             ("False".to_owned(), "InvalidSpec".to_owned()),
             "{after}"
         );
-        // Also a new operator, which knows no last valid spec, leaves everything as it is.
+        // A newly started operator, which knows no earlier valid spec, also changes nothing.
         let mut next = Operator::new(&around);
         next.passes(10).await;
         assert_eq!(
@@ -541,7 +541,7 @@ async fn lost_client_ca_is_reported_for_a_day() {
         said.contains("certificates in Secret orders-client-credentials"),
         "{said}"
     );
-    // A day later.
+    // Backdate the replacement of the CA by more than a day.
     {
         let mut store = around.api.store();
         let mut secret = store.objects[&path].clone();
@@ -645,7 +645,7 @@ async fn members_switch_to_another_ca_once_all_trust_both() {
     operator.passes(100).await;
     assert_eq!(sources(&around), ["old"; 4]);
     assert_eq!(around.group().voters().len(), 4);
-    // One kubelet is late with the files.
+    // The kubelet of one pod delays updating the mounted certificate files.
     around.group().stale.insert(1);
     let both = format!(
         "{}{}",

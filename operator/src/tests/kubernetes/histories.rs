@@ -23,7 +23,7 @@ struct History {
     around: Arc<Around>,
     rng: Rng,
     size: u32,
-    /// The pass before which the StorageClass changes.
+    /// The index of the reconcile pass before which the test changes the StorageClass.
     moves_at: Option<usize>,
     log: String,
 }
@@ -108,7 +108,7 @@ impl History {
         self.say(pass, &format!("{what} of slot {slot} are deleted"));
     }
 
-    /// A fault for the next write or the next call to a member.
+    /// Injects a fault into the next API write or the next call to a member.
     fn fault(&mut self, pass: usize) {
         if self.rng.once_in(2) {
             let fault = self.rng.pick(&FAULTS);
@@ -126,7 +126,7 @@ impl History {
     async fn faults(&mut self, passes: usize) {
         let around = self.around.clone();
         let mut operator = Operator::new(&around);
-        // A second operator that decides now and acts later.
+        // A second operator, which plans a step and applies it several passes later.
         let mut late: Option<(Kubernetes, _)> = None;
         for pass in 0..passes {
             if self.moves_at == Some(pass) {
@@ -179,7 +179,7 @@ impl History {
             group.unscheduled.clear();
             (group.linger, group.call_fault) = (0, None);
         }
-        // The only member of a cluster cannot move.
+        // The only member of a cluster cannot change its StorageClass, so scale up.
         if self.moves_at.is_some() && self.size == 1 {
             self.size = 3;
             edit(&self.around, &replicas(3));
@@ -188,7 +188,7 @@ impl History {
         operator.converge().await?;
         let voters = self.around.group().voters().len();
         let pods = names(&self.around, "pods").len();
-        // An unstamped PVC that the StatefulSet created is left to the user, so it is not counted.
+        // Ignore PVCs without ownership annotations, which the operator leaves to the user.
         let claims = self.around.api.store().all("persistentvolumeclaims");
         let has_moved = |pvc: &serde_json::Value| pvc["spec"]["storageClassName"] == "fast";
         let mut in_use = claims.values().take(voters);

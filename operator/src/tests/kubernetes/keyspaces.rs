@@ -249,7 +249,7 @@ async fn tenant_stays_ready_while_cluster_joins_a_pool_and_rotates_its_ca() {
         for _ in 0..80 {
             operator.pass().await;
             assert_eq!(settle(&around).await, Some(Reason::Ready));
-            // The server certificate covers the Service only once the cluster has joined.
+            // The server certificate covers the keyspace's Service only once the CA is shared.
             if token == "rotate" {
                 handshake(&around);
             }

@@ -159,7 +159,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
     ] {
         assert_eq!(template(&same, 7), before, "{same} rolls the cluster");
     }
-    // Earlier operators read only `onDelete` of what the first release stored.
+    // Earlier operators hashed only `onDelete` of these fields, so the rest must not matter.
     let stored = json!({"onDelete": false, "retention": {"count": 7}, "suspend": false});
     let stored = template(&json!({"backup": stored}), 1);
     assert_eq!(stored, template(&json!({"backup": {"onDelete": false}}), 1));
@@ -176,7 +176,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
 #[test]
 fn budget_is_the_quorum_of_the_larger_of_current_and_wanted_size() {
     let names = names();
-    // Current voters, desired voters, `minAvailable` (section 6.5 of the reference).
+    // Columns: current voters, desired voters, expected `minAvailable`.
     let table = [
         (1, 1, 1),
         (3, 3, 2),
@@ -307,7 +307,7 @@ fn the_disruption_budget_does_not_count_a_stalled_member() {
 
 #[test]
 fn evictions_depend_on_voters_size_and_health() {
-    // Size, voters that are ready, evictions of ready pods that are allowed (section 6.5).
+    // Columns: cluster size, ready voters, allowed evictions of ready pods.
     let table = [
         (1, 1, 0),
         (2, 2, 0),

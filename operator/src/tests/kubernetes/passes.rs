@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::api::{FAULTS, Fault, collection};
 use super::sets::{Around, CALL_FAULTS, CallFault, apply_cluster, edit};
 
-/// What a pass saw.
+/// The state that one reconcile pass observed.
 pub(super) type Seen = Observation<LiveObjects>;
 
 /// Observes and plans without applying. Returns `None` if the KvCluster is missing or invalid.
@@ -49,7 +49,7 @@ impl<'a> Operator<'a> {
         self
     }
 
-    /// One pass; `None` when the object is gone.
+    /// Runs one reconcile pass. Returns `None` if the KvCluster no longer exists.
     pub(super) async fn pass(&mut self) -> Option<Requeue> {
         self.around.settle();
         match reconcile(&mut self.platform, &mut self.memory).await {
@@ -70,7 +70,7 @@ impl<'a> Operator<'a> {
 
     /// Like `try_pass`, but without running the controllers and the kubelet first.
     pub(super) async fn reconcile(&mut self) {
-        // Tests read the outcome from the status.
+        // Ignore the result, because tests read the outcome from the status.
         let _ = reconcile(&mut self.platform, &mut self.memory).await;
     }
 
@@ -123,7 +123,7 @@ pub(super) fn status(around: &Around) -> KvClusterStatus {
     serde_json::from_value(objects["orders"]["status"].clone()).expect("a status")
 }
 
-/// Deletes the PVCs and pods of these slots.
+/// Deletes the PVCs and pods with these ordinals.
 pub(super) fn lose(around: &Around, slots: &[u8]) {
     let mut store = around.api.store();
     for slot in slots {
@@ -178,7 +178,7 @@ async fn new_cluster_reaches_three_voters_and_is_then_left_alone() {
             "{name}"
         );
     }
-    // Every PVC is stamped with a member ID, which is not the ordinal.
+    // Every PVC is annotated with a member ID, which differs from the pod ordinal.
     for (name, claim) in around.api.store().all("persistentvolumeclaims") {
         let stamp = &claim["metadata"]["annotations"]["quorate.dev/member-id"];
         assert!(
@@ -188,7 +188,7 @@ async fn new_cluster_reaches_three_voters_and_is_then_left_alone() {
     }
     operator.rests(20).await;
     assert_eq!(operator.pass().await, Some(Requeue::Idle));
-    // Another operator finds nothing to write either.
+    // A newly started operator also has nothing to write.
     let mut next = Operator::new(&around);
     next.rests(2).await;
     assert_eq!(next.pass().await, Some(Requeue::Idle));
@@ -644,7 +644,7 @@ async fn slow_members_are_neither_replaced_nor_reported_as_a_lost_quorum() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let before = (around.group().config_index, names(&around, "pods"));
-    // First one member is silent while the others could replace it, and then two are.
+    // Make one member unresponsive, which leaves a quorum, and then a second one.
     for slot in [1, 2] {
         around.group().mute.insert(slot);
         operator.passes(10).await;

@@ -121,7 +121,7 @@ async fn survivor_of_three_becomes_a_cluster_of_three_again() {
         said.contains("(orders-1): it is running and has its data, up to entry 101"),
         "{said}"
     );
-    // The wrong epoch, a slot without data, and nonsense change nothing.
+    // Requests with the wrong epoch, a member without data, or invalid syntax change nothing.
     let members = || around.group().members.clone();
     let before = members();
     for (words, reason) in [

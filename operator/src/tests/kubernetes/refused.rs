@@ -76,7 +76,7 @@ async fn h27_cluster_with_an_invalid_spec_can_be_deleted() {
     edit(&around, &policy);
     edit(&around, &settings("refused"));
     delete(&around);
-    // This one has never seen a valid spec.
+    // A newly started operator has never seen a valid spec for this cluster.
     let mut operator = Operator::new(&around);
     operator.passes(40).await;
     around.settle();

@@ -11,7 +11,7 @@ use crate::crd::RestoreState;
 use crate::plan::{Latch, Step};
 use crate::platform::kubernetes::events::of_step;
 
-/// Above 32 bits, as revisions are after a few restores.
+/// The archive's last revision. It exceeds 32 bits, as revisions do after a few restores.
 const END: i64 = 5_000_000_000;
 
 fn set_secret(around: &Around, name: &str, key: &str, value: &str) {
@@ -215,7 +215,7 @@ async fn h79_standby_survives_updates_hibernation_and_a_lost_volume() {
     assert!(names(&around, "kvclusters").is_empty() && names(&around, "pods").is_empty());
 }
 
-/// A standby and its promotion, with one fault. Returns the numbers of writes and of calls.
+/// Runs and promotes a standby, with one fault. Returns the numbers of writes and of calls.
 async fn promotion(
     fault: Option<(usize, Fault)>,
     call: Option<(usize, CallFault)>,

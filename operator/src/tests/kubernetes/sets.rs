@@ -21,7 +21,7 @@ use super::api::{Api, CLUSTER, Store, collection, create_cluster};
 use super::wire::{self, Files};
 use crate::sim::controllers::{self, settings_of, slot_of};
 
-/// The number of slots that have an address.
+/// The number of pod ordinals for which a model node listens.
 const SLOTS: u8 = 6;
 
 /// A fault to inject into one member call, such as a membership change, a bootstrap, a join, a
@@ -58,32 +58,32 @@ pub struct Group {
     pub config_index: u64,
     pub term: u64,
     pub leader: u64,
-    /// By member ID: the member's slot, and whether it is a voter.
+    /// By member ID: the member's pod ordinal, and whether it is a voter.
     pub members: BTreeMap<u64, (u8, bool)>,
     removed: BTreeSet<u64>,
     directories: BTreeMap<String, Directory>,
-    /// By slot: the name of the running pod, and the UID of its PVC.
+    /// By ordinal: the name of the running pod, and the UID of its PVC.
     running: BTreeMap<u8, (String, String)>,
-    /// By slot: the `--epoch` argument of its node.
+    /// By pod ordinal: the node's `--epoch` argument.
     told: BTreeMap<u8, u64>,
     /// The cluster's epoch, which each recovery raises.
     pub epoch: u64,
-    /// Recoveries that were carried out.
+    /// The number of quorum recoveries so far.
     pub recoveries: u32,
     bootstraps: u32,
-    /// Slots whose node is running, but fails identity calls as if it were busy.
+    /// The ordinals of nodes that are running, but fail identity calls as if they were busy.
     pub mute: BTreeSet<u8>,
-    /// Slots whose node never responds to identity calls.
+    /// The ordinals of nodes that never respond to identity calls.
     pub deaf: BTreeSet<u8>,
-    /// Slots whose node cannot be reached by the others.
+    /// The ordinals of nodes that are partitioned from their peers.
     pub parted: BTreeSet<u8>,
-    /// Slots whose pods cannot be scheduled.
+    /// The ordinals of pods that cannot be scheduled.
     pub unscheduled: BTreeSet<u8>,
     /// Whether membership responses list the members in reverse order.
     pub reversed: bool,
     /// The number of kubelet rounds for which a deleted pod keeps running.
     pub linger: u32,
-    /// The remaining rounds of each terminating pod, by UID.
+    /// By pod UID: the simulated kubelet iterations until a terminating pod exits.
     leaving: BTreeMap<String, u32>,
     /// The number of calls so far that a fault could be injected into.
     pub calls: usize,
@@ -92,15 +92,15 @@ pub struct Group {
     /// The number of promotions that were requested before the node had joined.
     pub hasty: u32,
     homes: BTreeMap<u64, String>,
-    /// By slot and port: the files its process has read.
+    /// By pod ordinal and port: the certificate files that the node has loaded.
     pub files: BTreeMap<u8, BTreeMap<String, Files>>,
-    /// By slot: the capacity report of its node.
+    /// By pod ordinal: the node's report of its free capacity.
     pub room: BTreeMap<u8, pb::Room>,
-    /// By slot: the settings file its process has read.
+    /// By pod ordinal: the settings file that the node has loaded.
     pub settings: BTreeMap<u8, String>,
-    /// Slots whose kubelet does not update mounted files.
+    /// The ordinals of pods whose kubelet does not update mounted files.
     pub stale: BTreeSet<u8>,
-    /// By slot: how far the clock of its node is ahead, in seconds.
+    /// By pod ordinal: how far the node's clock is ahead, in seconds.
     pub ahead_s: BTreeMap<u8, i64>,
     /// The users and roles that were last declared.
     pub auth: Option<pb::DeclareAuthRequest>,
@@ -116,7 +116,7 @@ pub struct Group {
     pub restore: Option<(String, pb::RestoreRequest)>,
     /// The restored revision that the cluster started with.
     pub created_with: Option<i64>,
-    /// By slot: the UID of the pod that runs.
+    /// By ordinal: the UID of the running pod.
     pod_uids: BTreeMap<u8, String>,
 }
 
@@ -140,7 +140,7 @@ impl Group {
                 .is_some_and(|directory| directory.epoch == self.epoch)
     }
 
-    /// Returns whether the data in a slot is from an earlier epoch than its node was started with.
+    /// Returns whether a node's data is from an earlier epoch than the node was started with.
     fn fenced(&self, slot: u8) -> bool {
         let told = self.told.get(&slot).copied().unwrap_or(0);
         let data = self.of(slot).filter(|directory| directory.joined.is_some());
@@ -158,7 +158,7 @@ impl Group {
         !voters.is_empty() && alive > voters.len() / 2
     }
 
-    /// Returns whether a quorum of voters remains if this slot loses its data.
+    /// Returns whether a quorum of voters remains if the member with this ordinal loses its data.
     pub fn can_lose(&self, slot: u8) -> bool {
         let voters = self.voters();
         let holds = |id: &&u64| self.members[*id].0 != slot && self.alive(**id);
@@ -174,7 +174,7 @@ impl Group {
         }
     }
 
-    /// A model node downloads the archive in no time.
+    /// Returns a node's restore progress. A model node downloads the archive instantly.
     fn restore_progress(&self, slot: u8) -> Option<pb::RestoreProgress> {
         let (pod, request) = self.restore.as_ref()?;
         let remembers = self.pod_uids.get(&slot) == Some(pod) && self.of(slot)?.joined.is_none();
@@ -196,13 +196,13 @@ impl Group {
         })
     }
 
-    /// Lets all terminating pods exit in the next round.
+    /// Lets all terminating pods exit the next time the simulated kubelet runs.
     pub fn end_lingering(&mut self) {
         self.linger = 0;
         self.leaving.values_mut().for_each(|left| *left = 0);
     }
 
-    /// Counts down one round for a deleted pod, and returns whether it keeps running.
+    /// Counts down a deleted pod's termination delay, and returns whether it keeps running.
     fn stays(&mut self, pod: &Value) -> bool {
         let uid = pod["metadata"]["uid"].to_string();
         let left = self.leaving.entry(uid).or_insert(self.linger);
@@ -249,7 +249,7 @@ struct Node {
 }
 
 impl Node {
-    /// Locks the group, or fails if this node is not running.
+    /// Locks the members' shared state, or fails if this node is not running.
     fn group(&self) -> Result<MutexGuard<'_, Group>, Status> {
         let group = self
             .group
@@ -261,7 +261,7 @@ impl Node {
         }
     }
 
-    /// Locks the group, or fails unless this node is a member and the cluster has a quorum.
+    /// Locks the members' shared state, or fails unless this node is a member and has a quorum.
     fn quorum(&self) -> Result<MutexGuard<'_, Group>, Status> {
         let mut group = self.group()?;
         group.elect();

@@ -79,7 +79,7 @@ async fn h69_cluster_without_a_quorum_names_the_cause_and_hibernates() {
     operator.converged().await;
     assert_eq!(names(&around, "pods"), Vec::<String>::new());
     assert_eq!(names(&around, "persistentvolumeclaims"), pvcs);
-    // The recovery must remain possible after it wakes.
+    // Quorum recovery must still be possible after the cluster wakes from hibernation.
     edit(&around, &json!({"spec": {"hibernate": false}}));
     operator.passes(30).await;
     let message = message(&around, "Ready");
@@ -105,7 +105,7 @@ async fn cluster_whose_sidecars_fail_is_not_available() {
         .api
         .store()
         .edit("pods", "orders-0", &json!({"status": pod}));
-    // Without a round of the kubelet, which would mark the pod as ready again.
+    // Reconcile without running the simulated kubelet, which would mark the pod as ready again.
     reconcile(&mut operator.platform, &mut Memory::default())
         .await
         .unwrap();

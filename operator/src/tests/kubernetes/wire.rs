@@ -26,7 +26,7 @@ use tonic::transport::server::Connected;
 
 use super::sets::{Group, now_s};
 
-/// The files of one port, by name.
+/// The certificate files of one port, by file name.
 pub type Files = BTreeMap<String, Vec<u8>>;
 
 trait Io: AsyncRead + AsyncWrite + Send {}
@@ -69,7 +69,7 @@ impl AsyncWrite for Wire {
     }
 }
 
-/// Accepts connections to a slot's admin port, and sends the authorized ones to `ready`.
+/// Accepts connections to a node's admin port, and sends the authorized ones to `ready`.
 pub async fn accept(
     listener: TcpListener,
     slot: u8,
@@ -106,7 +106,7 @@ pub async fn accept(
     }
 }
 
-/// The clock of a slot's node, as the number of seconds that it is ahead.
+/// A model node's clock, as the number of seconds that it is ahead.
 #[derive(Clone, Copy, Debug)]
 struct Clock(i64);
 

@@ -5,14 +5,14 @@
 /// The number of hazards in the catalog.
 pub const HAZARDS: u8 = 87;
 
-/// One hazard.
+/// One row of the fault matrix: a hazard, the guard against it, and the tests of that guard.
 pub struct Row {
     pub hazard: u8,
-    /// What could happen.
+    /// A description of the failure that could occur.
     pub what: &'static str,
-    /// The mechanism that prevents it.
+    /// The mechanism that prevents the hazard.
     pub guard: &'static str,
-    /// The faults that trigger it.
+    /// The faults that trigger the hazard.
     pub faults: &'static [Fault],
     pub proofs: &'static [Proof],
 }
@@ -20,7 +20,7 @@ pub struct Row {
 /// A test, and the injected bug that makes it fail.
 pub struct Proof {
     pub test: Test,
-    /// `None` if the guard is in another crate, or in the structure of the code.
+    /// The injected bug that disables the guard. `None` if it is structural or in another crate.
     pub bug: Option<&'static str>,
 }
 
@@ -201,7 +201,7 @@ pub const SEEDS: &[(&str, Seed)] = &[
     ("EverybodyMustBeWell", Seed::Plan(1)),
 ];
 
-/// The matrix.
+/// The fault matrix, with one row per hazard.
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
     row(1, "Pods that start together bootstrap separate clusters behind one Service",

@@ -1,4 +1,4 @@
-//! A small model of the operator's environment: slots, volumes, data directories, and a membership
+//! A small model of the operator's environment: pods, volumes, data directories, and a membership
 //! with compare-and-set. It rejects what a node rejects and asserts the protocol invariants.
 
 pub mod restore;
@@ -28,18 +28,18 @@ pub struct Life {
     pub began: UnixMs,
     pub volume: Option<u64>,
     pub dead: Option<Death>,
-    /// The template revision that it started with.
+    /// The template revision that the pod started with.
     pub revision: u32,
     pub label: Option<Role>,
-    /// Whether no StatefulSet owns it.
+    /// Whether no StatefulSet owns the pod.
     pub orphan: bool,
-    /// The epoch that it was started with.
+    /// The quorum recovery epoch that the pod was started with.
     pub epoch: u64,
-    /// When it was told to stop.
+    /// When the pod was told to stop.
     pub stopping: Option<UnixMs>,
-    /// The settings that it has loaded.
+    /// The reloadable settings that the pod's node has loaded.
     pub settings: SettingsView,
-    /// Whether it has the labels that select it.
+    /// Whether the pod has the cluster's selector labels.
     pub labelled: bool,
     pub restore: Option<restore::Request>,
 }
@@ -55,28 +55,28 @@ pub struct Volume {
     pub capacity: u64,
     /// The UID of the pod that must restart before a resize completes, and the time of the resize.
     pub mounted_by: Option<(u64, UnixMs)>,
-    /// The cluster and member whose data it holds.
+    /// The cluster and member whose data the volume holds.
     pub joined: Option<(ClusterUuid, MemberId)>,
-    /// The revision that was restored into it.
+    /// The revision that was restored onto the volume.
     pub restored: Option<i64>,
-    /// The epoch of its data.
+    /// The quorum recovery epoch of the volume's data.
     pub epoch: u64,
-    /// Whether it has the labels that select it.
+    /// Whether the volume has the cluster's selector labels.
     pub labelled: bool,
 }
 
 /// How a platform's volumes grow.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Growing {
-    /// They grow immediately, while in use.
+    /// Volumes grow immediately, while in use.
     Online,
-    /// They grow when their pod restarts.
+    /// Volumes grow when their pod restarts.
     Remounted,
-    /// They do not grow even after a restart.
+    /// Volumes do not grow even after their pod restarts.
     Stubborn,
-    /// Their class does not allow it.
+    /// The StorageClass does not allow expansion.
     Refused,
-    /// Whether their class allows it cannot be read.
+    /// The StorageClass cannot be read, so it is unknown whether it allows expansion.
     Unknown,
     /// The expansion fails.
     Failing,
@@ -113,7 +113,7 @@ pub struct World {
     /// The latest template revision. `None` models a platform without templates, labels or
     /// automatic restarts.
     pub revision: Option<u32>,
-    /// Volumes have sizes, which they change in this way. `None`: a platform without sizes.
+    /// How volumes respond to expansion. `None` models a platform without volume sizes.
     pub growing: Option<Growing>,
     /// The size in the StatefulSet's PVC template, in bytes.
     pub template_bytes: Option<u64>,
@@ -121,23 +121,23 @@ pub struct World {
     pub adopts: bool,
     /// The template revisions whose process exits immediately.
     pub bad: BTreeSet<u32>,
-    /// Slots whose volume is bound to a node that no longer exists.
+    /// The ordinals of pods whose volume is bound to a node that no longer exists.
     pub stranded: BTreeSet<Slot>,
     /// Whether the leader rejects leadership transfers.
     pub jammed: bool,
     /// The certificate state that the platform reports.
     pub encryption: Encryption,
-    /// Slots whose log is shorter than the others.
+    /// The ordinals of members whose log is shorter than the others'.
     pub behind: BTreeSet<Slot>,
-    /// Slots on an unreachable node, whose pods never finish terminating.
+    /// The ordinals of pods on an unreachable node, which never finish terminating.
     pub stuck: BTreeSet<Slot>,
-    /// Whether the `unreachable` slots are also partitioned from their peers.
+    /// Whether the `unreachable` members are also partitioned from their peers.
     pub parted: bool,
-    /// Slots that do not load new settings, each with the error that it reports, if any.
+    /// The ordinals of members that do not load new settings, each with its error, if any.
     pub deaf: BTreeMap<Slot, Option<String>>,
-    /// Slots whose member rejects writes because it is out of space.
+    /// The ordinals of members that reject writes because they are out of space.
     pub short: BTreeMap<Slot, Shortage>,
-    /// The slot whose disk does not complete writes.
+    /// The ordinal of the member whose disk does not complete writes.
     pub stalled_disk: Option<Slot>,
     /// The names of the steps that the platform rejects. `failed` records those failures.
     pub refused: BTreeSet<String>,
@@ -790,7 +790,7 @@ impl World {
         !self.jammed && self.alive(*id) && !self.lagging.contains(id)
     }
 
-    /// The steps that need no quorum; `None` for any other.
+    /// Applies a step that needs no quorum. Returns `None` for any other step.
     fn request(&mut self, step: &Step) -> Option<Result<(), String>> {
         if let Step::DropRequest { annotation, value } = step {
             let others =
@@ -1000,7 +1000,7 @@ impl World {
         }
     }
 
-    /// Removes the slot's member outside the operator.
+    /// Removes the member with this ordinal, bypassing the operator.
     pub fn expel(&mut self, slot: Slot) {
         if let Some(group) = &mut self.group {
             let there = group.members.iter().find(|(_, row)| row.0 == Some(slot));
@@ -1019,7 +1019,7 @@ impl World {
         }
     }
 
-    /// Removes a slot's labels and stamp.
+    /// Removes the labels of a pod and its volume, and the volume's ownership annotations.
     pub fn unmark(&mut self, slot: Slot) {
         if let Some(volume) = self.volumes.get_mut(&slot) {
             (volume.stamp, volume.labelled) = (None, false);
@@ -1029,7 +1029,7 @@ impl World {
         }
     }
 
-    /// Kills a slot's process.
+    /// Kills the process with this ordinal.
     pub fn kill(&mut self, slot: Slot) {
         let now = UnixMs(self.now);
         if let Some(life) = self.lives.get_mut(&slot) {
@@ -1043,7 +1043,7 @@ impl World {
         }
     }
 
-    /// Erases a slot's data. If `stamp` is set, also removes the stamp.
+    /// Erases a volume's data. If `stamp` is set, also removes its ownership annotations.
     pub fn wipe(&mut self, slot: Slot, stamp: bool) {
         let directory = self.draw();
         if let Some(volume) = self.volumes.get_mut(&slot) {

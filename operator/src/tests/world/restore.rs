@@ -25,7 +25,7 @@ pub struct Archive {
     pub source: Option<String>,
 }
 
-/// A request in the memory of a process.
+/// A restore request, which a node keeps only in memory.
 pub struct Request {
     pub token: String,
     pub mode: RestoreMode,
@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    /// Lets every node with a request fetch what it can.
+    /// Lets every node that has a restore request download the available data.
     pub(super) fn download(&mut self) {
         for (slot, life) in &mut self.lives {
             let request = life.restore.as_mut().filter(|it| !it.is_complete);
@@ -70,7 +70,7 @@ impl World {
             _ if request.is_complete => RestoreState::Restored,
             _ if follows => RestoreState::Following,
             Bucket::Good | Bucket::Slow => RestoreState::Running,
-            // A real node reports this only if the request allows it.
+            // A real node reports `Empty` only if the request allows an empty archive.
             Bucket::Empty => RestoreState::Empty,
             Bucket::Down => RestoreState::Failed,
         };

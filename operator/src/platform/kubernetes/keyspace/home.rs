@@ -19,9 +19,9 @@ use crate::platform::keyspaces::Contact;
 use crate::platform::members::{Members, Security};
 use crate::record::Record;
 
-/// A cluster as one pass has read it.
+/// The data and the connection that one reconcile pass has for a keyspace's cluster.
 pub(super) struct Connected {
-    /// The labels of the pods that serve its clients.
+    /// The labels of the pods that serve the cluster's clients.
     pub selector: BTreeMap<String, String>,
     pub tls: TlsSpec,
     pub authorities: Secrets,

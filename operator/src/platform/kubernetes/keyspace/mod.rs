@@ -121,7 +121,7 @@ impl Host for Reading<'_> {
 
 impl Reading<'_> {
     async fn call(&mut self, keyspace: &KvKeyspace, call: &Call) -> Result<Applied, Error> {
-        // Moving a partition that is down, or canceling a move, bypasses the limit on moves.
+        // Moving a partition that is down, or canceling, bypasses the concurrency limit.
         if let Call::Move { from, order, .. } = call
             && order.is_wanted
             && matches!(self.observed.stored(from), Ok(Some(it)) if it.stage() == Stage::Active)

@@ -33,7 +33,7 @@ pub(super) struct Objects {
 }
 
 impl Objects {
-    /// Adds what the planner needs to know about the objects.
+    /// Adds the state of the keyspace's Services and Secrets to `observed`.
     pub fn describe(&self, keyspace: &KvKeyspace, observed: &mut Observed) {
         let is_foreign = |(_, live): &(&String, &Value)| {
             let metadata = serde_json::from_value(live["metadata"].clone());
@@ -78,7 +78,7 @@ impl Keyspaces {
         if keyspace.metadata.deletion_timestamp.is_some() || validate(keyspace).is_err() {
             return Ok(objects);
         }
-        // A cluster outside a pool may have no authentication, so it must sign nothing.
+        // A cluster without a shared client CA may have no authentication, so never use its CA.
         let pooled = |name| {
             clusters
                 .get(name)
@@ -114,7 +114,7 @@ impl Keyspaces {
         Ok(objects)
     }
 
-    /// Renders the credentials. Their copies follow once the original is stored and lists them.
+    /// Renders the credentials Secret, and its copies once the stored Secret lists their names.
     async fn secrets(
         &self,
         keyspace: &KvKeyspace,

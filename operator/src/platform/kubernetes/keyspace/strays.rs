@@ -1,6 +1,6 @@
-//! Revokes the certificates that a restore has revived in a cluster of a pool.
+//! Revokes tenant certificates that regained access because a cluster was restored from a backup.
 //!
-//! No pass of a keyspace would find them, because their resource is gone or names another cluster.
+//! Reconciling keyspaces would miss them, as their KvKeyspace is deleted or names another cluster.
 
 use kube::ResourceExt as _;
 use kube::api::ListParams;
@@ -36,7 +36,7 @@ impl Keyspaces {
         };
         let (api, params, mut changed) = (self.api(), ListParams::default(), Vec::new());
         let resources = call("the KvKeyspaces cannot be listed", api.list(&params)).await?;
-        // A frozen keyspace cannot be changed, and serves again within seconds.
+        // A keyspace that is frozen for a move cannot be changed, but thaws within seconds.
         let mut is_done = listed
             .keyspaces
             .iter()

@@ -41,7 +41,7 @@ impl Kubernetes {
         Ok(all)
     }
 
-    /// Returns the KvKeyspaces that keep a cluster from being deleted. Other clusters have none.
+    /// Returns the KvKeyspaces that block a cluster's deletion, or none if it is not being deleted.
     pub(in super::super) async fn blocking_keyspaces(
         &self,
         cluster: &KvCluster,
@@ -86,7 +86,7 @@ impl Kubernetes {
         if is_accepted || cluster.spec.tls.client.authority_secret_name.is_some() {
             return Ok(None);
         }
-        // A cluster that never was in a pool must not depend on the keyspaces being readable.
+        // Skip clusters without a shared client CA, so that they never need to read KvKeyspaces.
         if !self
             .has_shared_ca(&self.names(cluster))
             .await

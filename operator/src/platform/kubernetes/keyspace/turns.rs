@@ -1,4 +1,4 @@
-//! Limits concurrent moves, so that draining a cluster does not lengthen their pauses.
+//! Limits concurrent keyspace moves, so that draining a cluster does not lengthen write pauses.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -13,7 +13,7 @@ use crate::platform::backup::directories;
 
 /// The directory that contains the mounted Secrets.
 pub(super) const ROOT: &str = "/etc/quorate/backup";
-/// Readable only by the process's group.
+/// The mode of the mounted Secrets: readable only by their owner and the process's group.
 const FILE_MODE: i32 = 0o440;
 const HTTP: u16 = 80;
 const HTTPS: u16 = 443;

@@ -1,4 +1,4 @@
-//! The cert-manager Certificates, one for each use whose mode is CertManager.
+//! The cert-manager Certificates for peer and client TLS, where the mode is CertManager.
 //!
 //! cert-manager writes the Secret, members mount it, and the operator validates its content. If the
 //! cert-manager API is not installed, applying fails with an explanation and no member starts.

@@ -69,7 +69,7 @@ pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
     }
 }
 
-/// The part of a pod that the members and the verification share.
+/// Returns the pod spec fields that member pods and backup verification pods share.
 pub(super) fn common_spec(inputs: &Inputs) -> PodSpec {
     let (spec, scheduling) = (inputs.spec, &inputs.spec.scheduling);
     let account = spec.service_account_name.as_ref();
@@ -157,7 +157,7 @@ fn restricted(container: &Container) -> Container {
     }
 }
 
-/// The part of a container that the members and the verification share.
+/// Returns the container fields that members and the backup verification Job share.
 pub(super) fn common_container(spec: &KvClusterSpec) -> Container {
     let pull = match spec.image.pull_policy {
         PullPolicy::IfNotPresent => "IfNotPresent",

@@ -112,14 +112,14 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
         }
         fields.insert("config".to_owned(), json!(cold(inputs.spec)));
     }
-    // Members load these while they run.
+    // Members reload these client TLS settings at runtime, so they do not affect the template.
     if let Some(Value::Object(client)) = spec.pointer_mut("/tls/client") {
         client.remove("plaintext");
         client.remove("extraNames");
         client.remove("authoritySecretName");
     }
-    // These do not affect the template either. The first release stored `suspend`, `destination`
-    // and an object as `retention` in its KvClusters.
+    // These backup fields do not affect the template. The first release stored `suspend`,
+    // `destination` and an object as `retention` in its KvClusters.
     if let Some(Value::Object(backup)) = spec.get_mut("backup") {
         backup.retain(|field, value| match field.as_str() {
             "verifySchedule" | "suspend" | "destination" => false,

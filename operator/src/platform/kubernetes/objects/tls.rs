@@ -15,10 +15,10 @@ use crate::crd::{ClientAuth, TlsMode};
 
 /// The directory that contains the certificate files of all ports.
 const FOLDER: &str = "/etc/quorate/tls";
-/// Readable by the process's group alone.
+/// The mode of the certificate files: readable only by their owner and the process's group.
 const FILE_MODE: i32 = 0o440;
 
-/// Returns the ports that use TLS, each with the use and the mode of its certificate.
+/// Returns the ports that use TLS, each with its kind of certificate and its TLS mode.
 fn ports(inputs: &Inputs) -> Vec<(&'static str, Use, TlsMode)> {
     let tls = &inputs.spec.tls;
     let mut ports = Vec::new();

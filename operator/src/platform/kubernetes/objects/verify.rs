@@ -16,7 +16,7 @@ use crate::crd::Archive;
 use crate::crd::backup_rules::BACKUP_VOLUMES;
 use crate::platform::backup::access_flags;
 
-/// A run that hangs must end before the next daily one, which it would otherwise block.
+/// The deadline of a verification Job. A hung Job would otherwise block the next daily one.
 const DEADLINE_S: i64 = 12 * 3_600;
 
 /// Renders the objects in the order in which they are applied, or marks them as absent. `timeline`
@@ -72,7 +72,7 @@ fn cron_job(inputs: &Inputs, pod: PodSpec, schedule: &str, is_suspended: bool) -
             ..ObjectMeta::default()
         }),
         spec: Some(JobSpec {
-            // One retry, because the pod may have been evicted.
+            // Allow one retry, because the pod may have been evicted.
             backoff_limit: Some(1),
             active_deadline_seconds: Some(DEADLINE_S),
             template,

@@ -141,7 +141,7 @@ impl Kubernetes {
         let (names, now_s) = (&observation.live.names, observation.live.now_s);
         let life_s = leaf_life_s.saturating_mul(AUTHORITY_LEAVES);
         if let Some(shared) = &kept.shared {
-            // Authentication may still be off, and the pool's tenants would then be let in.
+            // Without passwords, auth stays off and any tenant of the shared CA could connect.
             if let AuthView::PasswordMissing(_) = observation.observed.auth {
                 let why = "The shared CA is not trusted until spec.auth has its passwords";
                 return Err(Error::Refused(why.to_owned()));

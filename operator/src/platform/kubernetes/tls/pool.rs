@@ -67,7 +67,7 @@ impl Kubernetes {
         Ok(false)
     }
 
-    /// Returns the Secret of the pool that a CA comes from. A CA is named after its Secret.
+    /// Returns the name of the shared Secret that a CA comes from, which is part of the CA's name.
     pub(super) async fn pool_of(
         &self,
         names: &Names,

@@ -55,7 +55,7 @@ pub(super) struct Managed {
     pub(super) phase: Phase,
     /// The CA of the cluster's pool, which `current` is or will become a copy of.
     pub(super) shared: Option<Shared>,
-    /// The keyspaces that are not ready for the next phase of the rotation.
+    /// The keyspaces whose clients are not ready for the next phase of the CA rotation.
     pub(super) held_for: Vec<String>,
 }
 

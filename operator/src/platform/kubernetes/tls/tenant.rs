@@ -120,8 +120,8 @@ impl Secrets {
         })
     }
 
-    /// Notes the keyspaces for which a rotation must stay in its phase, unless an administrator has
-    /// `given_up` the old CA.
+    /// Records the keyspaces whose clients block the next phase of a CA rotation. There are none if
+    /// an administrator has `given_up` the old CA.
     pub(in super::super) fn hold_for(
         &mut self,
         tenants: &[KvKeyspace],

@@ -32,14 +32,14 @@ pub(in super::super) struct Around<'a> {
     /// Why `spec` differs from the desired TLS spec, if it does.
     pub kept: Option<&'a Problem>,
     pub asked: Option<&'a Asked>,
-    /// The slots that have a pod or a last known member.
+    /// The ordinals that have a pod or a last known member.
     pub slots: BTreeSet<Slot>,
     pub nodes: &'a BTreeMap<Slot, Seen<NodeView>>,
     pub pods: &'a BTreeMap<Slot, Pod>,
     pub now_s: i64,
 }
 
-/// Returns the planner's view of each use that has TLS enabled.
+/// Returns the planner's view of the peer and client certificates, where TLS is enabled.
 pub(in super::super) fn view(secrets: &Secrets, around: &Around) -> BTreeMap<Use, UseView> {
     let mut uses: BTreeMap<Use, UseView> = BTreeMap::new();
     for (of, kept) in &secrets.managed {
@@ -106,7 +106,7 @@ fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
     let mut bundle = entry(secret, BUNDLE).map(digest).unwrap_or_default();
     let mut leaf = leaf(kept, holder(of), around);
     if of == Use::Client {
-        // The applications' Secret must match too. Otherwise, the step is due again.
+        // If the applications' Secret has another CA bundle, report none, so both are rewritten.
         let credentials = kept.credentials_secret.as_ref();
         if entry(credentials, BUNDLE).map(digest).unwrap_or_default() != bundle {
             bundle = String::new();
@@ -181,7 +181,7 @@ fn replaced(kept: &Managed, of: Use, around: &Around) -> Option<String> {
     })
 }
 
-/// Returns the holder of the leaf certificate that members get for this use.
+/// Returns which leaf certificate members present: that of the peer port or the client port.
 pub(super) const fn holder(of: Use) -> Holder {
     match of {
         Use::Peer => Holder::Member,
