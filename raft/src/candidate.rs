@@ -93,9 +93,9 @@ impl Campaign {
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
             // This is a late response to an election in this term that we abandoned.
             Message::VoteResponse { granted: _ } => {}
-            // These come from the leader of our term, so `accept_term` already made us a follower.
+            // Unreachable in this role: on a leader's message, `accept_term` made us a follower.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
-            // These are responses to a leader. We led this term and then lost the quorum.
+            // Ignore late responses from when we led this term, before we lost the quorum.
             Message::AppendResponse { .. }
             | Message::Received { .. }
             | Message::HeartbeatResponse { .. } => {}
@@ -103,7 +103,7 @@ impl Campaign {
                 let answer = Message::ReadIndexResponse { read, floor: None };
                 common.send(from, answer, Need::HardState, out);
             }
-            // The read was already dropped when we lost the leader.
+            // Ignore the response: we dropped the forwarded read when we lost the leader.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: campaigning already", out),
         }
@@ -123,9 +123,9 @@ impl Campaign {
             Message::PreVoteResponse { granted: _ } => {}
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
             Message::VoteResponse { granted } => self.count(from, granted),
-            // These come from the leader of our term, so `accept_term` already made us a follower.
+            // Unreachable in this role: on a leader's message, `accept_term` made us a follower.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
-            // These are responses to the leader of this term, and we are only a candidate in it.
+            // Ignore responses meant for a leader, because we are only a candidate in this term.
             Message::AppendResponse { .. }
             | Message::Received { .. }
             | Message::HeartbeatResponse { .. } => {}
@@ -133,7 +133,7 @@ impl Campaign {
                 let answer = Message::ReadIndexResponse { read, floor: None };
                 common.send(from, answer, Need::HardState, out);
             }
-            // The read was already dropped when we lost the leader.
+            // Ignore the response: we dropped the forwarded read when we lost the leader.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: campaigning already", out),
         }

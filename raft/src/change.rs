@@ -57,7 +57,7 @@ impl Leader {
             term: common.term(),
             index: common.log.last().index.next(),
         };
-        // A joint membership stores the context, so that the entry that leaves it can carry it.
+        // In a joint change, `context` goes on the later entry that leaves the joint membership.
         let context = if next.is_joint() {
             Arc::default()
         } else {

@@ -31,7 +31,7 @@ pub(crate) struct Common {
     forwarded: BTreeMap<ReadId, u32>,
     /// Set while entries or the state machine are being fetched again.
     pub repair: Option<Repairing>,
-    /// Whether the current leader gets receipts for entries that are not durable yet.
+    /// Whether to send `Message::Received` to the leader for entries that are not durable yet.
     pub sends_receipts: bool,
 }
 
@@ -46,8 +46,8 @@ pub(crate) struct Repairing {
 /// The local state that must be durable before a message can be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Nothing. This is for pre-votes and receipts, which are not binding, and for a leader's
-    /// messages, because its term is already durable.
+    /// No disk write is needed. This is for pre-votes and `Message::Received`, which are not
+    /// binding, and for a leader's messages, because its term is already durable.
     Nothing,
     /// The current term and vote. This is for vote requests and all other responses.
     HardState,
@@ -294,7 +294,6 @@ impl Common {
     }
 }
 
-// Reads that are forwarded to the leader.
 impl Common {
     pub fn forwarded_count(&self) -> usize {
         self.forwarded.len()
@@ -314,7 +313,7 @@ impl Common {
         }
     }
 
-    /// Completes a forwarded read with the leader's floor, or drops it if `floor` is `None`.
+    /// Completes a forwarded read with the leader's read index, or drops it if `floor` is `None`.
     pub fn end_forwarded(&mut self, read: ReadId, floor: Option<LogIndex>, out: &mut Output) {
         if self.forwarded.remove(&read).is_some() {
             let outcome = floor.map_or(ReadOutcome::Dropped, ReadOutcome::Floor);

@@ -28,7 +28,7 @@ pub struct Config {
     pub inflight_bytes_max: usize,
     /// Maximum uncommitted payload bytes on a leader. Further proposals are rejected (B16).
     pub uncommitted_bytes_max: usize,
-    /// Maximum number of reads that wait for their floor. Further reads are rejected.
+    /// Maximum number of reads that wait for their read index. Further reads are rejected.
     pub pending_reads_max: usize,
     /// Maximum number of committed entries that a learner can lack when it is promoted to voter.
     pub promote_lag_max: u64,

@@ -1,9 +1,9 @@
-//! The follower role: appends the leader's entries, and requests read floors from the leader.
+//! The follower role: appends the leader's entries, and requests read indexes from the leader.
 //!
 //! Every response that counts for a quorum waits for the disk (thesis §10.2.1). An acknowledgment
-//! waits until its entries are durable, and any response waits until its term is durable. Receipts
-//! do not wait, so that a follower with a stalled disk keeps receiving and applying entries. This
-//! module does not know how the leader uses the responses.
+//! waits until its entries are durable, and any response waits until its term is durable.
+//! `Message::Received` does not wait, so that a follower with a stalled disk keeps applying
+//! entries. This module does not know how the leader uses the responses.
 
 use crate::common::{Common, Need, Repairing};
 use crate::message::{AppendOutcome, Entry, Envelope, Message, SnapshotMeta};
@@ -115,7 +115,7 @@ fn answer(
             || matches!(need, Need::Log(last) if last > common.log.durable());
         if common.sends_receipts && is_late {
             common.send(from, Message::Received { outcome }, Need::Nothing, out);
-            // A conflict that arrived again after the stall would restart the replication.
+            // Report a conflict only once: a late duplicate would restart the replication.
             if is_conflict {
                 return;
             }
@@ -134,8 +134,8 @@ fn answer(
     answer_repairing(common, from, repair, need, out);
 }
 
-/// Sends a receipt if the disk is lagging. It tells the leader how far our in-memory log is known
-/// to match the leader's log.
+/// If the disk is lagging, sends `Message::Received` to tell the leader how far our in-memory log
+/// is known to match the leader's log.
 pub(crate) fn send_receipt(common: &Common, out: &mut Output) {
     let end = common.log.last();
     let is_late = !common.hard_state_is_durable() || end.index > common.log.durable();
@@ -245,7 +245,7 @@ fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, 
         Need::HardState,
         out,
     );
-    // That response may wait for the disk, and the leader must notice a lost append anyway.
+    // The heartbeat response may wait for the disk, but the leader must still notice lost appends.
     send_receipt(common, out);
 }
 

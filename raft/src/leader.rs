@@ -35,7 +35,7 @@ pub(crate) struct Leader {
     pub reads: Reads,
     pub transfer: Option<Transfer>,
     ticks_since_heartbeat: u32,
-    /// Everything after this entry is uncommitted, or not durable here.
+    /// The last index that is both committed and locally durable. `tail_bytes` counts from here.
     tail_start: LogIndex,
     tail_bytes: usize,
 }
@@ -82,7 +82,7 @@ impl Leader {
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
             // Late answers to the campaign that we have won (A10).
             Message::PreVoteResponse { granted: _ } | Message::VoteResponse { granted: _ } => {}
-            // A term has only one leader, which `follow_leader` has already asserted.
+            // No other leader exists in our term, which `follow_leader` has already asserted.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
             Message::AppendResponse { outcome } => {
                 return self.append_response(common, from, outcome, out);
@@ -127,7 +127,7 @@ impl Leader {
         }
         let bytes: usize = commands.iter().map(|command| command.len()).sum();
         let tail = self.tail_bytes.saturating_add(bytes);
-        // A proposal that exceeds the limit on its own is still accepted if the tail is empty.
+        // Accept even an oversized proposal if no earlier entries count toward the limit.
         if self.tail_bytes > 0 && tail > common.config.uncommitted_bytes_max {
             mark!("proposal: too much is uncommitted");
             return Err(ProposeError::TooMuchUncommitted);
@@ -274,7 +274,7 @@ impl Leader {
         self.ask(common, |_| true, out);
     }
 
-    /// Starts a heartbeat round for reads, sent only to the peers that are marked `is_prompt`.
+    /// Starts a heartbeat round for reads, sent only to the quorum that last responded fastest.
     pub fn ask_prompt(&mut self, common: &mut Common, out: &mut Output) {
         self.ask(common, |peer| peer.is_prompt, out);
     }
@@ -282,7 +282,7 @@ impl Leader {
     fn ask(&mut self, common: &mut Common, is_asked: fn(&Progress) -> bool, out: &mut Output) {
         self.round += 1;
         for (id, peer) in self.peers.iter().filter(|(_, peer)| is_asked(peer)) {
-            // Never claim more than the peer is known to hold (B6).
+            // Cap the commit index at the last entry that the peer is known to hold (B6).
             let commit = common.commit().min(peer.matched);
             let message = Message::Heartbeat {
                 commit,
@@ -304,9 +304,8 @@ impl Leader {
         }
     }
 
-    /// Removes the entries that are committed and locally durable from the bounded tail (B16). The
-    /// tail is the work that a crash could force to be repeated. Both a stalled disk and an
-    /// unreachable quorum keep it from shrinking.
+    /// Stops counting entries toward `uncommitted_bytes_max` once they are committed and locally
+    /// durable (B16). A stalled disk or an unreachable quorum therefore blocks new proposals.
     fn shrink_tail(&mut self, common: &Common) {
         let start = common
             .commit()

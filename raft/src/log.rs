@@ -312,7 +312,6 @@ impl Log {
     }
 }
 
-// Writes.
 impl Log {
     /// Starts a write of `hard_state` and all entries that are not part of a write yet. Returns
     /// `None` if there is nothing to write.
@@ -386,7 +385,7 @@ impl Log {
         Some(covering.map_or(self.next_write, |write| write.id))
     }
 
-    /// The newest write in flight that carries a hard state, or the next one when `unsaved`.
+    /// Returns the latest in-flight write of the hard state, or the next write's ID if `unsaved`.
     pub fn hard_state_write(&self, unsaved: bool) -> Option<PersistId> {
         if unsaved {
             return Some(self.next_write);
@@ -413,7 +412,7 @@ impl Entry {
         match &self.payload {
             Payload::Empty => 0,
             Payload::Command(command) => command.len(),
-            // Eight bytes per member ID is accurate enough for a limit.
+            // Estimate eight bytes per member ID, which is accurate enough for the size limits.
             Payload::Membership {
                 membership,
                 context,

@@ -98,10 +98,10 @@ pub enum Message {
         /// Whether the follower's log matches the leader's, and where replication should resume.
         outcome: AppendOutcome,
     },
-    /// A response to `Append` from a follower whose disk is late. Neither the entries nor the term
-    /// need to be durable, so it only steers what the leader sends next, and counts for no quorum.
+    /// An early response to `Append` from a follower with a slow disk. The entries and term may not
+    /// be durable, so it only steers what the leader sends next, and counts toward no quorum.
     Received {
-        /// The result for the log in the follower's memory.
+        /// The result of the append on the follower's in-memory log, which may not be durable.
         outcome: AppendOutcome,
     },
     /// Announces the commit index to a follower that needs no entries (B14). It has no response. If
@@ -124,13 +124,13 @@ pub enum Message {
         /// response only reports the newer term.
         round: u64,
     },
-    /// A follower asks the leader for a read floor.
+    /// A follower asks the leader for the index that it must apply before serving a read.
     ReadIndex {
         /// The follower's ID for the batch of reads.
         read: ReadId,
     },
-    /// Like `ReadIndex`, from a follower whose term is not durable. After a crash it could return
-    /// to an older leader, so the other voters must confirm this one.
+    /// Like `ReadIndex`, from a follower whose term is not durable yet. A crash could revert its
+    /// term, so the request does not count as its confirmation of the leader.
     UnsyncedReadIndex {
         /// The follower's ID for the batch.
         read: ReadId,
@@ -139,7 +139,7 @@ pub enum Message {
     ReadIndexResponse {
         /// The ID from the request, returned unchanged.
         read: ReadId,
-        /// The floor, or `None` when the leader cannot confirm that it leads.
+        /// The read index, or `None` if the recipient of the request cannot confirm that it leads.
         floor: Option<LogIndex>,
     },
     /// Tells the recipient to campaign immediately, for a leadership transfer (thesis §3.10).

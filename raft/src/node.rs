@@ -153,14 +153,14 @@ impl Node {
         Ok(id)
     }
 
-    /// Requests the floor of a linearizable read (thesis §6.4). A leader confirms it with a quorum,
-    /// and a follower asks the leader. Every registered read appears in `Output::reads`, with a
-    /// floor or as dropped (E3). `read` must be unique for this member, even across restarts.
+    /// Requests the read index (*floor*) of a linearizable read (thesis §6.4). A leader confirms it
+    /// with a quorum, and a follower asks the leader. Every read appears in `Output::reads`,
+    /// confirmed or dropped (E3). `read` must be unique for this member, even across restarts.
     pub fn read(&mut self, read: ReadId, out: &mut Output) -> Result<(), ReadError> {
         let common = &mut self.common;
         match (&mut self.role, common.leader()) {
             (Role::Leader(leader), _) => leader.local_read(common, read, out)?,
-            // Our request would confirm this term, but we may have lost a vote in a later one.
+            // A read request vouches for the leader, but we may have lost a vote in a later term.
             (Role::Follower, Some(_)) if common.repair.is_some() => {
                 return Err(ReadError::NoLeader);
             }
@@ -286,9 +286,9 @@ impl Node {
         }
     }
 
-    /// Turns receipts on or off for the current leader, which must understand them. They let a
-    /// follower with a stalled disk keep applying entries and serving reads. The entries then stay
-    /// in memory, so the caller must turn receipts off when too many are not durable (F16).
+    /// Turns `Message::Received` responses on or off. The current leader must support them. They
+    /// let a follower with a stalled disk keep applying entries and serving reads. The entries stay
+    /// in memory, so the caller must turn this off when too many are not durable (F16).
     pub fn set_receipts(&mut self, is_on: bool, out: &mut Output) {
         let is_on = is_on && matches!(self.role, Role::Follower) && !self.is_repairing();
         if !core::mem::replace(&mut self.common.sends_receipts, is_on) {

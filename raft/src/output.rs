@@ -20,7 +20,7 @@ pub struct Output {
     pub after_persist: Vec<(PersistId, Envelope)>,
     /// Committed entries, in log order, each exactly once.
     pub apply: Vec<Entry>,
-    /// Completed reads. Serve a confirmed read once the applied index has reached its floor.
+    /// Completed reads. Serve a confirmed read once the applied index has reached its read index.
     pub reads: Vec<ReadFloor>,
     /// Peers that need a snapshot because the log no longer reaches back far enough. The driver
     /// sends one and reports the outcome by [`crate::Node::snapshot_sent`].
@@ -59,7 +59,7 @@ pub enum ReadOutcome {
     Dropped,
 }
 
-/// A peer that cannot be served from the log.
+/// A request to send a snapshot to a peer that needs entries that the log has discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotWanted {
     /// The peer that the driver must send a snapshot to.

@@ -33,8 +33,8 @@ pub(crate) struct Progress {
     pub round: u64,
     /// Whether the peer was in the first quorum to respond to the last round sent to all peers.
     pub is_prompt: bool,
-    /// The latest round as of the first tick after the last append was sent, or `None` before that
-    /// tick. A peer that responds to a later round has either received that append or never will.
+    /// The heartbeat round at the first tick after the last append, or `None` before that tick. A
+    /// peer that responds to a later round has either received that append or never will.
     round_after_append: Option<u64>,
     /// Whether the peer is under repair. If so, its entries and responses count toward no quorum.
     pub repairing: bool,
@@ -178,7 +178,7 @@ impl Progress {
         news
     }
 
-    /// The peer holds our log up to `last` in memory. If it loses that, it rejects a later append.
+    /// Records that the peer has our log up to `last` in memory, without advancing `matched`.
     pub fn received(&mut self, last: LogIndex) {
         match self.flow {
             Flow::Probe { .. } if last >= self.matched.max(self.probe_answer) => {
@@ -205,7 +205,7 @@ impl Progress {
     /// `agree`. Returns `false` if the rejection is stale.
     pub fn refused(&mut self, refused: LogIndex, agree: LogIndex) -> bool {
         let stale = match self.flow {
-            // The one probe in flight asked about the entry before `next`.
+            // While probing, only a rejection of the entry before `next` answers our probe.
             Flow::Probe { .. } => refused != self.next.previous() || refused <= self.matched,
             Flow::Replicate => refused <= self.matched,
             Flow::Snapshot => true,
@@ -229,7 +229,7 @@ impl Progress {
         let under_way = match self.flow {
             // Keep waiting for the snapshot if the peer still needs one.
             Flow::Snapshot => snapshot || next.previous() < first_kept,
-            // The peer sends the same response to a heartbeat that preceded the probe.
+            // An unchanged hint may answer an older heartbeat, so keep waiting for the probe.
             Flow::Probe { waiting } => waiting && next == self.next && !snapshot,
             Flow::Replicate => false,
         };
@@ -246,7 +246,7 @@ impl Progress {
         self.clear_window();
     }
 
-    /// Nothing can be sent until a snapshot has arrived.
+    /// Pauses replication to the peer until it has received a snapshot.
     pub fn await_snapshot(&mut self) {
         self.flow = Flow::Snapshot;
         self.clear_window();

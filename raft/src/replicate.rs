@@ -41,8 +41,8 @@ impl Leader {
             return;
         }
         match peer.flow {
-            // Include one entry. A peer that has no space for entries still acknowledges empty
-            // appends, and would then be sent a full window for nothing.
+            // Probe with one entry. A peer with a full disk still acknowledges an empty append, and
+            // would then be sent a full window of entries that it cannot store.
             Flow::Probe { .. } => {
                 mark!("append: a probe is repeated");
                 send_next(common, to, peer, 1, out);
@@ -119,7 +119,7 @@ impl Leader {
                     common.log.newest_before(hint.index, hint.term).index
                 };
                 if !peer.repairs_from(agree.next(), first_kept, needs_snapshot) {
-                    // A `Repairing` response carries no round, so assume the latest one.
+                    // A `Repairing` response names no heartbeat round, so assume the latest.
                     if peer.has_lost_append(round) {
                         self.replicate_or_ask(common, from, out);
                     }
@@ -137,8 +137,8 @@ impl Leader {
         }
     }
 
-    /// Continues the replication to a peer whose disk is late. This changes neither its match index
-    /// nor its contact, so no commit, read, promotion or transfer can rest on a receipt.
+    /// Handles `Message::Received` from a peer with a slow disk, and sends it more entries. Its
+    /// match index and liveness stay unchanged, so no commit, read or transfer relies on this.
     pub fn receipt(
         &mut self,
         common: &Common,

@@ -11,7 +11,7 @@ use crate::types::{MemberId, Term};
 #[derive(Clone, Debug)]
 pub(crate) struct Timer {
     elapsed: u32,
-    /// In `election_ticks..2 * election_ticks`.
+    /// The current randomized timeout in ticks, within `election_ticks..2 * election_ticks`.
     limit: u32,
     attempt: u32,
 }

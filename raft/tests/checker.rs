@@ -96,7 +96,7 @@ impl Checker {
         }
     }
 
-    /// Checks `one-pending-config` and `config-after-own-term`.
+    /// Checks that a leader makes one membership change at a time, after a commit in its term.
     fn membership_proposed(&self, at: EntryId, to: &Membership, log: &Disk, node: &Node) {
         let own = node.term_at(node.commit()) == Some(at.term);
         assert!(own, "config-after-own-term: {at}, commit {}", node.commit());
@@ -122,7 +122,7 @@ impl Checker {
         }
     }
 
-    /// Checks `persist-before-send` and `vote-once` for a message that is being sent.
+    /// Checks that an outgoing message relies only on durable state, and is not a second vote.
     pub fn sent(&mut self, envelope: &Envelope, members: &Members) {
         let Envelope {
             from,
@@ -203,7 +203,7 @@ impl Checker {
         }
     }
 
-    /// Checks `committed-on-quorum` against the durable disk contents, and `commit-current-term`.
+    /// Checks that a commit is durable on a quorum, and rests on an entry of the leader's term.
     fn check_quorum(
         &self,
         id: MemberId,
@@ -252,7 +252,7 @@ impl Checker {
         self.reads.insert(read, (id, committed));
     }
 
-    /// Checks `read-floor` for a completed read.
+    /// Checks that a completed read's index is at least the commit index from when it started.
     pub fn read_ended(&mut self, ended: &ReadFloor) {
         let committed = self.reads.remove(&ended.read);
         let (_, committed) = committed.unwrap_or_else(|| panic!("{:?} ended twice", ended.read));
@@ -331,11 +331,11 @@ impl Checker {
             let Some(member) = members.get(&peer.id) else {
                 continue;
             };
-            // The leader counts the entries that a peer lost until the peer reports the loss (N5).
+            // Skip a peer that lost entries: the leader's match index may still count them (N5).
             if member.damaged {
                 continue;
             }
-            // A member that has moved to a later term may have overwritten those entries since.
+            // A peer in a later term may have overwritten the entries that it acknowledged.
             let same_term = member.disk.hard_state.term <= node.term();
             if let Some(term) = node.term_at(peer.matched)
                 && same_term
@@ -358,7 +358,7 @@ fn is_membership(entry: &Entry) -> bool {
     matches!(entry.payload, Payload::Membership { .. })
 }
 
-/// A leader that removed itself commits the removal and steps down in one step.
+/// Finds the role in which a node committed. A leader can commit its removal and step down at once.
 trait RoleOrBefore {
     fn role_or_before(&self, before: &Node) -> RoleKind;
 }

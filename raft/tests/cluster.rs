@@ -408,7 +408,7 @@ impl Cluster {
         let write = unreported.nth(position).expect("no such write");
         write.reported = true;
         let name = write.persist.id;
-        // A write counts as synced once all before it are: recovery stops at the first gap.
+        // A write survives a crash only if all earlier ones do: recovery stops at the first gap.
         while member.writes.front().is_some_and(|write| write.reported) {
             let write = member.writes.pop_front().expect("it is there");
             member.disk.write(&write.persist);
@@ -465,7 +465,7 @@ impl Cluster {
         })
     }
 
-    /// The newest snapshot that `id` can send: applied and durable there.
+    /// Returns a snapshot of member `id` at its last index that is both applied and durable.
     pub fn newest_snapshot(&self, id: MemberId) -> (SnapshotMeta, BTreeMap<LogIndex, Entry>) {
         let node = self.node(id);
         let index = node.status().applied.min(node.durable());

@@ -159,7 +159,7 @@ impl Run {
                         self.cluster.crash(id, 0);
                     }
                     self.damage(id);
-                    // Worst case: the leader that could repair it crashes, and others campaign.
+                    // Test the worst case: crash the leader too, before it can repair the member.
                     let up = self.cluster.up();
                     if let Some(leader) = self.leader(&up).filter(|_| self.mix.crashes) {
                         self.cluster.crash(leader, 0);
@@ -405,7 +405,7 @@ impl Run {
             self.cluster.settle();
             self.maybe_end_repair();
             if let Some(damaged) = &mut self.damaged {
-                // The previous `proof` entry may have been lost with its leader.
+                // Propose a new entry to end the repair: the last one may have been lost.
                 damaged.proof = None;
                 let up = self.cluster.up();
                 self.propose(&up);
@@ -476,7 +476,7 @@ impl Run {
     }
 }
 
-/// How many entries were committed, and how many members repaired.
+/// Runs one seed, and returns the numbers of committed entries and completed repairs.
 fn run(seed: u64) -> (usize, usize) {
     let mut run = Run::new(seed);
     run.cluster.trace = std::env::var("QUORATE_TRACE").is_ok();

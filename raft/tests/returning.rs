@@ -10,7 +10,7 @@ use quorate_raft::{
 
 const LEADER: MemberId = MemberId(1);
 const AWAY: MemberId = MemberId(3);
-/// Written while the member is away; a hundred entries fit into one append.
+/// The commands that the absent member misses. A hundred of them fit into one append.
 const LACKING: [&str; 200] = ["a command of twenty."; 200];
 
 struct Run {

@@ -39,7 +39,7 @@ pub struct Runner {
     cluster: Cluster,
     /// Messages that `delay` or `repeat` has put aside.
     aside: VecDeque<Envelope>,
-    /// Names of reads.
+    /// The name that the script gave each read with `as=`.
     names: BTreeMap<ReadId, String>,
     /// The snapshots that `take-snapshot` saved, by member.
     taken: BTreeMap<MemberId, Taken>,
@@ -510,7 +510,7 @@ impl Runner {
                 (self.cluster.node(id).term(), meta, data)
             }
         };
-        // A snapshot that claims another term for its last entry.
+        // `forged=` replaces the term of the snapshot's last entry, to simulate divergence.
         if let Some(term) = args.number("forged")? {
             meta.last.term = Term(term);
         }

@@ -7,7 +7,7 @@ const LEADER: MemberId = MemberId(1);
 const HEALTHY: MemberId = MemberId(2);
 const STALLED: MemberId = MemberId(3);
 
-/// The stalled member has led term 1, and cannot make the new leader's term durable.
+/// Builds a cluster whose first leader has a stalled disk, and cannot sync its successor's term.
 fn after_handover() -> Cluster {
     let base = SnapshotMeta {
         membership: Membership::of_voters([LEADER, HEALTHY, STALLED]),

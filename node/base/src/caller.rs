@@ -23,7 +23,7 @@ impl Caller {
         identity: Identity::Node,
         address: None,
     };
-    /// An anonymous caller without an address. It replaces a caller that must not be recorded.
+    /// An anonymous caller without an address, used when the real caller must not be recorded.
     pub const UNKNOWN: Self = Self {
         identity: Identity::Anonymous,
         address: None,

@@ -7,9 +7,9 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// Returns the checksum of the data whose checksum is `before`, followed by `bytes`.
+/// Extends `before`, the checksum of some earlier data, to also cover `bytes`.
 pub fn crc32c_append(before: u32, bytes: &[u8]) -> u32 {
-    // The algorithm inverts its state to get the checksum.
+    // A CRC-32C is the inverted internal state, so invert `before` to resume from it.
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!before));
     digest.update(bytes);
     digest.finalize() as u32

@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// As [`Reader::new`], but byte strings are slices of `bytes` and not copies.
+    /// Like [`Reader::new`], but decoded byte strings are slices of `bytes` instead of copies.
     pub fn sharing(bytes: &'a Bytes, items_max: usize) -> Self {
         Self {
             shared: Some(bytes),
@@ -313,10 +313,10 @@ pub fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes make a u32"))
 }
 
-/// As [`u32_at`], for eight bytes.
+/// Returns the little-endian `u64` at offset `at`.
 ///
 /// # Panics
-/// As [`u32_at`].
+/// If `bytes` is too short.
 pub fn u64_at(bytes: &[u8], at: usize) -> u64 {
     let bytes = bytes[at..at + 8].try_into();
     u64::from_le_bytes(bytes.expect("eight bytes make a u64"))

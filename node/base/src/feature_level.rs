@@ -13,13 +13,13 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// The behavior of version 0.1.0. Every cluster starts at this level.
     pub const FIRST: Self = Self(1);
-    /// Users and roles have a size limit, and a change of a permission applies to its duplicates.
+    /// Users and roles have a size limit, and changing a permission also changes its duplicates.
     pub const BOUNDED_AUTH: Self = Self(2);
     /// Keyspaces can be created, and leases can belong to them.
     pub const KEYSPACES: Self = Self(3);
-    /// Timestamps follow a corrected clock, and changes of users, roles and keyspaces have one.
+    /// Timestamps can decrease after a clock correction. Auth and keyspace changes get them too.
     pub const TIMESTAMPS: Self = Self(4);
-    /// Keyspaces have an identity, leave tombstones and keep their mod revisions in a move.
+    /// A keyspace has an identity, leaves a tombstone, and keeps its mod revisions when moved.
     pub const LINEAGES: Self = Self(4);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::TIMESTAMPS;

@@ -15,7 +15,7 @@ use crate::codec::codec;
 use sha2::{Digest, Sha256};
 use std::fmt;
 
-/// One start of a data directory, as presented to one peer.
+/// Identifies one startup of a member on its data directory, as presented to one peer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct PeerStart {
     /// The start counter of the data directory, which increases each time it is opened.
@@ -26,16 +26,16 @@ pub struct PeerStart {
     pub seal: [u8; 16],
 }
 
-/// The directory and start that a running peer presents to this member.
+/// The data directory ID and startup counter with which a peer identifies itself to this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerIncarnation {
     /// The ID of the peer's data directory. The peer presents this ID only to this member.
     pub directory: [u8; 16],
-    /// The start of that directory under which the peer's process runs.
+    /// Identifies the startup of the peer's current process.
     pub start: PeerStart,
 }
 
-/// This member's current start and directory secret, from which each peer's view is derived.
+/// This member's startup counter, nonce and secret, from which it derives an identity per peer.
 #[derive(Clone, Copy)]
 pub struct OwnIncarnation {
     secret: [u8; 16],
@@ -48,7 +48,7 @@ codec! {
     struct PeerStart { incarnation, boot_nonce, seal }
 }
 
-/// Omits the seal, which only the peer may see.
+/// Omits the `seal` digest, which authenticates the value and must be shown only to the peer.
 impl fmt::Debug for PeerStart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "start {}", self.incarnation)
@@ -84,8 +84,8 @@ impl OwnIncarnation {
         }
     }
 
-    /// Returns whether `seen`, a start that `peer` reports for this member, proves that this
-    /// directory is an older copy, or that another process runs on a copy of it.
+    /// Returns whether `seen`, the incarnation that `peer` last recorded for this member, proves
+    /// that this data directory was rolled back, or that another process runs on a copy of it.
     pub fn is_outlived_by(&self, peer: u64, seen: &PeerStart) -> bool {
         let later = seen.incarnation > self.incarnation
             || (seen.incarnation == self.incarnation && seen.boot_nonce != self.boot_nonce);

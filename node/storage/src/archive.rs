@@ -19,13 +19,13 @@ pub const ARCHIVE_MAGIC: [u8; 8] = *b"QUORATE1";
 /// The block size to which a snapshot file is padded before its SHA-256, as etcdctl requires.
 pub const ARCHIVE_ALIGN_BYTES: u64 = 512;
 
-/// Streams a snapshot as the pieces of a snapshot file.
+/// Streams a snapshot in the backup file format, one buffer at a time.
 pub struct Archive {
     snapshot: Snapshot,
     head: Option<Bytes>,
     next_chunk: u32,
     remaining_bytes: u64,
-    /// The running SHA-256, or `None` once it has been returned as the last piece.
+    /// The running SHA-256 of the file, or `None` once it has been emitted at the end.
     digest: Option<Context>,
 }
 
@@ -55,7 +55,7 @@ impl Archive {
         self.remaining_bytes
     }
 
-    /// Reads the next piece from disk, or returns `None` at the end. The last piece is the digest.
+    /// Returns the next bytes of the snapshot file, or `None` after its final SHA-256 digest.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         let Some(digest) = self.digest.as_mut().filter(|_| self.remaining_bytes > 0) else {
             return Ok(self

@@ -119,7 +119,7 @@ pub enum Error {
         /// The format version that this binary reads and writes.
         known: u16,
     },
-    /// The location is in a segment that compaction removed. Look the key up again under a
+    /// Compaction removed the record's segment. Look the key up again while holding a
     /// [`super::revision_log::Pin`].
     #[error("segment {segment} was removed by compaction; read the key again")]
     Moved {

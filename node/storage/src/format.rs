@@ -33,7 +33,7 @@ pub fn detect(disk: &dyn Disk) -> Option<u32> {
     }
 }
 
-/// Format 2 has version 1 of the identity record, and each later format raises both.
+/// Returns the data directory format that an identity record of this `version` implies.
 pub(crate) const fn of_identity_version(version: u8) -> u32 {
     version as u32 + 1
 }

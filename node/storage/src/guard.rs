@@ -10,12 +10,12 @@ use quorate_base::env::{Disk, OpenMode};
 use std::io::{self, ErrorKind};
 
 const GUARD: &str = "member";
-/// Records that the guard was created, because directories of earlier versions have none.
+/// A file that proves that the guard file `member` was created. Older directories have neither.
 const WITNESS: &str = "member.txt";
 const TEXT: &str = "This is a Quorate data directory. The file \"member\" keeps etcd from starting \
     here with an empty store.\nTo move the data to etcd, see docs/migrate.md.\n";
 
-/// Rejects a directory that holds etcd's data, or whose guard was deleted.
+/// Rejects a directory that holds etcd's data, or whose guard file `member` was deleted.
 ///
 /// # Errors
 /// [`Error::Foreign`]. Other faults are left to [`crate::DataDir::open`].
@@ -38,7 +38,7 @@ pub fn check(disk: &dyn Disk) -> Result<(), Error> {
 pub(crate) fn check_for_etcd(disk: &dyn Disk) -> Result<(), Error> {
     let has_data = match disk.list(GUARD) {
         Ok(names) => !names.is_empty(),
-        // Only its owner can list the directory that etcd creates.
+        // Only its owner can list etcd's directory, so assume that an unlistable one has data.
         Err(error) => error.kind() != ErrorKind::NotADirectory && exists(disk, GUARD),
     };
     match (has_data, is_ours(disk)) {
@@ -75,8 +75,8 @@ fn foreign(disk: &dyn Disk, found: &str, remedy: &'static str) -> Error {
     }
 }
 
-/// Creates the guard unless it exists. Call it after the identity file is durable, because earlier
-/// versions take a directory with only the guard for etcd's.
+/// Creates the file `member`, which keeps etcd from starting here. The identity file must be
+/// durable first, or earlier Quorate versions would mistake the directory for etcd's.
 ///
 /// # Errors
 /// [`Error::Io`], for example on a full disk.

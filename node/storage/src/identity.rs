@@ -46,10 +46,10 @@ pub struct Identity {
     pub stale: bool,
     /// The cluster's epoch. It increases only when a lost quorum is recovered manually.
     pub epoch: u64,
-    /// Whether this member has started a new epoch, and the log may still lack the epoch's first
+    /// Whether a recovery from quorum loss is in progress. If so, the log may still lack the new
     /// membership, which contains only this member.
     pub recovering: bool,
-    /// The highest feature level that this member has recorded. Older versions must not start.
+    /// The highest feature level recorded here. A binary that lacks this level must not start.
     pub feature_level: FeatureLevel,
 }
 
@@ -62,7 +62,7 @@ pub enum Opened {
     Member(Identity),
 }
 
-/// The content of the identity file. The record's owner is the directory's ID.
+/// The content of the identity file. The directory ID is stored with it, as the record's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IdentityRecord {
     /// A random value, chosen with the directory's ID and never sent. The IDs by which peers
@@ -96,9 +96,9 @@ codec! {
     }
 }
 
-/// Version 2 appends the feature level. It is not written at the first level, so that a version
-/// that reads only version 1 can still open the directory. Version 3 has the same fields, and marks
-/// a directory that can hold keyspaces. Version 4 marks one in which timestamps can decrease.
+/// Record version 2 adds the feature level. Version 1 is still written at the first level, so that
+/// older binaries can open the directory. Versions 3 and 4 add no fields: 3 means that the
+/// directory can hold keyspaces, and 4 that its timestamps can decrease.
 impl Small for IdentityRecord {
     const MAGIC: [u8; 7] = *b"QRT-IDN";
     const VERSION: u8 = 4;
@@ -160,11 +160,11 @@ impl FeatureLevelWriter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Copies {
     None,
-    /// At least one copy is valid. Holds the newer one, and whether the other copy equals it.
+    /// At least one copy is valid. Contains the newest record, and whether both copies are equal.
     Good(Record<IdentityRecord>, bool),
-    /// At least one file exists, but neither copy is valid.
+    /// An identity file exists, but neither of its two copies is valid.
     Bad,
-    /// Both copies are valid, but belong to different directories.
+    /// Both copies of the identity file are valid, but belong to different data directories.
     Mixed,
     Newer(u8),
 }
@@ -238,8 +238,8 @@ impl DataDir {
         Ok((dir, opened))
     }
 
-    /// Writes identity files into `dir` for a directory that is converted from another format. It
-    /// keeps its ID and incarnation, and gets a new secret. They are durable on return.
+    /// Durably writes the identity files into `dir` when a data directory is converted from another
+    /// format. The directory keeps its ID and incarnation, and gets a new secret.
     pub fn write_converted(
         disk: Arc<dyn Disk>,
         dir: &str,
@@ -406,8 +406,7 @@ impl DataDir {
         })
     }
 
-    /// Ends the recovery. The log must durably end with the epoch's first membership. Durable on
-    /// return.
+    /// Durably ends a recovery from quorum loss. The new membership must be synced to the log.
     pub fn end_recovery(&mut self) -> Result<(), Error> {
         self.amend(|member| member.recovering = false)
     }

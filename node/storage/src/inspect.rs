@@ -27,7 +27,7 @@ pub struct Report {
     pub vote: VoteReport,
     /// The position before which all data is known to have been synced (`segment+offset`).
     pub watermark: String,
-    /// The watermark stored outside the segments, or `None` if it has no valid copy.
+    /// The synced position from the watermark file, or `None` if neither of its copies is valid.
     pub watermark_copy: Option<String>,
     /// The segments that belong to the WAL, oldest first.
     pub segments: Vec<SegmentReport>,
@@ -57,7 +57,7 @@ pub struct IdentityReport {
     /// One of `unjoined`, `member`, `removed`, `stale`, `recovering`, `missing`, `damaged`,
     /// `of two directories` or `newer format`.
     pub state: &'static str,
-    /// Whether both copies are valid and equal.
+    /// Whether both copies of the identity file are valid and equal.
     pub copies_equal: bool,
     /// The cluster's UUID in hexadecimal, or `None` without a readable member identity.
     pub cluster_uuid: Option<String>,
@@ -82,7 +82,7 @@ pub struct VoteReport {
     pub vote: Option<String>,
     /// The label of the recovery rule that matched, such as "term and vote are good".
     pub judged: &'static str,
-    /// The action that a start would choose under that rule.
+    /// The action that startup would take, given the condition of the vote file.
     pub verdict: SlotsVerdict,
 }
 
@@ -93,7 +93,7 @@ pub struct SegmentReport {
     pub file: String,
     /// The length of the file, including preallocated space that is still unused.
     pub bytes: u64,
-    /// `continues`, `reset`, `resume`, or `unknown` if the header is invalid.
+    /// How the segment relates to the previous one: `continues`, `reset`, `resume` or `unknown`.
     pub start: &'static str,
     /// The number of valid records in the checksum chain.
     pub records: u64,

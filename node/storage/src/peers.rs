@@ -27,9 +27,9 @@ const SEEDS_BYTES_MAX: usize = 64 << 10;
 /// The result of comparing the incarnation a peer presents with the one recorded for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerDecision {
-    /// The peer presents the start that is already recorded, so nothing needs to be written.
+    /// The peer presents the incarnation that is already recorded, so nothing is written.
     Accept,
-    /// A later start of a known directory. It must be recorded durably before it is accepted.
+    /// The peer has restarted. Its new incarnation must be recorded durably before it is accepted.
     AcceptNew,
     /// The peer has no record. Its identity must be verified before it is recorded.
     Unseen,
@@ -42,16 +42,16 @@ pub enum PeerDecision {
 pub enum PeerRefusal {
     /// A different directory is recorded for this member ID.
     OtherDirectory,
-    /// A later start is recorded: the disk was rolled back, or this is an old connection.
+    /// A later incarnation is recorded: the peer's disk was rolled back, or the connection is old.
     OlderStart {
-        /// The latest start recorded for the peer.
+        /// The latest incarnation recorded for the peer.
         seen: PeerStart,
         /// The lower start counter that the peer presented.
         claimed: u64,
     },
-    /// Another process claims the same start: the directory was copied.
+    /// Another process presented the same incarnation, so the peer's data directory was copied.
     CopiedDirectory {
-        /// The recorded start, which has the same counter but a different boot nonce.
+        /// The recorded incarnation, which has the same counter but a different boot nonce.
         seen: PeerStart,
     },
 }
@@ -143,7 +143,7 @@ impl PeersSeen {
         let found = Found::read(&*disk, PEERS_FILE, Some(directory_id), mode).map_err(misplaced)?;
         if let Some(mut file) = Twin::adopt(Arc::clone(&disk), PEERS_FILE, &found) {
             return match file.mend() {
-                // One copy is valid, and the disk is too full to repair the other.
+                // Tolerate a disk that is too full to repair one copy, because the other is valid.
                 Err(Error::Io { source, .. }) if is_full(&source) => Ok(Self { file }),
                 mended => mended.map(|()| Self { file }),
             };
@@ -163,8 +163,7 @@ impl PeersSeen {
         Ok(Self { file })
     }
 
-    /// Writes a list into `dir` that has seen no peer yet, for a directory that is converted from
-    /// another format. It is durable on return.
+    /// Durably writes an empty peer list into `dir`, when converting from another format.
     pub fn write_converted(
         disk: Arc<dyn Disk>,
         dir: &str,
@@ -236,7 +235,7 @@ impl PeersSeen {
         Ok(PeerDecision::AcceptNew)
     }
 
-    /// Returns the latest start recorded for `peer`, or `None` if there is no record of it.
+    /// Returns the latest incarnation recorded for `peer`, or `None` if there is no record of it.
     pub fn start_of(&self, peer: MemberId) -> Option<PeerStart> {
         self.kept().seen.get(&peer).map(|life| life.start)
     }
@@ -246,7 +245,7 @@ impl PeersSeen {
         self.kept().seen.len() >= PEERS_MAX
     }
 
-    /// Removes all peers except `members`. The membership itself fences the IDs of former members.
+    /// Forgets all peers except `members`. Former members are rejected by the membership check.
     pub fn retain(&mut self, members: &BTreeSet<MemberId>) -> Result<(), Error> {
         let mut kept = self.kept().clone();
         kept.seen.retain(|peer, _| members.contains(peer));
@@ -344,7 +343,7 @@ mod tests {
             seen.introduce(peer, life(), true).unwrap(),
             PeerDecision::AcceptNew
         );
-        // For a later start, the directory ID that only the two peers know is proof enough.
+        // After a restart, the peer's recorded directory ID is enough to authenticate it.
         assert_eq!(
             seen.introduce(peer, start(6, 1), false).unwrap(),
             PeerDecision::AcceptNew

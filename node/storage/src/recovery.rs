@@ -23,11 +23,11 @@ pub(crate) enum Flaw {
     Zeros,
     /// Bytes that are not a record of this segment: damaged, or left from the file's previous use.
     Unreadable,
-    /// A valid header whose payload does not match.
+    /// A valid record header whose payload fails its checksum.
     BadPayload,
     /// A valid header whose payload would extend past the end of the file.
     PastEnd,
-    /// A valid record that does not chain to the previous one.
+    /// A valid record that does not contain the previous record's checksum.
     ChainBroken,
     BadHeader,
     /// The file is shorter than its allocated length.
@@ -54,9 +54,9 @@ pub struct Evidence {
     pub place: Place,
     /// The flaw at the segment's first invalid position p.
     pub(crate) flaw: Flaw,
-    /// Whether a valid record follows p in the same segment.
+    /// Whether a valid record follows the first invalid position in the same segment.
     pub(crate) later_record: bool,
-    /// Whether p is before the watermark X, which means that the data at p had been synced.
+    /// Whether the first invalid position is in data that is known to have been synced.
     pub(crate) was_synced: bool,
 }
 
@@ -142,13 +142,13 @@ pub const ROWS: &[Row] = &[
         NO,
         Verdict::CleanEnd,
     ),
-    // The last write did not complete, or old bytes of a recycled file start here. Nothing at or
-    // after p was synced, so nothing there was acknowledged.
+    // The last write did not complete, or old bytes of a recycled file start here. Nothing from the
+    // invalid position on was synced, so nothing there was acknowledged.
     row("torn record", LAST, BAD_BYTES, NO, NO, Verdict::Torn),
     // Inside one unsynced batch the disk may keep record 2 and lose record 1: a later record
     // alone proves nothing (W3).
     row("reordered batch", LAST, BAD_BYTES, YES, NO, Verdict::Torn),
-    // A watermark past p proves that p was synced, so acknowledged data may be lost.
+    // The invalid position is known to have been synced, so acknowledged data may be lost.
     row(
         "synced bytes lost",
         LAST,
@@ -157,7 +157,7 @@ pub const ROWS: &[Row] = &[
         YES,
         Verdict::Corrupt,
     ),
-    // A file is visible only after its header and full length are synced, so no crash causes this.
+    // No crash leaves a bad header or a short file: a segment is synced before it gets its name.
     row("damaged file", LAST, BAD_FILE, None, None, Verdict::Corrupt),
     // No record is written to a segment until the previous one is sealed and synced (W8).
     row(
@@ -287,7 +287,7 @@ pub(crate) const SLOTS_ROWS: &[SlotsRow] = &[
         None,
         SlotsVerdict::Refuse,
     ),
-    // The vote file is created before the first segment, so it must have been lost (A4).
+    // The vote file is created before any segment, so a log without one has lost its vote (A4).
     slots(
         "term and vote are missing beside a log",
         &[SlotsFound::Missing],
@@ -296,7 +296,7 @@ pub(crate) const SLOTS_ROWS: &[SlotsRow] = &[
         None,
         SlotsVerdict::Refuse,
     ),
-    // The identity is written after the log was created.
+    // A directory joins a cluster only after its WAL is created, so a missing WAL was lost.
     slots(
         "the log of this member is gone, with its term and vote",
         &[SlotsFound::Missing],

@@ -25,7 +25,7 @@ pub struct Stopped<'d> {
 pub struct Remainder {
     /// The entries, whether or not they are known to be committed.
     pub entries: Vec<Entry>,
-    /// The problem with the log, if the member may have acknowledged entries that are missing here.
+    /// Describes the damage to the WAL, if acknowledged entries may be missing from `entries`.
     pub loss: Option<String>,
 }
 

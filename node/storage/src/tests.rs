@@ -90,7 +90,7 @@ fn start(disk: &SimDisk, seed: u64) -> Result<Held, Error> {
     })
 }
 
-/// Creates a member's directory whose acknowledged entries are synced and below the watermark.
+/// Creates a member's data directory in which all acknowledged entries are recorded as synced.
 fn member(seed: u64) -> SimDisk {
     let disk = SimDisk::new(0);
     let (mut dir, _) = DataDir::open(disk.door(), &mut Counter(seed), 1).unwrap();

@@ -145,7 +145,7 @@ pub(crate) struct Twin<T> {
     disk: Arc<dyn Disk>,
     name: String,
     current: Record<T>,
-    /// The highest generation that a copy may have.
+    /// An upper bound on the write counter in either copy on disk.
     generation: u64,
     is_good: [bool; 2],
 }
@@ -231,8 +231,8 @@ impl<T: Small> Twin<T> {
     }
 }
 
-/// A record that stays true no matter when it reaches the disk. It is written without a sync, to
-/// one copy at a time, so an interrupted write leaves the older claim intact.
+/// A two-copy record for facts that stay true, such as "synced up to here". Writes alternate
+/// between the copies and are not synced, so an interrupted write leaves the older value intact.
 pub(crate) struct Claim<T> {
     files: [Box<dyn File>; 2],
     path: String,
@@ -264,8 +264,7 @@ impl<T: Small> Claim<T> {
         })
     }
 
-    /// Writes `content`, which must stay true from now on. If the disk is full, the older claim
-    /// remains, which is also true.
+    /// Writes `content` without a sync. On a full disk, the older value remains, which is safe.
     pub(crate) fn write(&mut self, content: T) -> Result<(), Error> {
         self.generation += 1;
         let record = Record {
@@ -468,7 +467,7 @@ mod tests {
         assert!(claim.write(claims[2].clone()).is_err());
         disk.lose_power(Loss::Nothing);
         assert_eq!(found(&disk).newest().unwrap().content, claims[1]);
-        // The next process continues from the generation that it finds.
+        // After reopening, a write must supersede the surviving copy.
         let mut claim = Claim::open(&disk, NAME, OWNER, &found(&disk)).unwrap();
         claim.write(claims[2].clone()).unwrap();
         assert_eq!(found(&disk).newest().unwrap().content, claims[2]);

@@ -8,7 +8,7 @@ use quorate_raft::{
     Payload, ReadId, SnapshotMeta, Term,
 };
 
-/// The maximum number of member IDs in one membership, summed over its four sets.
+/// The maximum number of member IDs in one membership, summed over its voter and learner sets.
 pub const MEMBERSHIP_IDS_MAX: usize = 400;
 /// The maximum size of a joint membership's `leave_context`, in bytes.
 pub const LEAVE_CONTEXT_BYTES_MAX: usize = 32 * 1024;
@@ -56,7 +56,7 @@ codec! {
     }
 }
 
-/// How many IDs the four sets of a membership hold, to compare with [`MEMBERSHIP_IDS_MAX`].
+/// Counts the IDs in all voter and learner sets, to compare with [`MEMBERSHIP_IDS_MAX`].
 pub fn membership_ids(membership: &Membership) -> usize {
     let Membership {
         voters,

@@ -35,7 +35,7 @@ pub struct Object {
     pub name: String,
     /// The stored size.
     pub bytes: u64,
-    /// When it was written, in milliseconds since 1970 by the bucket's clock.
+    /// The time of the last write, in milliseconds since 1970 by the object store's clock.
     pub modified_ms: u64,
 }
 

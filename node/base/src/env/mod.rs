@@ -217,7 +217,7 @@ pub trait File: Send + Sync {
     /// # Errors
     /// Returns the device's error. Do not trust a retry: the lost pages may be marked clean.
     fn sync(&self) -> io::Result<()>;
-    /// As [`File::sync`], with all metadata (`fsync`).
+    /// Like [`File::sync`], but also makes all of the file's metadata durable (`fsync`).
     fn sync_all(&self) -> io::Result<()>;
     /// Extends the file to `len` with allocated, zeroed blocks, so that later writes below `len`
     /// neither run out of space nor change metadata. Existing content is kept.

@@ -115,7 +115,7 @@ impl Rng for SystemRng {
 /// Shells and service managers set a low default for old programs, and expect others to raise it.
 pub fn raise_descriptor_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
-    // macOS reports no maximum, but can reject more than its OPEN_MAX.
+    // macOS reports no hard limit, but can reject a soft limit above OPEN_MAX (10,240).
     let candidates = [
         limit.maximum,
         limit.current.map(|current| current.max(10_240)),
@@ -124,7 +124,7 @@ pub fn raise_descriptor_limit() -> u64 {
         let (current, maximum) = (*current, limit.maximum);
         setrlimit(Resource::Nofile, Rlimit { current, maximum }).is_ok()
     };
-    // If both are rejected, fewer clients are served.
+    // If no higher limit is accepted, keep the current one and serve fewer clients.
     let accepted = candidates.into_iter().find(is_accepted);
     accepted.unwrap_or(limit.current).unwrap_or(u64::MAX)
 }

@@ -9,9 +9,9 @@ use super::shared::Shared;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-/// A segment is rewritten when this share of it is dead, in percent.
+/// A segment is rewritten when at least this percentage of it is obsolete.
 const DEAD_PERCENT_MIN: u64 = 30;
-/// The threshold that replaces `DEAD_PERCENT_MIN` while a caller waits for the space.
+/// The lower threshold that replaces `DEAD_PERCENT_MIN` during a defragmentation.
 pub(super) const DEAD_PERCENT_URGENT: u64 = 10;
 /// A segment is small if less than `segment_bytes / SMALL_SHARE` is live. Small neighbors merge.
 const SMALL_SHARE: u64 = 4;
@@ -21,7 +21,7 @@ pub(super) enum Choice {
     Nothing,
     /// Rewrite the segments at these positions in the manifest.
     Rewrite(Range<usize>),
-    /// Check this segment for obsolete records. It keeps tombstones in later segments alive.
+    /// Scan this segment for obsolete puts. Until then, later segments must keep their tombstones.
     Check(usize),
 }
 
@@ -34,7 +34,7 @@ pub(super) fn choose(shared: &Shared, manifest: &Manifest, compacted: u64) -> Ch
     choose_among(shared, sealed, compacted)
 }
 
-/// Like [`choose`], but considers the leading segments `sealed`, even if a backup holds them.
+/// Like [`choose`], but selects among all of `sealed`, even segments that a backup still needs.
 pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -> Choice {
     let view = shared.view.read();
     let weighed: Vec<Weight> = sealed
@@ -79,7 +79,7 @@ struct Weight {
     len: u64,
     /// The bytes of obsolete records.
     dead: u64,
-    /// The bytes of tombstones that are kept only because they hide older records.
+    /// The bytes of tombstones that are kept only because older segments may have the deleted keys.
     hiding: u64,
     /// Whether so little is live that the segment should be merged with a small neighbor.
     is_small: bool,

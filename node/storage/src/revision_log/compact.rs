@@ -43,7 +43,7 @@ pub enum Compacted {
     Idle,
     /// The step made progress, and more work may remain.
     Worked,
-    /// Retry later: data must become durable first, the disk is too full, or it is paused.
+    /// Retry later: data must become durable first, the disk is too full, or compaction is paused.
     Waiting,
 }
 
@@ -88,7 +88,7 @@ impl Compactor {
         }
     }
 
-    /// While it is paused, a step only removes replaced segments and looks for work.
+    /// Pauses or resumes rewriting. A paused compactor still deletes old files and detects work.
     pub fn pause(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
@@ -129,7 +129,7 @@ impl Compactor {
                 .map_err(|error| self.abort(error));
         }
         {
-            // Any compaction that `is_live` reflected is appended by now. Wait until it is durable.
+            // Before dropping records, wait until the compactions that obsoleted them are durable.
             let progress = self.shared.progress.lock();
             if progress.synced_compaction < progress.appended_compaction {
                 return Ok(Compacted::Waiting);
@@ -148,12 +148,12 @@ impl Compactor {
         Ok(Compacted::Worked)
     }
 
-    /// Removes retired segments that no pin needs any more.
+    /// Deletes the files of replaced segments that no reader can still be using.
     fn reclaim(&self) -> Result<(), Error> {
         let mut gone = Vec::new();
         {
             let mut view = self.shared.view.write();
-            // Go in order of retirement, because a pin of an older epoch also needs later segments.
+            // Delete oldest first: a reader that pins one segment may need those replaced later.
             while view
                 .retired
                 .front()
@@ -252,7 +252,7 @@ impl Compactor {
     /// Abandons the run without changing the log. Errors other than corruption become retryable.
     fn abort(&mut self, error: Error) -> Error {
         if let Some(run) = self.run.take() {
-            // If this fails, the next start removes the file.
+            // If the new segment's file cannot be removed here, the next startup removes it.
             let _ = self.shared.disk.remove(&run.output.path);
         }
         if error.is_corrupt() {
@@ -275,7 +275,7 @@ impl Compactor {
                 .position(|s| s.nonce == run.inputs[0].nonce);
             let first = first.expect("only the compactor takes segments out of the manifest");
             let range = first..first + run.inputs.len();
-            // A segment with only a mark can be dropped if durable data follows it.
+            // Omit a segment without records, unless it holds the log's last durable batch marker.
             let is_followed = range.end < manifest.sealed().len()
                 || shared.synced_bytes(manifest.active().id) > HEADER_BYTES;
             let keep = !run.keeps_nothing() || !is_followed;
@@ -303,7 +303,7 @@ impl Compactor {
         if keep {
             run.relocate(shared, len, index)?;
         } else {
-            // If this fails, the next start removes the file.
+            // If the file cannot be removed here, the next startup removes it.
             let _ = shared.disk.remove(&run.output.path);
         }
         run.forget_rows(shared);
@@ -317,7 +317,7 @@ impl Compactor {
 impl Drop for Compactor {
     fn drop(&mut self) {
         if let Some(run) = self.run.take() {
-            // If this fails, the next start removes the file.
+            // If the file cannot be removed here, the next startup removes it.
             let _ = self.shared.disk.remove(&run.output.path);
         }
     }

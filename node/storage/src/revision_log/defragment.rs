@@ -19,11 +19,11 @@ pub struct Defragmentation {
 /// The step that a [`Defragmentation`] is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pending {
-    /// The active segment must be sealed, which takes another mark.
+    /// The active segment must be sealed first, which happens when the next apply batch ends.
     Mark,
-    /// The compactor has sealed segments to rewrite.
+    /// The compactor still has to rewrite some sealed segments.
     Rewrite,
-    /// The segments to rewrite are not archived yet.
+    /// The segments to rewrite must wait until continuous backup has copied them.
     Backup,
 }
 
@@ -64,8 +64,8 @@ impl Defragmentation {
             .then_some(Pending::Backup)
     }
 
-    /// Makes the next mark seal another segment, because a backup holds the latest sealed segment
-    /// even after it is archived. Returns `false` and does nothing if it was called before.
+    /// Seals the active segment after the next batch, so that continuous backup releases the
+    /// previous one for rewriting. Only the first call has an effect and returns `true`.
     pub fn seal_once(&self) -> bool {
         let is_first = !self.has_sealed.swap(true, Ordering::Relaxed);
         self.shared.wants_seal.fetch_or(is_first, Ordering::Relaxed);
@@ -87,7 +87,7 @@ impl Shared {
     /// Returns whether the active segment, which has `len` bytes, is sealed before it is full.
     pub fn seals_early(&self, active: &Segment, len: u64) -> bool {
         let dead = || active.dead.load(Ordering::Relaxed);
-        // Renewed leases and other rows leave a few obsolete bytes in every new segment.
+        // Require a minimum, because lease renewals leave some obsolete bytes in any segment.
         let dead_min = (len * DEAD_PERCENT_URGENT / 100).max(self.options.segment_bytes / 256);
         self.is_defragmenting() && (dead() > dead_min || self.wants_seal.load(Ordering::Relaxed))
     }

@@ -23,12 +23,12 @@ use std::ops::ControlFlow;
 /// A packed record starts with its kind (1) and the length of its body (4).
 const PACKED_HEADER_BYTES: usize = 5;
 
-/// The position right after a mark. It is valid until its segment is rewritten.
+/// A log position between two apply batches. It is valid until its segment is rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     nonce: u64,
     offset: u64,
-    /// The mark that precedes this place.
+    /// The applied state at the end of the preceding batch.
     pub mark: AppliedMark,
 }
 
@@ -83,18 +83,18 @@ pub fn unpack_records(mut bytes: &[u8]) -> Option<Vec<Record<'_>>> {
 }
 
 impl LogReader {
-    /// Returns the last durable mark, and the highest revision up to it (0 if there is none).
+    /// Returns the last durable applied state, and its highest revision (0 if there is none).
     pub fn durable(&self) -> (AppliedMark, u64) {
         let progress = self.shared.progress.lock();
         (progress.synced, progress.synced_revision)
     }
 
-    /// Returns whether both read the same log. Installing a snapshot replaces a member's log.
+    /// Returns whether `other` reads the same log. That changes when a snapshot is installed.
     pub fn is_same(&self, other: &Self) -> bool {
         std::sync::Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// Finds the last durable mark at or before `index`. It reads up to one segment.
+    /// Finds the last durable batch boundary at or before log `index`. Reads up to one segment.
     pub fn seek(&self, index: LogIndex) -> Result<Option<Place>, Error> {
         let _pin = self.pin();
         let segments = self.shared.manifest.lock().segments.clone();
@@ -126,8 +126,8 @@ impl LogReader {
         Ok(None)
     }
 
-    /// Passes everything durable after `from` to `visit`, until that breaks. The last item is
-    /// always a mark. Returns false if the segment of `from` was rewritten.
+    /// Passes every durable record after `from` to `visit`, until `visit` breaks. The last item is
+    /// always a batch boundary. Returns `false` if the segment of `from` was rewritten.
     pub fn feed(
         &self,
         from: Place,
@@ -149,7 +149,7 @@ impl LogReader {
     }
 }
 
-/// Reads the durable frames of one segment, under the caller's pin.
+/// Reads the durable frames of one segment. The caller must hold a pin, so that the file stays.
 fn scan(
     shared: &Shared,
     listed: &Listed,
@@ -187,7 +187,7 @@ fn scan(
         Ok(ControlFlow::Continue(()))
     };
     read().inspect_err(|error| {
-        // Once this log has stopped, another log may have taken over its files.
+        // Do not report damage after the log has stopped: a new log may have replaced its files.
         if !shared.progress.lock().stop {
             shared.note_unreadable(error);
         }

@@ -44,7 +44,7 @@ pub(super) fn run(shared: &Shared) {
             Ok(Flushed::Worked) => {}
             Ok(Flushed::Idle | Flushed::NoRoom) if stop => return,
             Ok(Flushed::Idle | Flushed::NoRoom) => {}
-            // The owner sees the error through `failure`, and stops the process.
+            // The log's owner polls `RevisionLog::failure` for this error, and then exits.
             Err(_) => return,
         }
     }
@@ -68,14 +68,14 @@ fn wait_for_work(shared: &Shared) -> bool {
 }
 
 impl Progress {
-    /// Returns whether the oldest pending mark may be made durable.
+    /// Returns whether the oldest pending batch may be flushed without getting ahead of the WAL.
     fn has_due(&self) -> bool {
         self.marks
             .front()
             .is_some_and(|mark| mark.said.applied.index <= self.allowed)
     }
 
-    /// Returns the last mark of `segment` that may be made durable.
+    /// Returns the end of the last batch in `segment` that the WAL already covers.
     fn due(&self, segment: u32) -> Option<MarkPoint> {
         let of_segment = self.marks.iter().take_while(|mark| mark.segment == segment);
         of_segment
@@ -104,7 +104,7 @@ impl Flush {
     /// Returns whether the disk has space for everything up to `mark`, plus the index if the
     /// segment ends there. This is checked in advance, because a partial write would be fatal.
     fn has_room(&self, shared: &Shared, mark: &MarkPoint) -> Result<bool, Error> {
-        // An index is never longer than the records that it covers.
+        // Reserve as much again for the segment's footer index, which never exceeds its records.
         let index = mark.next.map_or(0, |_| mark.end);
         let bytes = mark.end - self.written + index;
         has_room(shared.disk.as_ref(), bytes).map_err(Error::read(&shared.dir))

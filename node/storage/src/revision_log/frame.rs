@@ -24,7 +24,7 @@ const DELETE_FIXED_BYTES: usize = 20;
 const DELETE_RANGE_FIXED_BYTES: usize = 32;
 const COMPACTION_BYTES: usize = 16;
 const META_FIXED_BYTES: usize = 8;
-/// The most bytes that the key and the content of a meta row may have together.
+/// The maximum combined size of the key and content of a metadata record, in bytes.
 pub const META_BYTES_MAX: usize = BODY_BYTES_MAX - META_FIXED_BYTES;
 const MARK_BYTES: usize = 48;
 
@@ -62,7 +62,7 @@ impl Kind {
         }
     }
 
-    /// Returns whether this is a state machine record, rather than a mark or a part of the footer.
+    /// Returns whether this is a state machine record, rather than a batch marker or footer data.
     pub const fn is_record(self) -> bool {
         !matches!(self, Self::Mark | Self::Index | Self::Chunks)
     }
@@ -83,11 +83,11 @@ impl Header {
     }
 }
 
-/// The on-disk form of a mark: the applied state, and the data that proves the batch complete.
+/// The on-disk marker that ends an apply batch: the applied state, and the batch's checksum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     pub said: AppliedMark,
-    /// The offset up to which this segment was durable when the mark was created (W2).
+    /// The offset up to which this segment was durable when the batch ended (W2).
     pub synced: u64,
     pub records: u32,
     /// Checksum over the body checksums of the batch, in order.

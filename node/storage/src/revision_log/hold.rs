@@ -12,7 +12,7 @@ use crate::space::{is_short, reserve_bytes};
 use quorate_raft::LogIndex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The limits of a hold. The backup sets them, and the compactor reads them.
+/// Keeps compaction from rewriting records that continuous backup has not copied yet.
 #[derive(Debug)]
 pub struct Hold {
     archived: AtomicU64,
@@ -20,7 +20,7 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Creates a hold on all records, because the end of the archive is not known yet.
+    /// Creates a hold on all records, because the backup's progress is not known yet.
     pub fn new(quota_bytes: Option<u64>) -> Self {
         let hold = Self {
             archived: AtomicU64::new(0),
@@ -35,18 +35,18 @@ impl Hold {
         LogIndex(self.archived.load(Ordering::Relaxed))
     }
 
-    /// Releases the records up to `index`.
+    /// Records that the backup has all records up to `index`, so that they may be rewritten.
     pub fn set_archived(&self, index: LogIndex) {
         self.archived.store(index.0, Ordering::Relaxed);
     }
 
-    /// Returns the size of the log above which the hold ends.
+    /// Returns the log size above which compaction stops waiting for the backup.
     pub fn total_bytes_max(&self) -> u64 {
         self.total_bytes_max.load(Ordering::Relaxed)
     }
 
-    /// Sets the hold to end at 5/4 of the quota, because writes are rejected at 3/2 of it. Without
-    /// a quota, uses the live data plus 2 GiB instead.
+    /// Lets compaction ignore the backup once the log exceeds 5/4 of the quota, before writes are
+    /// rejected at 3/2. Without a quota, the live data plus 2 GiB serves as the quota.
     pub fn set_quota(&self, quota_bytes: Option<u64>, in_use_bytes: u64) {
         let quota = quota_bytes.unwrap_or(in_use_bytes + (2 << 30));
         let max = quota.saturating_add(quota / 4);
@@ -61,7 +61,7 @@ impl Hold {
             true => sealed.len(),
             false => archived_segments(shared, sealed, self.archived()),
         };
-        // A reader starts at a mark before the archive's end, which may be in the previous segment.
+        // Keep one more segment: the backup resumes at a batch boundary that may be in it.
         archived.saturating_sub(1)
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct Listed {
     pub nonce: u64,
     /// Length of the sealed file; 0 for the segment being appended to.
     pub len: u64,
-    /// The segment holds no version that a compaction at this revision made obsolete.
+    /// The compaction revision up to which obsolete versions were removed from this segment.
     pub compacted_at: u64,
 }
 

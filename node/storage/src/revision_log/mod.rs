@@ -95,7 +95,7 @@ use std::sync::atomic::Ordering;
 /// The segment size, memory limit and flush settings of a [`RevisionLog`].
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// A segment is sealed at the first mark past this many bytes, or earlier on a small volume.
+    /// A segment is sealed when a batch ends past this many bytes, or earlier on a small volume.
     pub segment_bytes: u64,
     /// The size of the in-memory tail above which [`RevisionLog::is_over_limit`] returns `true`.
     pub tail_bytes_max: u64,
@@ -134,7 +134,7 @@ pub struct Installed {
 /// The state that [`RevisionLog::open`] recovered, in addition to the records it reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Opened {
-    /// The last complete mark; the WAL is replayed from there.
+    /// The applied state of the last complete batch. The WAL is replayed from there.
     pub mark: AppliedMark,
     /// The snapshot most recently installed into this log, or `None` if there was none.
     pub installed: Option<Installed>,
@@ -145,10 +145,10 @@ pub struct Opened {
 pub struct Sizes {
     /// All bytes, on disk and in the tail.
     pub total: u64,
-    /// The total, minus the bytes of records that were reported dead.
+    /// The total size minus the bytes of obsolete records.
     pub in_use: u64,
-    /// The dead bytes that may remain however often the log is compacted: those in the active
-    /// segment, the segment being rewritten, and the segment that a backup holds.
+    /// The obsolete bytes that may remain however often the log is compacted: those in the active
+    /// segment, the segment being rewritten, and the segment that a backup still needs.
     pub dead_always: u64,
 }
 
@@ -157,7 +157,7 @@ pub struct Sizes {
 pub enum Flushed {
     /// No batch is ready: all are durable, or the remaining ones must wait for the WAL.
     Idle,
-    /// Something was written and synced; there may be more.
+    /// At least one batch was written and synced. More may be pending.
     Worked,
     /// Data is ready to be written, but the disk is full. It stays in memory.
     NoRoom,
@@ -174,7 +174,7 @@ pub struct RevisionLog {
     batch: Batch,
     mark: AppliedMark,
     compacted: u64,
-    /// The highest revision that a record names.
+    /// The highest store revision of any record in the log.
     revision: u64,
     flusher: Option<Thread>,
 }
@@ -211,8 +211,7 @@ impl RevisionLog {
                 let mut rows = self.shared.rows.lock();
                 let before = note_row(&mut rows, kind, key, location, bytes.is_empty());
                 drop(rows);
-                // A row's tombstone is needed only until its older records are gone, so count it as
-                // dead.
+                // Count a metadata tombstone as obsolete: it goes when the records it deletes do.
                 let useless = before
                     .into_iter()
                     .chain(bytes.is_empty().then_some(location));
@@ -227,8 +226,7 @@ impl RevisionLog {
         location
     }
 
-    /// Ends an apply batch, even an empty one. No record of a batch survives a crash without its
-    /// mark.
+    /// Ends an apply batch, even an empty one. Recovery discards any batch that was not ended.
     ///
     /// # Panics
     /// If `mark` has a lower index than the previous one. The state machine never moves backward.
@@ -379,8 +377,8 @@ impl RevisionLog {
         id
     }
 
-    /// Queues a mark for the flusher, and wakes it if it is idle with work due, or enough is
-    /// buffered.
+    /// Queues a finished batch for the flusher thread. Wakes that thread if it is idle and may
+    /// write the batch, or if enough data is buffered.
     fn announce(&self, point: MarkPoint) {
         let enough = self.tail_bytes() >= self.shared.options.flush_bytes || point.next.is_some();
         let mut progress = self.shared.progress.lock();

@@ -1,4 +1,4 @@
-//! Reads one row from a revision log without opening or changing the log, whatever its state.
+//! Reads one metadata row from a revision log without opening or changing the log.
 
 use super::manifest::Manifest;
 use super::record::{AppliedMark, Location, MetaKind, Recovered};
@@ -8,8 +8,8 @@ use super::{recover, segment};
 use crate::error::Error;
 use quorate_base::env::{Disk, OpenMode};
 
-/// Returns the latest content of a row and the log's last mark, or `None` if there is no such row.
-/// The log must not be open. Reads only complete batches, and changes nothing.
+/// Returns a metadata row's latest content and the log's last applied state, or `None` if the row
+/// does not exist. The log must not be open. Reads only complete batches, and changes nothing.
 pub fn peek_row(
     disk: &dyn Disk,
     dir: &str,

@@ -58,12 +58,12 @@ impl LogReader {
         self.shared.sizes()
     }
 
-    /// Returns the number of rows that the log tracks in memory, including deleted ones.
+    /// Returns the number of metadata rows (such as leases) in memory, including deleted ones.
     pub fn row_count(&self) -> u64 {
         self.shared.rows.lock().len() as u64
     }
 
-    /// Returns the location of every row whose kind is not `kind`. Acquire a pin before this call.
+    /// Returns the location of every metadata row of another kind. Call [`LogReader::pin`] first.
     pub fn rows_except(&self, kind: MetaKind) -> Vec<Location> {
         let rows = self.shared.rows.lock();
         let wanted = rows
@@ -88,7 +88,7 @@ impl LogReader {
 #[derive(Clone)]
 pub struct Pin {
     shared: Arc<Shared>,
-    /// `compact.rs` removes a retired segment once no pin from before its retirement remains.
+    /// A reference count that keeps compaction from deleting the segments that this pin may need.
     _epoch: Arc<()>,
 }
 
@@ -176,7 +176,7 @@ fn end(location: Location) -> u64 {
     location.offset() + u64::from(location.disk_bytes())
 }
 
-/// Returns how many of the first records one read covers. Gaps waste at most a third of it.
+/// Returns how many leading records are close enough on disk to be fetched with a single read.
 fn run_len(sorted: &[Wanted]) -> usize {
     let continues = |pair: &&[Wanted]| {
         let (first, before, next) = (sorted[0].0, pair[0].0, pair[1].0);

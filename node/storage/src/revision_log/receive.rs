@@ -63,9 +63,9 @@ pub struct SnapshotReceiver {
     id: SnapshotId,
     contents: Contents,
     parts: Vec<Part>,
-    /// Whether this is a restore, whose speed matters more than the syncs that it delays.
+    /// Whether a backup is being restored. If so, chunks are not synced one by one, for speed.
     is_restore: bool,
-    /// Whether all parts are durable and were read back, with no write since.
+    /// Whether all of the snapshot's files were synced and read back, with no write since.
     verified: bool,
 }
 
@@ -73,7 +73,7 @@ pub struct SnapshotReceiver {
 struct Part {
     path: String,
     present: Vec<bool>,
-    /// It has been read back, or is a link to a [`Verified`] segment, so it is not read again.
+    /// Whether the file was already verified, or links to a [`Verified`] segment.
     is_trusted: bool,
 }
 
@@ -185,7 +185,7 @@ impl SnapshotReceiver {
         let mut scratch = Vec::new();
         let bytes = unpack(wire, &place, &mut scratch).map_err(refuse)?;
         let chunk = (place.offset / CHUNK_BYTES as u64) as usize;
-        // A part that is linked to a segment of the log is complete, so it is never written.
+        // Never rewrite a chunk that is present: its file may be a hard link into the live log.
         if self.parts[place.file].present[chunk] {
             return Ok(Received::Duplicate);
         }
@@ -202,7 +202,7 @@ impl SnapshotReceiver {
         let mut offset = place.offset;
         if self.is_restore {
             file.write_all_at(bytes, offset).map_err(failed)?;
-            // This starts to write the pages without waiting. `verify_part` syncs the file.
+            // Dropping the cache starts writeback without blocking. `verify_part` syncs later.
             return file.drop_cache(offset, bytes.len() as u64).map_err(failed);
         }
         for piece in bytes.chunks(UNSYNCED_BYTES_MAX as usize) {
@@ -217,7 +217,7 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// Deletes all parts after a failed sync, because what was written is unknown now (W6).
+    /// Deletes all received files after a failed sync, because their content is unknown (W6).
     fn distrust(&self, part: usize, error: io::Error) -> Error {
         let _ = snapshot::remove_dir(self.disk.as_ref(), &incoming(&self.dir));
         aborted(Error::write("sync", &self.parts[part].path)(error))
@@ -233,7 +233,7 @@ impl SnapshotReceiver {
         while let Some(place) = self.contents.place(number) {
             self.write_chunk(self.id, number, &read(1 + place.len)?)?;
             number += 1;
-            // The caller can download the next chunks while a complete file is read back.
+            // Verify each file once it is complete, so that this overlaps with the download.
             if self
                 .contents
                 .place(number)
@@ -369,8 +369,7 @@ impl SnapshotReceiver {
         Ok(installed)
     }
 
-    /// Rejects a snapshot that would use the reserve, because the member also needs space for a
-    /// log.
+    /// Rejects a snapshot that would leave less free disk space than the member must reserve.
     fn check_room(&self) -> Result<(), Error> {
         let place = |number| self.contents.place(number);
         let wanted: u64 = self
@@ -524,12 +523,12 @@ pub(super) fn remove_overtaken(disk: &dyn Disk, dir: &str, at: AppliedMark) -> R
     let contents = contents.and_then(|bytes| Contents::decode(&bytes));
     match contents {
         Ok(contents) if contents.mark.applied.index > at.applied.index => Ok(()),
-        // The log has overtaken it, or the transfer stopped before its manifest was written.
+        // The snapshot is outdated, or the transfer stopped before its manifest was written.
         _ => snapshot::remove_dir(disk, &incoming),
     }
 }
 
-/// Makes an I/O error non-fatal. The log is unchanged before the swap, so only the transfer fails.
+/// Makes an I/O error non-fatal. Before installation, it affects only the snapshot transfer.
 fn aborted(error: Error) -> Error {
     match error {
         Error::Io { .. } => Error::Aborted {

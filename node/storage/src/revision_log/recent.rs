@@ -39,7 +39,7 @@ impl Recent {
 
     fn place(&self, location: Location) -> Option<&Place> {
         let at = u64::from(location.segment()) << 40 ^ location.offset();
-        // The upper bits of the product depend on all bits of the factor.
+        // Multiplicative hashing: use the upper bits, which depend on all bits of the location.
         let mixed = at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         let place = usize::try_from(mixed % PLACES).ok()?;
         (location.disk_bytes() <= RECORD_BYTES_MAX).then(|| &self.0[place])

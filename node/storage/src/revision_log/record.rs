@@ -37,8 +37,7 @@ pub struct Location {
 }
 
 impl Location {
-    /// A placeholder for a record that covers many keys. Its holder stores the real location
-    /// separately.
+    /// A placeholder for keys deleted by one range deletion, whose location is stored only once.
     pub const SHARED: Self = Self {
         segment: 0,
         slot: 0,
@@ -99,7 +98,7 @@ pub enum MetaKind {
     Auth = 4,
     /// Active alarms such as `NOSPACE`, with one row per alarm type and member.
     Alarm = 5,
-    /// The authors of changes, by author number.
+    /// The callers that made changes. Records refer to them by a 16-bit ID.
     Author = 6,
     /// Keyspaces, with one row per name.
     Keyspace = 7,
@@ -120,7 +119,7 @@ impl MetaKind {
     }
 }
 
-/// The state machine's progress. A mark ends each apply batch, and recovery returns the last one.
+/// The state machine's progress. It is stored after each apply batch, and restored by recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppliedMark {
     /// The last entry whose effects are fully included.
@@ -148,7 +147,7 @@ pub enum Record<'a> {
         version: u64,
         /// The ID of the lease attached to the key, or 0 for none.
         lease: i64,
-        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
+        /// The change's time (Unix milliseconds, upper 48 bits) and its caller's ID (lower 16).
         made: u64,
     },
     /// A tombstone that records the deletion of a single key.
@@ -157,7 +156,7 @@ pub enum Record<'a> {
         key: &'a [u8],
         /// The revision at which the key was deleted.
         mod_rev: Revision,
-        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
+        /// The change's time (Unix milliseconds, upper 48 bits) and its caller's ID (lower 16).
         made: u64,
     },
     /// The deletion of all keys that existed in a range.
@@ -170,17 +169,17 @@ pub enum Record<'a> {
         keys: u64,
         /// The revision at which the keys were deleted.
         mod_rev: Revision,
-        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
+        /// The change's time (Unix milliseconds, upper 48 bits) and its caller's ID (lower 16).
         made: u64,
     },
     /// A compaction of the key history, as requested through etcd's `Compact` call.
     Compaction {
         /// The compaction revision. Earlier revisions can no longer be read.
         revision: u64,
-        /// A time and author, packed as in a put, or 0 if none is recorded.
+        /// The time (Unix milliseconds, upper 48 bits) and caller's ID (lower 16), or 0 if unknown.
         made: u64,
     },
-    /// An opaque row of the state machine. The newest of each kind and key survives compaction.
+    /// A metadata row, such as a lease. The newest for each kind and key survives compaction.
     Meta {
         /// The table that the row belongs to.
         kind: MetaKind,
@@ -192,7 +191,7 @@ pub enum Record<'a> {
 }
 
 impl Record<'_> {
-    /// Returns a lower bound for the store's revision after this record, or 0 for a row.
+    /// Returns a lower bound for the store's revision after this record, or 0 for metadata.
     pub const fn revision(&self) -> u64 {
         match *self {
             Self::Put { mod_rev, .. }
@@ -223,7 +222,7 @@ pub enum Recovered<'a> {
         version: u64,
         /// The ID of the lease attached to the key, or 0 for none.
         lease: i64,
-        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
+        /// The change's time (Unix milliseconds, upper 48 bits) and its caller's ID (lower 16).
         made: u64,
         /// The length of the value in bytes.
         value_len: u32,
@@ -236,7 +235,7 @@ pub enum Recovered<'a> {
         key: &'a [u8],
         /// The revision at which the key was deleted.
         mod_rev: Revision,
-        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
+        /// The change's time (Unix milliseconds, upper 48 bits) and its caller's ID (lower 16).
         made: u64,
         /// The location of the tombstone in the log.
         location: Location,
@@ -249,7 +248,7 @@ pub enum Recovered<'a> {
         end: &'a [u8],
         /// The revision at which the keys were deleted.
         mod_rev: Revision,
-        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
+        /// The change's time (Unix milliseconds, upper 48 bits) and its caller's ID (lower 16).
         made: u64,
         /// The location of the one record that covers all of the deleted keys.
         location: Location,
@@ -258,10 +257,10 @@ pub enum Recovered<'a> {
     Compaction {
         /// The compaction revision. Earlier revisions can no longer be read.
         revision: u64,
-        /// A time and author, packed as in a put, or 0 if none is recorded.
+        /// The time (Unix milliseconds, upper 48 bits) and caller's ID (lower 16), or 0 if unknown.
         made: u64,
     },
-    /// An opaque row. The last record for each kind and key is the current one.
+    /// A metadata row, such as a lease. The last record for each kind and key is the current one.
     Meta {
         /// The table that the row belongs to.
         kind: MetaKind,

@@ -41,7 +41,7 @@ use std::sync::{Arc, OnceLock};
 #[derive(Default)]
 struct Gathered {
     rows: Rows,
-    /// The locations of row records that have been superseded.
+    /// The locations of metadata records that newer ones have superseded.
     dead: Vec<Location>,
     compacted: u64,
     revision: u64,
@@ -312,7 +312,7 @@ fn open_active(
     Ok((file, tail.end))
 }
 
-/// Reports the records of an unsealed segment up to `end`, which must have been examined.
+/// Passes an unsealed segment's records up to `end`, as found by `examine_tail`, to `visit`.
 pub(super) fn visit_tail(
     segment: &Opened<'_>,
     end: u64,
@@ -341,8 +341,8 @@ pub(super) struct WholeTail {
     pub torn_at: Option<u64>,
 }
 
-/// Finds the last complete mark of an unsealed segment whose first `proved` bytes are known to have
-/// been durable. Damage is an error if that, a later mark or a footer proves it was synced.
+/// Finds the last complete batch of an unsealed segment. Damage is an error if it is in synced
+/// data: within the first `proved` bytes, or as shown by a later batch marker or a footer.
 pub(super) fn examine_tail(
     segment: &Opened<'_>,
     len: u64,
@@ -389,8 +389,8 @@ pub(super) fn examine_tail(
         tail.torn_at = Some(position);
         proved = proved.max(proof_beyond(&mut scanner)?);
     }
-    // The segment is kept up to `tail.end`. Syncs always end at a mark, so if that is less than
-    // `proved`, synced data is damaged or missing.
+    // Syncs always end at a batch boundary. If the last complete batch ends before the offset known
+    // to be durable, synced data is damaged or missing.
     if tail.end < proved {
         mark!("history: synced bytes are damaged");
         let what = bad.unwrap_or("previously written data is missing");
@@ -399,8 +399,8 @@ pub(super) fn examine_tail(
     Ok(tail)
 }
 
-/// Scans past an invalid frame (W3), and returns the offset that later marks and footers prove was
-/// durable. A later valid record proves nothing, because a disk may reorder unsynced writes.
+/// Scans past an invalid frame (W3), and returns the offset that later batch markers and footers
+/// prove was durable. A later record proves nothing, because a disk may reorder unsynced writes.
 fn proof_beyond(scanner: &mut Scanner<'_>) -> Result<u64, Error> {
     let mut proved = 0;
     while scanner.resume()? {
@@ -467,9 +467,8 @@ impl RevisionLog {
         }
     }
 
-    /// Allows marks up to this log index to become durable, and no later ones (W10). The limit can
-    /// decrease when the WAL is truncated. Lower it before appending a mark that must not be
-    /// flushed.
+    /// Allows batches up to this log index to be flushed, and no later ones (W10). The limit can
+    /// decrease when the WAL is truncated. Lower it before ending a batch that must not be flushed.
     pub fn allow_durable(&self, up_to: LogIndex) {
         let mut progress = self.shared.progress.lock();
         progress.allowed = up_to;

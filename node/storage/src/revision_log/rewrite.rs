@@ -32,7 +32,7 @@ pub(super) struct Run {
     pub output: Output,
     /// The old location of each kept record, in the order of the new segment.
     kept: Vec<Kept>,
-    /// The number of dropped records of each row.
+    /// The number of records that this rewrite dropped, for each metadata row.
     dropped: BTreeMap<RowName, u32>,
     pub mark: Option<AppliedMark>,
 }
@@ -40,7 +40,7 @@ pub(super) struct Run {
 #[derive(Clone, Copy)]
 struct Kept {
     from: Location,
-    /// Whether the record is kept only to hide older ones. The key index does not hold it.
+    /// Whether the record only supersedes older ones, like a tombstone, and is not in the index.
     hides: bool,
 }
 
@@ -133,7 +133,7 @@ impl Run {
                 true => Some(false),
                 false => (mod_rev.main >= self.floor).then_some(true),
             },
-            // A later durable compaction record supersedes this one.
+            // Drop a compaction record only once a later one is durable.
             Record::Compaction { revision, .. } => {
                 (revision >= shared.progress.lock().synced_compaction).then_some(true)
             }
@@ -146,8 +146,8 @@ impl Run {
         Some(())
     }
 
-    /// Returns `None` to drop a row's record, `Some(true)` to keep it only because it hides older
-    /// ones, and `Some(false)` to keep it as data.
+    /// Decides the fate of a metadata record: `None` drops it, `Some(true)` keeps it only to
+    /// supersede older records, and `Some(false)` keeps it as live data.
     fn keep_row(
         &mut self,
         shared: &Shared,
@@ -224,7 +224,7 @@ impl Run {
                 Recovered::Delete { mod_rev, .. } | Recovered::DeleteRange { mod_rev, .. }
                     if hides =>
                 {
-                    // A tombstone at or above `compacted` stays even if earlier segments are clean.
+                    // Only a tombstone below the compacted revision can be reclaimed later.
                     if mod_rev.main < self.compacted {
                         segment.hiding.fetch_add(bytes, Ordering::Relaxed);
                     }
@@ -265,7 +265,7 @@ impl Run {
                 if copies == 0 {
                     rows.remove(&id);
                 } else if copies == 1 && gone {
-                    // The row's tombstone has no older record left to hide.
+                    // The tombstone is the row's only remaining record, so it is obsolete too.
                     shared.note_dead(newest);
                 }
             }
@@ -303,7 +303,7 @@ impl Output {
         self.end += (self.buffer.len() - before) as u64;
     }
 
-    /// Ends the records with the last mark of the inputs.
+    /// Ends the new segment's records with a batch marker for the applied state `said`.
     fn push_mark(&mut self, said: AppliedMark) {
         let Batch {
             records,

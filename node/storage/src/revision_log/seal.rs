@@ -28,12 +28,12 @@ pub(super) fn chunk_buffer(len: u64) -> Vec<u8> {
     vec![0; len.min(CHUNK_BYTES as u64) as usize]
 }
 
-/// How the index is synced. With small records, it is half as large as the segment.
+/// How a segment's footer index is synced. With small records, it is half of the segment's size.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum IndexSyncs {
-    /// For the flusher, which would seem to hang during hundreds of syncs on a slow disk.
+    /// One sync. The flusher uses this, because hundreds of syncs on a slow disk would stall it.
     Once,
-    /// For background work, which must not delay the syncs of the write-ahead log.
+    /// Many small syncs, so that background work does not delay the syncs of the WAL.
     InPieces,
 }
 
@@ -145,7 +145,7 @@ fn note_in_trailer(trailer: &mut Trailer, header: &Header, body: &[u8]) -> Optio
 }
 
 /// Appends a frame's index entry: its offset, its length, and its body without the value. Returns
-/// `false` for a mark, which has no entry.
+/// `false` for a batch marker, which has no entry.
 fn encode_entry(block: &mut Vec<u8>, header: &Header, offset: u64, body: &[u8]) -> bool {
     if header.kind == Kind::Mark {
         return false;

@@ -36,9 +36,9 @@ pub(super) struct Segment {
     pub synced: AtomicU64,
     /// Bytes of records that no revision needs any more.
     pub dead: AtomicU64,
-    /// Bytes of tombstones that are kept only to hide records in earlier segments.
+    /// Bytes of tombstones that are kept only because earlier segments may have the deleted keys.
     pub hiding: AtomicU64,
-    /// The last mark. It is set once the segment receives no more records.
+    /// The applied state at the end of the segment. Set once the segment receives no more records.
     pub last_mark: OnceLock<AppliedMark>,
     /// Whether compaction has replaced the segment, so that only pinned readers still use it.
     retired: AtomicBool,

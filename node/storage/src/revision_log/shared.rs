@@ -51,21 +51,21 @@ pub(super) struct Shared {
     pub defragmenting: AtomicU32,
     /// Whether a defragmentation wants the active segment sealed, even with little dead data.
     pub wants_seal: AtomicBool,
-    /// Set if the member backs up continuously.
+    /// Keeps compaction from rewriting records before they are backed up. Unset without a backup.
     pub hold: OnceLock<Arc<Hold>>,
 }
 
 pub(super) struct View {
     pub tail: Tail,
-    /// Every segment that a location may name, retired ones included.
+    /// Every segment that a reader may use, including replaced ones whose files still exist.
     pub segments: BTreeMap<u32, Arc<Segment>>,
-    /// Held by every pin taken since the last retirement.
+    /// A reference count of the readers that were pinned since compaction last replaced a segment.
     pub epoch: Arc<()>,
-    /// Segments that left the log, with the epoch of the pins that may still need them.
+    /// Replaced segments, each group with the reference count of readers that may still need it.
     pub retired: VecDeque<(Arc<()>, Vec<u32>)>,
 }
 
-/// A mark in the tail, to be flushed.
+/// The end of an apply batch that is still in memory and waits to be flushed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MarkPoint {
     pub segment: u32,
@@ -73,15 +73,15 @@ pub(super) struct MarkPoint {
     pub said: AppliedMark,
     pub compacted: u64,
     pub revision: u64,
-    /// If set, the segment is sealed at this mark and the log continues in the given segment.
+    /// If set, the segment is sealed after this batch, and the log continues in the given segment.
     pub next: Option<u32>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Marks not yet durable, oldest first. The tail's size limit also bounds their number.
+    /// Batches that are not durable yet, oldest first. The tail's size limit bounds their number.
     pub marks: VecDeque<MarkPoint>,
-    /// Marks up to this index may become durable (W10).
+    /// Batches up to this log index may be flushed, because the WAL has synced them (W10).
     pub allowed: LogIndex,
     pub synced: AppliedMark,
     pub synced_compaction: u64,
@@ -94,7 +94,7 @@ pub(super) struct Progress {
     pub stop: bool,
 }
 
-/// An opaque row: the location of its latest record, and its number of records.
+/// A metadata row: the location of its latest record, and its number of records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row {
     pub newest: Location,
@@ -106,8 +106,8 @@ pub(super) struct Row {
 
 pub(super) type Rows = BTreeMap<RowName, Row>;
 
-/// A row's kind, whether its key has at least eight bytes, those bytes as a number, and the rest.
-/// Most rows are leases, whose keys can then be compared without following a pointer.
+/// A metadata row's map key: its kind, whether its key has eight bytes or more, the first eight as
+/// a number, and the rest. Lease IDs, the most common keys, thus compare without indirection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RowName(MetaKind, bool, u64, Box<[u8]>);
 
@@ -178,7 +178,7 @@ impl Shared {
     pub fn note_unreadable(&self, error: &Error) {
         match error {
             Error::Corrupt { .. } => self.note_damage(error),
-            // The device may be able to read it the next time.
+            // A read error may be transient, so only ask the scrubber to check early.
             Error::Read { .. } => self.suspect_damage(),
             _ => {}
         }
@@ -206,7 +206,7 @@ impl Shared {
             .load(Ordering::Acquire)
     }
 
-    /// Returns the last mark of a segment that receives no more records.
+    /// Returns the applied state at the end of a segment that receives no more records.
     pub fn last_mark(&self, id: u32) -> Option<AppliedMark> {
         self.view.read().segments.get(&id)?.last_mark.get().copied()
     }

@@ -197,26 +197,26 @@ impl Snapshotter {
         Self { shared }
     }
 
-    /// Returns the last durable mark, at which a snapshot taken now would end. A membership that is
-    /// stored in `meta` must be the one in effect at that mark (C10).
+    /// Returns the last durable applied state, at which a snapshot taken now would end. Any
+    /// membership in the snapshot's metadata must be the one in effect at that point (C10).
     pub fn mark(&self) -> AppliedMark {
         self.shared.progress.lock().synced
     }
 
-    /// Returns the last mark, whether or not it is durable.
+    /// Returns the applied state of the latest batch, whether or not it is durable.
     pub fn newest_mark(&self) -> AppliedMark {
         let progress = self.shared.progress.lock();
         progress.marks.back().map_or(progress.synced, |it| it.said)
     }
 
-    /// Takes a snapshot at the last durable mark. `meta` computes the metadata from that mark.
+    /// Takes a snapshot of the last durable applied state, from which `meta` computes the metadata.
     /// Copies at most one segment, and the log stays writable during the copy.
     pub fn take(&self, meta: impl FnOnce(&AppliedMark) -> Vec<u8>) -> Result<Snapshot, Error> {
         self.take_whole(meta)
             .inspect_err(|error| self.shared.note_unreadable(error))
     }
 
-    /// Makes the next scrub start early.
+    /// Makes the next background checksum scan of the log start early.
     pub fn suspect_damage(&self) {
         self.shared.suspect_damage();
     }
@@ -274,9 +274,9 @@ struct UnsealedTail {
     end: u64,
 }
 
-/// Links sealed segments and opens the tail, all at one durable mark.
+/// Hard-links the sealed segments into `dir` and opens the active one, at one durable state.
 fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
-    // Block the flusher, so that the mark, the segment list and the tail are consistent.
+    // Block the flusher, so that the applied state and all segments are consistent.
     let flush = shared.flush.lock();
     let manifest = shared.manifest.lock();
     let sealed = manifest.sealed().to_vec();
@@ -330,7 +330,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
         sums.push(crc32c(&buffer[..want]));
         offset += want as u64;
     }
-    // Otherwise these checksums would vouch for damage, which only a restore would then find.
+    // Verify the bytes just checksummed, or damage in them would be sent with a valid checksum.
     seal::verify_from(&opened, &trailer, unlisted_at)?;
     let Listed {
         nonce,
@@ -349,7 +349,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
 /// Copies the durable tail into a file of its own and seals it there.
 fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<SnapshotFile, Error> {
     let path = dir.file(at);
-    // Allow for an index of up to the same size. Filling the disk would stop the member.
+    // Require twice the copy's size, to fit its index too. A full disk would stop the member.
     if !has_room(dir.disk(), 2 * tail.end).map_err(Error::read(&path))? {
         return Err(aborted(ErrorKind::StorageFull.into(), "copy", &path));
     }
@@ -368,7 +368,7 @@ fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<Snapshot
         }
         offset += want as u64;
     }
-    // Sealing verifies every record, and so the copy.
+    // Sealing reads every record back, which also verifies the copy.
     let opened = Opened::new(file.as_ref(), &path, tail.id, tail.nonce);
     let (_, len) =
         seal::seal(&opened, tail.end, IndexSyncs::InPieces).map_err(|error| match error {
@@ -409,7 +409,7 @@ impl Snapshot {
         self.inner.id
     }
 
-    /// Returns the snapshot's mark. It contains everything up to that mark, and nothing later.
+    /// Returns the applied state that the snapshot contains.
     pub fn mark(&self) -> AppliedMark {
         self.inner.contents.mark
     }
@@ -524,7 +524,7 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // If this fails, the next start removes the directory.
+        // If the directory cannot be removed here, the next startup removes it.
         let _ = remove_dir(self.disk(), &self.path);
     }
 }

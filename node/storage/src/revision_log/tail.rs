@@ -142,7 +142,7 @@ impl Tail {
         if self.open.is_empty() {
             return;
         }
-        // The next chunk is probably as long, and growing it would copy it several times.
+        // Preallocate the next chunk at a similar size, to avoid repeated reallocation.
         let next = Vec::with_capacity(self.open.len().next_power_of_two().min(CHUNK_BYTES));
         let bytes = Bytes::from(std::mem::replace(&mut self.open, next));
         let chunk = Chunk {

@@ -8,7 +8,7 @@ use crate::twin::{Claim, Found, Small};
 use quorate_base::codec::codec;
 use quorate_base::env::{Disk, OpenMode};
 
-/// A claim that the segment with this `nonce` is durable up to offset `end`.
+/// The watermark's content: the segment with this `nonce` is durable up to offset `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Durable {
     pub nonce: u64,
@@ -24,7 +24,7 @@ impl Small for Durable {
 }
 
 impl Durable {
-    /// Returns how many bytes of the segment with this nonce `claim` proves durable.
+    /// Returns the durable length that `claim` records for the segment `nonce`, or 0 for another.
     pub fn proved_of(claim: Option<Self>, nonce: u64) -> u64 {
         claim.map_or(0, |claim| if claim.nonce == nonce { claim.end } else { 0 })
     }

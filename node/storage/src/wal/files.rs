@@ -71,7 +71,7 @@ impl Files {
                 .context("open", || files.disk.display(&path))?;
             files.next_spare = files.next_spare.max(number.saturating_add(1));
             if bytes < files.standard_bytes {
-                // This spare file is from a time when the volume was smaller.
+                // Remove a spare file that is too short, left from when the volume was smaller.
                 let removed = files.disk.remove(&path);
                 removed.context("remove", || files.disk.display(&path))?;
                 continue;
@@ -100,7 +100,7 @@ impl Files {
         Ok(())
     }
 
-    /// Allocates the next piece of a spare file if there is none. Returns whether there was one.
+    /// Returns `true` if a spare segment file is ready. Otherwise allocates a bit more of one.
     pub(crate) fn prepare_piece(&mut self) -> Result<bool, Error> {
         let bytes = self.standard_bytes;
         let has_spare = self.spares.iter().any(|spare| spare.bytes >= bytes);
@@ -118,8 +118,8 @@ impl Files {
         let _ = self.disk.remove(&self.path(TEMPORARY));
     }
 
-    /// Allocates a file of `bytes` up to `end`. If that completes it, it becomes a spare file. If
-    /// there is not enough space, the existing spare files are unchanged.
+    /// Zero-fills a new spare file up to offset `end`. It becomes usable once it reaches `bytes`.
+    /// If there is not enough space, the existing spare files are unchanged.
     fn allocate(&mut self, bytes: u64, end: u64) -> Result<(), Error> {
         let start = std::mem::take(&mut self.zeroed_bytes).min(end);
         let temporary = self.path(TEMPORARY);

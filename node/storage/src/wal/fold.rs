@@ -28,7 +28,6 @@ fn index<S: serde::Serializer>(index: &LogIndex, to: S) -> Result<S::Ok, S::Erro
     to.serialize_u64(index.0)
 }
 
-// serde requires this signature.
 #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
 fn maybe_index<S: serde::Serializer>(index: &Option<LogIndex>, to: S) -> Result<S::Ok, S::Error> {
     match index {
@@ -41,10 +40,10 @@ fn maybe_index<S: serde::Serializer>(index: &Option<LogIndex>, to: S) -> Result<
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentState {
     pub id: u32,
-    /// The base in the segment's header: the index before its first entry.
+    /// The log index just before the segment's first entry, as recorded in its header.
     pub base: LogIndex,
     pub highest: LogIndex,
-    /// Whether the base entry was later truncated. If so, the log cannot start with this segment.
+    /// Whether the entry at `base` was later truncated, so that the log cannot start here.
     pub base_was_cut: bool,
 }
 
@@ -66,7 +65,7 @@ pub(crate) struct Folded {
     pub entries: Vec<Entry>,
     /// The valid entries found after damage, in index order. There may be gaps.
     pub salvaged: Vec<Entry>,
-    /// The index ranges in doubt. Empty unless the log is under repair.
+    /// The index ranges that may have been lost to damage. Empty unless the log is under repair.
     pub damaged: Vec<DamagedRange>,
     /// The newest entry known to be committed that is part of the log; 0/0 when none is known.
     pub commit: EntryId,
@@ -183,7 +182,7 @@ impl Folder {
         }
     }
 
-    /// Handles a segment that resumed the log after its intact part, which must still be intact.
+    /// Replays the header of a segment that was started after damage, at the last intact entry.
     fn resume(&mut self, header: &SegmentHeader) {
         let at = header.base.last;
         if at.index == LogIndex(0) {
@@ -217,7 +216,7 @@ impl Folder {
                 self.log.damaged.clear();
                 self.log.salvaged.clear();
             }
-            // This record follows the damage but was written before it, so it does not resolve it.
+            // A `Repaired` record past the damage refers to an earlier repair, so ignore it.
             Item::Repaired => {}
             Item::Seal { .. } | Item::Release { .. } | Item::Pad => {}
         }
@@ -271,8 +270,8 @@ impl Folder {
     /// Closes the damaged range at the next readable entry, or leaves it unbounded without one.
     fn close_doubt(&mut self, next: Option<LogIndex>) {
         if let Some(from) = self.doubt.take() {
-            // The next entry may have a lower index. Then the lost bytes held a truncation, and the
-            // replacement entries end right before it. At least one index stays in doubt.
+            // The next readable entry may have a lower index, if the lost bytes held a truncation.
+            // The damaged range then ends right before that entry, and covers at least one index.
             let from = next.map_or(from, |next| from.min(next));
             let to = next.map(|next| next.previous().max(from));
             self.log.damaged.push(DamagedRange { from, to });

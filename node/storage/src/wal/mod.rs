@@ -125,7 +125,7 @@ pub struct Wal {
     end: Position,
     buf: Vec<u8>,
     written_bytes: u64,
-    /// The end of the last record, not counting marks and padding.
+    /// The end of the last record, not counting padding and `Mark` (sync position) records.
     data_end: Position,
     marked: Position,
     syncs_since_copy: u32,
@@ -134,7 +134,7 @@ pub struct Wal {
     /// position, which is the end of the `Release` record.
     release: Option<(u32, Position)>,
     shape: LogShape,
-    /// An entry known to be committed, which the next mark will record.
+    /// An entry known to be committed, which the next `Mark` record will store.
     commit: EntryId,
     commit_written: EntryId,
     repairing: bool,
@@ -209,9 +209,9 @@ impl Wal {
         })
     }
 
-    /// Records the synced position in a mark and in the watermark file (W2). Call it after a sync
-    /// when no more writes are queued. The mark goes into a different block than the records it
-    /// covers. It is not synced until the next sync.
+    /// Stores the synced position in a `Mark` record and in the watermark file (W2). Call it after
+    /// a sync when no more writes are queued. The record goes into a different disk block than the
+    /// data it covers, and becomes durable with the next sync.
     pub fn note_idle(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {
             let synced = wal.stamp.synced;
@@ -220,7 +220,7 @@ impl Wal {
             }
             wal.write_copy()?;
             wal.pad_to_block()?;
-            // A full segment needs no mark: the next header carries the watermark.
+            // In a full segment, skip the record: the next header stores the synced position.
             if wal.room() >= record_bytes(0) as u32 {
                 wal.put_mark()?;
                 wal.write()?;
@@ -278,7 +278,7 @@ impl Wal {
                 return Ok(());
             };
             if wal.room() < record_bytes(0) as u32 {
-                // The segment is full. A later call writes the record to the next one.
+                // The segment is full. A later call writes the `Release` record to the next one.
                 return Ok(());
             }
             mark!("log: segments are released");
@@ -339,8 +339,8 @@ impl Wal {
         self.shape.last()
     }
 
-    /// Returns whether entries are in doubt. If so, the member must not vote or acknowledge entries
-    /// before [`Wal::repaired`].
+    /// Returns whether entries may have been lost to damage. If so, the member must not vote or
+    /// acknowledge entries before [`Wal::repaired`].
     pub const fn is_repairing(&self) -> bool {
         self.repairing
     }
@@ -401,7 +401,7 @@ const fn at(index: u64) -> EntryId {
 /// Returns the file length needed for a record of `bytes`, a segment header and a seal.
 const fn segment_for(bytes: u32, header: usize) -> u32 {
     let bytes = header as u32 + bytes + SEAL_BYTES;
-    // Leave space for a record without a payload, which may precede it.
+    // Leave space for one more record without a payload, such as a preceding truncation.
     (bytes + record_bytes(0) as u32).next_multiple_of(BLOCK_BYTES as u32)
 }
 

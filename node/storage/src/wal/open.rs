@@ -38,7 +38,7 @@ pub struct Recovered {
     /// The condition of the log. [`Verdict::Corrupt`] means that it is under repair: the member
     /// must not vote or acknowledge before [`Wal::repaired`]. A single voter must halt instead.
     pub verdict: Verdict,
-    /// The indexes in doubt. This member may have held and acknowledged those entries.
+    /// The index ranges lost to damage. This member may have held and acknowledged those entries.
     pub damaged: Vec<DamagedRange>,
     /// Valid entries found after damage, possibly with gaps. This member wrote each of them, but a
     /// lost record may have truncated or replaced it.
@@ -52,7 +52,7 @@ pub(crate) struct Found {
     pub slots: twin::Found<HardState>,
     pub slots_found: SlotsFound,
     pub slots_row: &'static SlotsRow,
-    /// The watermark as it is kept outside the segments.
+    /// The synced position as stored in the two watermark files, outside the segments.
     pub copy: twin::Found<Position>,
     pub survey: Survey,
     pub folded: Folded,
@@ -349,8 +349,8 @@ fn continue_log(
         files.recycle(*id)?;
     }
     if survey.void.is_some() {
-        // The next segment reuses this number, and perhaps the file. If the old name survived a
-        // power loss, a torn header would look like a damaged segment.
+        // Make the unused last segment's removal durable, because its number and file may be
+        // reused. If its old name survived a power loss, a torn header would look like damage.
         disk.sync_dir(dir).context("sync", || disk.display(dir))?;
     }
     let mut shape = LogShape::new(recovered.base.clone().unwrap_or_default());
@@ -392,7 +392,7 @@ fn continue_log(
         end,
         buf: Vec::new(),
         data_end: end,
-        // The recovered records are synced, but have no mark yet. `note_idle` will write one.
+        // No record states yet that the recovered data is synced. `note_idle` writes one.
         marked: Position::default(),
         syncs_since_copy: 0,
         segments,

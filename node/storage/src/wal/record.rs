@@ -64,9 +64,9 @@ pub(crate) enum Kind {
     Membership = 3,
     /// Truncates the log: entries from `index` on are removed.
     Cut = 4,
-    /// Carries the watermark. Its term and index identify an entry known to be committed.
+    /// Records the synced position. Its term and index identify an entry known to be committed.
     Mark = 5,
-    /// The segment ends here; `index` is the segment that follows.
+    /// Ends the segment. `index` is the number of the next segment.
     Seal = 6,
     /// Segments before number `index` are no longer part of the log.
     Release = 7,
@@ -118,9 +118,9 @@ pub(crate) struct Header {
     pub incarnation: u64,
     /// A log index or a segment number, depending on `kind`.
     pub index: u64,
-    /// The term of the entry, or of the committed entry that a mark names.
+    /// The term of the entry, or of the committed entry that a `Mark` record names.
     pub term: u64,
-    /// The watermark: everything before it was synced when this was written (W2).
+    /// The position up to which the WAL was synced when this record was written (W2).
     pub synced: Position,
 }
 
@@ -210,7 +210,7 @@ impl HeaderReader {
         // Check the kind first. That rejects zeros and most other bytes without a checksum.
         let kind = Kind::from_byte(bytes[15])?;
         let synced = Position::unpack(u64_at(bytes, 40));
-        // A watermark beyond the record itself cannot be true.
+        // Reject a header that claims a synced position beyond the record itself.
         let segment = self.segment;
         if synced > (Position { segment, offset }) {
             return None;

@@ -20,7 +20,7 @@ pub(crate) struct Scan {
     pub later: Vec<Item>,
     /// The flaw at `end`, or `None` if the segment is sealed there.
     pub flaw: Option<Flaw>,
-    /// The next segment according to the seal, even if the seal is after `end`.
+    /// The next segment's number from the `Seal` record, even if that record is after `end`.
     pub next: Option<u32>,
     /// The first offset that does not hold a valid record.
     pub end: u32,
@@ -28,7 +28,7 @@ pub(crate) struct Scan {
     pub tail_is_dirty: bool,
     /// The checksum of the last valid record, which the next record must contain.
     pub chain: u32,
-    /// The highest watermark in any header or record.
+    /// The highest synced position that any header or record reports.
     pub synced: Position,
     /// The highest incarnation in any header or record.
     pub incarnation: u64,
@@ -120,7 +120,7 @@ fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<F
             scan.tail_is_dirty = !zeros;
             return Some(if zeros { Flaw::Zeros } else { Flaw::Unreadable });
         };
-        // A valid header counts as evidence even if its payload is damaged.
+        // Use a valid header's synced position and incarnation even if its payload is damaged.
         scan.note(&header);
         scan.tail_is_dirty = true;
         let length = record::record_bytes(header.payload_bytes);

@@ -9,8 +9,8 @@ use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::codec::{Codec, MEMBERSHIP_IDS_MAX, Reader, codec, membership_bytes_max, u32_at};
 use quorate_raft::SnapshotMeta;
 
-/// The unit in which disk data is assumed to be lost. The header has dedicated blocks, and a mark
-/// never shares a block with the records it covers (W2).
+/// The unit in which disk data is assumed to be lost. The header has dedicated blocks, and a `Mark`
+/// record never shares a block with the data that it declares synced (W2).
 pub(crate) const BLOCK_BYTES: usize = 4096;
 
 const MAGIC: [u8; 8] = *b"QRT-WAL2";

@@ -110,7 +110,7 @@ impl LogShape {
         let term = self.term_at(base);
         self.base = self.meta_at(EntryId { term, index: base });
         self.memberships.retain(|(index, _)| *index > base);
-        // The run that contains the new base must start right after it.
+        // Trim the runs of same-term entries, so that the first starts right after the new base.
         let inside = self
             .runs
             .partition_point(|run| run.0 <= base)

@@ -30,7 +30,7 @@ pub(crate) struct Survey {
     pub leftovers: Vec<u32>,
     /// An empty last segment whose predecessor was never sealed: a roll was interrupted (W8).
     pub void: Option<u32>,
-    /// The watermark X. All data before it is known to have been synced.
+    /// The position before which all data is known to have been synced.
     pub watermark: Position,
     pub incarnation: u64,
     /// The number of the next segment, which is above that of every segment known to have existed.
@@ -103,7 +103,7 @@ fn oldest(scans: &[Scan], watermark: Position) -> u32 {
         _ => None,
     });
     let named = headers.chain(released).max();
-    // Without any evidence, the log starts with the first existing file.
+    // If no header or record names the oldest segment, use the first existing file.
     named.unwrap_or_else(|| scans.first().map_or(0, |scan| scan.id))
 }
 
@@ -114,7 +114,7 @@ fn is_void(scans: &[Scan], watermark: Position) -> bool {
     let unused = last.items.is_empty()
         && last.later.is_empty()
         && matches!(last.flaw, Some(Flaw::Zeros | Flaw::Unreadable));
-    // A watermark at the start of the last segment would prove that the seal had been synced.
+    // A synced position in the last segment would prove that the previous one had been sealed.
     unused && !before.is_sealed() && before.id + 1 == last.id && watermark < last.end_position()
 }
 

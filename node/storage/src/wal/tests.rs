@@ -167,7 +167,7 @@ fn commit_mark_applies_only_to_the_entry_it_names() {
     drop(wal);
     let (mut wal, recovered) = home.open();
     assert_eq!(recovered.commit, id(1, 2));
-    // A truncated entry is not committed, even if a mark names it.
+    // A truncated entry must not be recovered as committed, even if a commit hint names it.
     wal.append(&[persist(2, entries(2, 2..=4, 10))]).unwrap();
     wal.sync().unwrap();
     drop(wal);
@@ -307,7 +307,7 @@ fn f05_damage_before_the_watermark_is_repaired_not_truncated() {
     wal.append(&[persist(2, entries(1, 2..=3, 10))]).unwrap();
     wal.sync().unwrap();
     drop(wal);
-    // The leader resent the entries, but they stay in doubt until `repaired` is called.
+    // The leader resent the entries, but the log stays under repair until `repaired` is called.
     let (mut wal, recovered) = home.open();
     assert_eq!(recovered.verdict, Verdict::Corrupt);
     assert_eq!(recovered.entries, entries(1, 1..=3, 10));

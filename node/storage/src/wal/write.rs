@@ -44,7 +44,7 @@ impl Wal {
                 take(record_bytes(checked_payload_bytes(entry)?));
             }
         }
-        // Reserve space for a mark, or for a record without a payload that the caller will write.
+        // Reserve space for one more record without a payload, such as a `Mark`.
         take(record_bytes(0));
         if wanted.is_empty() {
             Ok(())
@@ -118,7 +118,7 @@ impl Wal {
         id: EntryId,
         fill: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), Error> {
-        // Callers have already made space for a record with a payload. This covers the others.
+        // Make space for a record without a payload. Callers reserve space for larger ones.
         self.make_room(0)?;
         let before = self.buf.len();
         self.chain = record::push(
@@ -147,8 +147,8 @@ impl Wal {
         self.roll(segment_for(bytes, header), Start::Continues, base)
     }
 
-    /// Pads the current block, so that a mark goes into the next one. Does nothing if the segment
-    /// has no space for that.
+    /// Pads the current disk block, so that the next record starts in a new one. Does nothing if
+    /// the segment has no space for that.
     pub(super) fn pad_to_block(&mut self) -> Result<(), Error> {
         let header = record_bytes(0) as u32;
         let block = BLOCK_BYTES as u32;
@@ -203,8 +203,8 @@ impl Wal {
             .iter()
             .take_while(|segment| segment.highest <= up_to)
             .count();
-        // The log may start at the first segment that is still needed, or earlier. It must not
-        // start at a segment whose base was truncated.
+        // Choose the latest segment that keeps all needed entries. Skip any segment whose preceding
+        // entry was truncated, because its header no longer describes a valid log start.
         let candidates = self.segments.iter().take(gone + 1).skip(1);
         candidates
             .filter(|segment| !segment.base_was_cut)

@@ -23,7 +23,7 @@ fn limit_below(root: &Path) -> Option<u64> {
             }
             _ => continue,
         };
-        // A container may see the host's name of its group, but have the group mounted as root.
+        // Check ancestors too: a container may see its host cgroup path, but mount it as root.
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
         let texts = groups.map(|group| read(&Path::new(mount).join(group).join(file)));
         limits.extend(texts.filter_map(|text| text.trim().parse::<u64>().ok()));

@@ -31,7 +31,7 @@ impl RealNetwork {
         if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
             return listen(with_ip(Ipv4Addr::UNSPECIFIED.into()), true, is_shared);
         }
-        // Another process may have the port in the other address family.
+        // Try dual-stack first. It fails if another process has the port in the other IP family.
         listen(with_ip(Ipv6Addr::UNSPECIFIED.into()), false, is_shared)
             .or_else(|_| listen(at, true, is_shared))
     }

@@ -64,7 +64,7 @@ mod other {
     use std::os::unix::net::SocketAddr;
     use std::time::Duration;
 
-    /// A full disk is detected when the range is written instead.
+    /// Does nothing on macOS. A full disk is detected later, when the range is written.
     pub fn reserve(_: &File, _: u64, _: u64) -> io::Result<()> {
         Ok(())
     }
@@ -74,17 +74,17 @@ mod other {
         Ok(())
     }
 
-    /// `MSG_DONTWAIT` is not reliable for sends on macOS, so the link's thread writes all bytes.
+    /// Sends nothing, because `MSG_DONTWAIT` is unreliable on macOS. A blocking write follows.
     pub fn send_now(_: &TcpStream, _: &[u8]) -> io::Result<usize> {
         Ok(0)
     }
 
-    /// Keep-alive probes and write timeouts still close a dead connection.
+    /// Does nothing on macOS. Keep-alive probes and write timeouts still close a dead connection.
     pub fn set_user_timeout(_: &socket2::Socket, _: Duration) -> io::Result<()> {
         Ok(())
     }
 
-    /// Only Linux has the abstract namespace.
+    /// Always fails, because only Linux has abstract Unix socket addresses.
     pub fn abstract_address(_: &str) -> io::Result<SocketAddr> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -296,7 +296,7 @@ impl SimDisk {
         self.lock().stop_after = None;
     }
 
-    /// Returns whether the scheduled stop was reached. Operations then fail until the disk crashes.
+    /// Returns whether the crash point set by [`SimDisk::stop_after`] was reached.
     pub fn has_stopped(&self) -> bool {
         let state = self.lock();
         state
@@ -304,7 +304,7 @@ impl SimDisk {
             .is_some_and(|stop| state.operations >= stop)
     }
 
-    /// Whether an operation has failed because the machine had stopped.
+    /// Returns whether an operation has failed at the crash point set by [`SimDisk::stop_after`].
     pub fn has_failed(&self) -> bool {
         let state = self.lock();
         state.stop_after.is_some_and(|stop| state.operations > stop)
@@ -449,7 +449,7 @@ fn failed(text: &str) -> io::Error {
 }
 
 impl State {
-    /// Counts an operation that changes or syncs something; fails once the machine has stopped.
+    /// Counts a modifying or syncing operation. Fails once the scheduled crash point is reached.
     fn operate(&mut self, is_sync: bool) -> io::Result<()> {
         if self.stop_after.is_some_and(|stop| self.operations >= stop) {
             // Count the failure too, so that only the first failing operation is partially applied.

@@ -95,7 +95,7 @@ fn a_large_index_is_synced_in_pieces_only_in_the_background() {
     machine.flush().unwrap();
     disk.take_cost_ns();
     machine.compact_fully().unwrap();
-    // The records and the index each have 18 pieces.
+    // The rewrite syncs the records and the index in 18 steps each.
     let syncs = disk.take_cost_ns();
     assert!(syncs >= 2 * 18, "{syncs}");
 }
@@ -139,14 +139,14 @@ fn f03_a_compaction_that_is_not_durable_removes_nothing() {
 fn tombstone_outlives_the_put_that_it_hides() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
-    // A segment that is not worth rewriting holds one obsolete version of a key ...
+    // Put a key in a segment that stays too live to be worth rewriting.
     machine.put("ghost", b"boo");
     for key in ["a", "b", "c", "d", "e"] {
         machine.put(key, &[1; 60]);
     }
     machine.mark();
     machine.flush().unwrap();
-    // ... whose tombstone is in a segment full of obsolete versions.
+    // Delete the key in a later segment that is full of obsolete versions.
     machine.delete("ghost");
     churn(&mut machine, 20);
     machine.compact(machine.revision);
@@ -265,7 +265,7 @@ fn reads_succeed_while_segments_are_rewritten() {
         machine.flush().unwrap();
         machine.compact_fully().unwrap();
         machine.check_values();
-        // On a busy machine, a round may end before the reader thread has run.
+        // Wait for the reader thread, which may not have run yet on a busy machine.
         while reads.load(Ordering::Relaxed) == before && !reading.is_finished() {
             std::thread::yield_now();
         }

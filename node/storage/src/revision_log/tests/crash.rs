@@ -7,10 +7,10 @@ use crate::revision_log::{Compacted, Error, MetaKind};
 use quorate_base::env::sim::{Loss, SimDisk};
 use std::collections::BTreeMap;
 
-/// The valid states of the log, by the index of their mark.
+/// The states that the log may recover to, by applied log index.
 type States = BTreeMap<u64, Plain>;
 
-/// Runs segment rolls, compactions and a snapshot, and records the state at every mark. Returns
+/// Runs segment rolls, compactions and a snapshot, and records the state after every batch. Returns
 /// early if the disk fails.
 fn work(disk: &SimDisk, states: &mut States, synced: &mut u64) -> Result<(), Error> {
     let mut machine = Machine::open(disk)?;

@@ -8,9 +8,8 @@ use crate::revision_log::{Error, MetaKind, Scrubbed, Scrubber};
 use quorate_base::env::sim::{Loss, SimDisk};
 use quorate_raft::LogIndex;
 
-/// Opens a damaged copy and checks it. All readable data must match what was written, and the log
-/// must not end before `mark_min`. If it reaches the last mark without errors, nothing may be
-/// missing.
+/// Opens a damaged log. All readable data must match `expected`, and the log must not end before
+/// index `mark_min`. If it reaches the last batch without errors, nothing may be missing.
 fn check(
     disk: &SimDisk,
     (expected, last): &(Plain, u64),
@@ -90,7 +89,6 @@ fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
             let what = format!("bit flipped in {path} at {offset}");
             match check(&damaged, &expected, mark, &what) {
                 Some(Error::Corrupt { path: named, .. }) => {
-                    // By design, a damaged version in the first header looks like a newer format.
                     assert!(
                         named.ends_with(&path[4..]),
                         "{what}: the error names {named}"
@@ -98,7 +96,7 @@ fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
                     found += 1;
                 }
                 Some(error) => panic!("{what}: {error}"),
-                // The watermark is redundant, and dead records and marks are not read.
+                // A flip is harmless in the watermark, obsolete records and unread batch markers.
                 None => harmless += 1,
             }
         }
@@ -215,7 +213,7 @@ fn a_later_mark_proves_that_earlier_damage_was_synced() {
         machine.flush().unwrap();
     }
     drop(machine);
-    // Erase the watermark, as a power loss can. Only the marks then prove what was synced.
+    // Erase the watermark file, as a power loss can. Only batch markers then show what was synced.
     disk.overwrite("log/WATERMARK", Vec::new());
     disk.overwrite("log/WATERMARK.copy", Vec::new());
     disk.flip("log/00000001.rev", 80, 2);

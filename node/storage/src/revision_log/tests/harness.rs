@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// The directory of the log under test.
 pub const DIR: &str = "log";
 
-/// Options with segments so small that rare paths are common.
+/// Returns options with tiny segments, so that tests often seal and rewrite them.
 pub fn small() -> Options {
     Options {
         segment_bytes: 512,
@@ -22,7 +22,7 @@ pub fn small() -> Options {
     }
 }
 
-/// A mark at an index of term 1.
+/// Returns the applied state for the entry at `index` in term 1.
 pub fn at(index: u64) -> AppliedMark {
     let applied = EntryId {
         term: Term(1),
@@ -73,7 +73,7 @@ impl Index {
                 .find(|rev| rev.main <= revision)
                 .copied();
             let Some(newest) = newest else { continue };
-            // A range deletion at exactly this revision does not list its keys, so keep the puts.
+            // A range deletion at exactly this revision lists no keys, so keep the put it deletes.
             let is_named = newest.main == revision && versions[&newest].1 == Location::SHARED;
             let named = versions.range(..newest).next_back().map(|(rev, _)| *rev);
             let named = named.filter(|_| is_named);
@@ -132,7 +132,7 @@ impl Machine {
         Self::open_with(disk, small())
     }
 
-    /// As [`Machine::open`], with other options.
+    /// Like [`Machine::open`], but with the given options.
     pub fn open_with(disk: &SimDisk, options: Options) -> Result<Self, Error> {
         let (machine, errors) = Self::open_damaged(disk, options)?;
         match errors.into_iter().next() {
@@ -274,7 +274,7 @@ impl Machine {
         self.index.delete(start, end, mod_rev, location);
     }
 
-    /// Writes an opaque row; empty bytes remove it.
+    /// Writes a metadata row. Empty `bytes` delete it.
     pub fn row(&mut self, kind: MetaKind, key: &str, bytes: &[u8]) {
         self.log.append(&Record::Meta {
             kind,
@@ -305,7 +305,7 @@ impl Machine {
         self.log.mark(at(self.applied));
     }
 
-    /// Makes everything up to the last mark durable.
+    /// Makes all finished batches durable.
     pub fn flush(&self) -> Result<(), Error> {
         self.log.allow_durable(LogIndex(self.applied));
         while self.log.flush_step()? == Flushed::Worked {}
@@ -354,7 +354,7 @@ impl Machine {
         panic!("compaction does not come to an end");
     }
 
-    /// Reads every value through its location and compares it.
+    /// Asserts that every value read from the log matches the one in the in-memory index.
     pub fn check_values(&self) {
         let (mut locations, mut values) = (Vec::new(), Vec::new());
         for (key, versions) in &self.index.keys {

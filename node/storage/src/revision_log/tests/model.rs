@@ -40,11 +40,11 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..120)
 }
 
-/// The log and the states it went through.
+/// The log under test, and the states that it may recover to after a crash.
 struct World {
     disk: SimDisk,
     machine: Machine,
-    /// The state at each mark, by the mark's index.
+    /// The state after each batch, by applied log index.
     states: BTreeMap<u64, Plain>,
 }
 
@@ -102,7 +102,7 @@ impl World {
         self.machine.check_values();
     }
 
-    /// Reopens the log after a crash. It must be at the last synced mark or a later one.
+    /// Reopens the log after a crash. It must contain at least the last synced batch.
     fn restart(&mut self, loss: Loss) {
         let synced = self.machine.log.synced().index.0;
         self.disk.lose_power(loss);

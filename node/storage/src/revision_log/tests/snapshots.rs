@@ -39,7 +39,7 @@ fn receive(disk: &SimDisk, manifest: &[u8]) -> Result<SnapshotReceiver, Error> {
     SnapshotReceiver::begin(disk.door(), DIR, manifest, &mut || Ok(()))
 }
 
-/// Sends some chunks.
+/// Delivers the snapshot's chunks with these `numbers` to the receiver.
 fn send(receiver: &mut SnapshotReceiver, snapshot: &Snapshot, numbers: &[u32]) {
     for number in numbers {
         let chunk = snapshot.chunk(*number, number % 2 == 0).unwrap();
@@ -49,7 +49,7 @@ fn send(receiver: &mut SnapshotReceiver, snapshot: &Snapshot, numbers: &[u32]) {
     }
 }
 
-/// Sends all that is missing.
+/// Delivers every chunk that the receiver still lacks.
 fn send_missing(receiver: &mut SnapshotReceiver, snapshot: &Snapshot) {
     let missing: Vec<u32> = receiver.missing().collect();
     send(receiver, snapshot, &missing);
@@ -164,7 +164,7 @@ fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
     send(&mut receiver, &snapshot, &[0, 3, 5]);
     drop(receiver);
     target.lose_power(Loss::Nothing);
-    // The log itself may be opened in between, and keeps what has arrived.
+    // Opening the log during an interrupted transfer must keep the received chunks.
     drop(Machine::open(&target).unwrap());
     let mut receiver = begin(&target, &snapshot);
     let missing: Vec<u32> = receiver.missing().collect();
@@ -345,7 +345,7 @@ fn d03_d08_crash_during_install_leaves_the_old_or_new_state() {
                 }
             }
             drop(machine);
-            // In either state, the installation can be repeated.
+            // Whether the crash left the old or the new log, the installation can be repeated.
             install(&crashed).unwrap();
             assert_eq!(Machine::open(&crashed).unwrap().index.plain(), new);
         }
@@ -411,7 +411,7 @@ fn a_snapshot_that_follows_another_reads_only_its_new_segments() {
     machine.mark();
     machine.flush().unwrap();
     let snapshot = machine.log.snapshotter().take(|_| Vec::new()).unwrap();
-    // Returns the numbers of chunks that are fetched and read.
+    // Runs a transfer, and returns how many chunks were fetched and how many were read back.
     let transfer = |earlier, disk: SimDisk| {
         let (manifest, mut read) = (snapshot.manifest(), 0);
         let count = &mut || {
@@ -475,7 +475,7 @@ fn f10_rot_at_the_sender_is_never_sent_or_installed() {
     assert!(snapshot.chunk(0, false).unwrap_err().is_corrupt());
     let taken = machine.log.snapshotter().take(|_| Vec::new());
     assert!(taken.err().unwrap().is_corrupt());
-    // Version 0.1.0 sends damage in the last chunk of a segment with a matching checksum.
+    // Simulate a version 0.1.0 sender, which can send a damaged chunk with a matching checksum.
     let mut contents = Contents::decode(&snapshot.manifest()).unwrap();
     let damaged = [&[0], &disk.bytes("log/00000001.rev")[..]].concat();
     contents.files[0].sums[0] = crc32c(&damaged[1..]);

@@ -26,7 +26,7 @@ fn a_record_of_a_rewritten_segment_is_not_looked_for_in_an_earlier_one() {
     tail.push(&mut vec![1; 64]);
     tail.roll(2, 64);
     assert_eq!(tail.get(1, 320, 64).unwrap(), vec![1; 64]);
-    // Compaction wrote segment 9. The chunk that sorts before it starts at a higher offset.
+    // Segment 9 stands for compaction output. Its lookup must not match a chunk of segment 1.
     assert_eq!(tail.get(9, 64, 64), None);
 }
 
@@ -84,7 +84,7 @@ fn f12_batches_wait_in_memory_until_the_disk_has_space() {
     machine.mark();
     machine.flush().unwrap();
     disk.set_full(true);
-    // More than a segment.
+    // Append more than one segment of data while the disk is full.
     for round in 0..8u8 {
         machine.put("key", &[round; 100]);
         machine.mark();
@@ -107,7 +107,7 @@ fn f12_batches_wait_in_memory_until_the_disk_has_space() {
 fn f12_log_opens_on_a_full_disk_after_an_interrupted_seal() {
     let work = |disk: &SimDisk| {
         let mut machine = Machine::open(disk)?;
-        // Longer than a segment.
+        // This value is larger than a segment, so the flush seals the segment.
         machine.put("key", &[7; 600]);
         machine.mark();
         machine.flush()

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 /// The source of decisions on whether each unsynced sector, length and name survives a crash.
 enum Choices {
     Drawn(Tape),
-    /// Each choice is one digit of `number` in a mixed radix. `states` is the product of the
-    /// radixes used so far.
+    /// Enumerates crash outcomes: each choice is one digit of `number` in a mixed radix. `states`
+    /// is the product of the radixes used so far.
     Counted {
         number: u64,
         states: u64,
@@ -89,7 +89,7 @@ impl SimDisk {
 impl Inode {
     fn crash(&mut self, choices: &mut Choices) {
         let (old, new) = (self.durable.len(), self.pending.len());
-        // The length is metadata, so it can become durable without the data, and vice versa.
+        // The file length is metadata, so it can become durable without the data, and vice versa.
         let length = if old != new && choices.below(2) == 0 {
             new
         } else {

@@ -17,7 +17,7 @@ impl Inode {
         if count > 0 {
             let sectors = offset / SECTOR_BYTES..=(offset + count - 1) / SECTOR_BYTES;
             self.dirty.extend(sectors.clone());
-            // The kernel writes whole pages, so the device replaces every bad sector of one.
+            // The kernel writes whole pages, so a write repairs all bad sectors in those pages.
             let pages = sectors.start() / PAGE_SECTORS..=sectors.end() / PAGE_SECTORS;
             self.unreadable
                 .retain(|sector| !pages.contains(&(sector / PAGE_SECTORS)));
