@@ -12,18 +12,18 @@ use quorate_member::metrics::Metrics;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Objects that are deleted within one deadline.
+/// The most objects in one delete call, which has a single timeout.
 const DELETE_BATCH: usize = 100;
 
 /// Returns the archive with the current credentials and keys.
 pub type Opener = Arc<dyn Fn() -> Result<Archive, Error> + Send + Sync>;
 
-/// A bucket with its keys. Cloning is cheap.
+/// A backup archive: a bucket with its encryption keys. Cloning is cheap.
 #[derive(Clone)]
 pub struct Archive {
     /// The URL, for messages.
     pub url: String,
-    /// Set if the user's URL names a kept snapshot of this archive.
+    /// The snapshot's name, if the user's URL points to a kept snapshot in this archive.
     pub kept: Option<String>,
     /// If set, a failed download is retried for minutes. The function is called at the first retry.
     pub on_retry: Option<fn(&Error)>,
@@ -91,7 +91,7 @@ impl Archive {
         Ok(())
     }
 
-    /// Reads an object and checks it.
+    /// Downloads an object, verifies its checksum, and returns its decoded content.
     pub(crate) fn get(&self, name: &str) -> Result<Vec<u8>, Error> {
         let object = self.get_raw(name, None)?;
         envelope::open(name, object.into(), &self.keys).map_err(|rejected| match rejected {
@@ -114,7 +114,7 @@ impl Archive {
         }
     }
 
-    /// Returns the size of the file at the URL itself, if there is one.
+    /// Returns the file's size if the URL names a single file, such as a snapshot.
     pub fn file_bytes(&self) -> Result<Option<u64>, Error> {
         match self.bucket.size("") {
             Err(BucketError::NotFound(_)) => Ok(None),

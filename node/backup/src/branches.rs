@@ -1,8 +1,8 @@
 //! Finds out whether two clusters have written one timeline, as a member and its clone can.
 //!
-//! Most logs off the main route are harmless: they end in the middle of a main log, because members
-//! cut at different places. Names cannot tell those from another history, so this reads the main
-//! log and looks for the digest.
+//! Most logs off a timeline's longest chain are harmless: they end inside a log of that chain,
+//! because members split logs at different places. Object names cannot show whether such a log has
+//! diverged, so this module reads the chain's log and looks for the digest.
 
 use crate::archive::Archive;
 use crate::catalog::{self, Timeline};
@@ -12,7 +12,7 @@ use crate::restore::records;
 use crate::restore::replay::digests;
 use std::collections::BTreeSet;
 
-/// Fails if another history branches off before `end_index`, and reaches past `base`.
+/// Fails if the timeline forks before `end_index` into a second history that extends past `base`.
 pub(crate) fn check(
     archive: &Archive,
     timeline: &Timeline,
@@ -37,7 +37,7 @@ pub(crate) fn check(
         if read.as_ref().is_none_or(|(log, _)| log != covering) {
             let name = covering.name(&timeline.name.to_string());
             let content = match archive.get(&name) {
-                // The restore reports this if it needs the log.
+                // Skip a damaged or missing log. A restore that needs it reports the error.
                 Err(Error::Damaged { .. } | Error::Missing(_)) => continue,
                 content => content?,
             };

@@ -12,24 +12,24 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Catalog {
     /// The timelines that have logs or bases, oldest first.
     pub timelines: Vec<Timeline>,
-    /// The timelines that have neither yet.
+    /// The timelines that have no logs or bases yet.
     pub(crate) unstarted: Vec<Timeline>,
     /// The complete kept snapshots by name, each with its stored size.
     pub kept: BTreeMap<String, (Base, u64)>,
-    /// For each kept snapshot that cannot be restored, a part that it lacks.
+    /// The name of one missing part for each incomplete kept snapshot.
     pub missing_kept: Vec<String>,
-    /// Other names directly below the URL.
+    /// The names directly below the archive's URL that are not part of the archive.
     pub others: Vec<String>,
 }
 
 /// The objects of one timeline.
 #[derive(Clone, Debug)]
 pub struct Timeline {
-    /// Its name, which is also its folder.
+    /// The timeline's name, which is also its directory in the archive.
     pub name: TimelineName,
-    /// Its complete bases, oldest first.
+    /// The timeline's complete bases (full snapshots), oldest first.
     pub bases: Vec<Base>,
-    /// Its logs, including side branches, in the order of their ends.
+    /// The timeline's log objects, including side branches, sorted by end position.
     pub logs: Vec<Log>,
     /// Objects that look like logs or bases, but are empty or have invalid names.
     pub misnamed: Vec<String>,
@@ -37,18 +37,18 @@ pub struct Timeline {
     pub broken: Vec<(Base, String)>,
     /// The timeline's origin. Version 0.1.1 does not record one.
     pub origin: Option<Origin>,
-    /// The timelines that it has replaced.
+    /// This timeline's statements that other timelines have ended.
     pub claims: Vec<Claim>,
-    /// The stored size of all its objects.
+    /// The total stored size of the timeline's objects.
     pub stored_bytes: u64,
 }
 
 /// A period in which every point can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The first point, which is a base.
+    /// The earliest restorable point, which is that of a base.
     pub from: Point,
-    /// The last point.
+    /// The latest restorable point.
     pub to: Point,
 }
 
@@ -68,16 +68,16 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Lists only as much of each timeline as the lineage needs, usually one page per folder. A
-    /// leader passes `is_own`, and gets its own timelines from their latest complete base on. It
-    /// also gets the end of every other timeline, because it may claim that they have ended.
+    /// Lists just enough of each timeline to find the current one, usually one page per directory.
+    /// With `is_own`, it also lists the leader's own timelines from their latest complete base on,
+    /// and the end of every other timeline, which the leader may have to declare ended.
     pub(crate) fn read_ends(
         archive: &Archive,
         is_own: Option<&dyn Fn(TimelineName) -> bool>,
     ) -> Result<Self, Error> {
         let (mut catalog, mut claimed) = (Self::default(), BTreeMap::new());
         let names = archive.timelines()?;
-        // A claim refers to an earlier timeline, unless an administrator created it.
+        // Go newest first, because a `Claim` by a leader always refers to an older timeline.
         for name in names.iter().rev().copied() {
             let objects = archive.list(&format!("{name}/lineage"), None, None)?;
             let timeline = Timeline::of(name, &objects);
@@ -115,7 +115,7 @@ impl Catalog {
         self.timelines.iter().find(|it| it.name == name)
     }
 
-    /// Like [`Catalog::get`], but also for a timeline that has only its lineage.
+    /// Like [`Catalog::get`], but also finds a timeline that has no logs or bases yet.
     pub(crate) fn lineage_of(&self, name: TimelineName) -> Option<&Timeline> {
         self.get(name)
             .or(self.unstarted.iter().find(|it| it.name == name))
@@ -234,13 +234,13 @@ impl Timeline {
         timeline
     }
 
-    /// Lists the bases, and the logs from the newest one on, or from a later point that is `known`.
+    /// Lists a timeline's bases, and its logs from the newest base or from `known`, if later.
     pub(crate) fn list_end(
         archive: &Archive,
         name: TimelineName,
         known: Option<Point>,
     ) -> Result<Self, Error> {
-        // Parts are written before their marker, so they are listed after it.
+        // List bases before parts: a base's marker object is written after all of its parts.
         let mut objects = archive.list(&format!("{name}/base"), None, None)?;
         objects.extend(archive.list(&format!("{name}/parts"), None, None)?);
         let mut timeline = Self::of(name, &objects);
@@ -250,8 +250,8 @@ impl Timeline {
         Ok(timeline)
     }
 
-    /// Lists the base markers, which all count as complete, and the logs that could void a claim.
-    /// The latest timeline has the most logs, and they matter only if there is a claim on it.
+    /// Lists the bases without checking their parts, and logs that could disprove a [`Claim`] that
+    /// the timeline has ended. Without such a claim, the newest timeline's logs are skipped.
     fn list_tail(
         archive: &Archive,
         name: TimelineName,
@@ -346,14 +346,14 @@ pub(crate) fn route(start: Position, logs: &[Log]) -> Vec<Log> {
     logs.iter().filter(is_on_path).copied().collect()
 }
 
-/// Like [`route`], but without the logs that add nothing to `start`.
+/// Like [`route`], but omits the logs that advance neither the position nor the time of `start`.
 pub(crate) fn route_after(start: Point, logs: &[Log]) -> Vec<Log> {
     let mut route = route(start.position, logs);
     route.retain(|log| log.to.position != start.position || log.to.unix_ms > start.unix_ms);
     route
 }
 
-/// Returns the point that a route from `start` reaches.
+/// Returns the point that applying the logs of `route` to `start` reaches.
 pub(crate) fn end(start: Point, route: &[Log]) -> Point {
     let unix_ms = route.iter().map(|log| log.to.unix_ms);
     Point {

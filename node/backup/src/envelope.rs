@@ -18,7 +18,7 @@ const FORMAT: u16 = 1;
 const HEADER_BYTES: usize = 64;
 const SALT_AT: usize = 32;
 const CHECKSUM_BYTES: usize = 32;
-/// The maximum size of an object or body. Nothing is allocated for one that claims to be larger.
+/// The maximum size of an object or its body. A larger declared size is rejected before allocation.
 pub(crate) const OBJECT_BYTES_MAX: u64 = 1 << 30;
 /// LZ4 cannot compress further than this.
 const RATIO_MAX: u64 = 256;

@@ -39,7 +39,7 @@ pub enum Error {
     Unreadable {
         /// The URL of the object.
         object: String,
-        /// The rest of the sentence, with the remedy.
+        /// The reason and the remedy, worded to follow the object's URL in the message.
         why: String,
     },
     /// The archive does not have exactly one state for the requested point.
@@ -48,7 +48,7 @@ pub enum Error {
     /// The listing of the URL succeeded, but is empty.
     #[error("{0} is empty. Check the URL")]
     Empty(String),
-    /// The member cannot do this now.
+    /// The member's current state does not allow the operation.
     #[error("{0}")]
     Member(String),
     /// The caller has stopped the work.

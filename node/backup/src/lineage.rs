@@ -28,13 +28,13 @@ const NAMED_MAX: usize = 4;
 pub enum Kind {
     /// The cluster had no earlier timeline.
     Created,
-    /// The cluster has all data of the parent, but cannot append to it.
+    /// The cluster has all data of the parent timeline, but cannot append to that timeline.
     Continued,
-    /// Like `Continued`, where the cause is that the parent's times are ahead of a corrected clock.
+    /// Like `Continued`, because the parent timeline's timestamps are ahead of a corrected clock.
     Retimed,
-    /// The cluster was restored from the parent.
+    /// The cluster was restored from the parent timeline.
     Restored,
-    /// The parent has writes that the cluster lacks.
+    /// The parent timeline has writes that the cluster lacks.
     Diverged,
 }
 
@@ -56,13 +56,13 @@ impl fmt::Display for Kind {
 /// The origin of a timeline: why, when and from which parent it was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Why it was started.
+    /// Why the timeline was started.
     pub kind: Kind,
-    /// The timeline that it branches from.
+    /// The timeline that this one branches from.
     pub parent: Option<TimelineName>,
-    /// The last revision that both are known to have in common.
+    /// The last revision that the timeline is known to share with its parent.
     pub revision: u64,
-    /// When it was started.
+    /// When the timeline was started, in milliseconds since 1970.
     pub unix_ms: u64,
 }
 
@@ -90,7 +90,7 @@ impl Origin {
         (origin.to_string() == text).then_some(origin)
     }
 
-    /// Returns the parent, if the timeline has all of its data.
+    /// Returns the parent timeline, if this timeline contains all of the parent's data.
     pub(crate) fn continued(&self) -> Option<TimelineName> {
         let is_complete = matches!(self.kind, Kind::Continued | Kind::Retimed);
         self.parent.filter(|_| is_complete)
@@ -102,7 +102,7 @@ impl Origin {
 pub struct Claim {
     /// The timeline that has ended.
     pub other: TimelineName,
-    /// If two timelines claim each other, the higher rank decides.
+    /// The tie-breaker if two timelines each declare the other ended: the higher rank wins.
     pub rank: u64,
     /// The other timeline has no log after this index.
     pub index: u64,
@@ -131,7 +131,7 @@ impl Claim {
 }
 
 impl Timeline {
-    /// Returns the highest rank of this timeline's claims on `other` that still hold.
+    /// Returns the highest rank of this timeline's still valid claims that `other` has ended.
     fn claim_on(&self, other: &Self) -> Option<u64> {
         let (index, unix_ms) = other.extent();
         let holds =
@@ -140,9 +140,8 @@ impl Timeline {
         ranks.max().or(self.seems_to_follow(other).then_some(0))
     }
 
-    /// Infers whether this timeline follows `other`, because version 0.1.1 records no origin. It
-    /// does if `other` had ended when it started, unless its revision is lower, as in a recreated
-    /// cluster.
+    /// Infers the parent of a timeline from version 0.1.1, which records no origin. This timeline
+    /// follows `other` if it started after `other` had ended, and not at a lower revision.
     fn seems_to_follow(&self, other: &Self) -> bool {
         let first = self.bases.first().map(|it| it.at);
         let first = first.or(self.logs.first().map(|it| it.to));
@@ -158,18 +157,18 @@ impl Timeline {
 }
 
 impl Catalog {
-    /// Returns whether a later cluster, or an administrator, has put another timeline in its place.
+    /// Returns whether a later cluster or an administrator has superseded `timeline`.
     pub fn is_replaced(&self, timeline: &Timeline) -> bool {
         let replaces = |other: &Timeline| other.claim_on(timeline) > timeline.claim_on(other);
         self.timelines.iter().any(replaces)
     }
 
-    /// Returns the timelines that are not replaced. Two or more of them compete.
+    /// Returns the timelines that are not superseded. If there are several, a user must choose.
     pub fn current(&self) -> Vec<&Timeline> {
         Vec::from_iter(self.timelines.iter().filter(|it| !self.is_replaced(it)))
     }
 
-    /// Returns the one current timeline, or lists those that compete.
+    /// Returns the only current timeline, or an error that lists the competing ones.
     pub(crate) fn head(&self) -> Result<&Timeline, Error> {
         match self.current()[..] {
             [only] => Ok(only),
@@ -185,7 +184,7 @@ impl Catalog {
         ))
     }
 
-    /// Names the latest few of these timelines, each with its origin.
+    /// Formats the latest few of `timelines` for a message, each with its origin.
     pub(crate) fn describe(&self, timelines: &[&Timeline]) -> String {
         let named = &timelines[timelines.len().saturating_sub(NAMED_MAX)..];
         let one = |it: &&Timeline| {
@@ -226,8 +225,8 @@ impl Catalog {
         line
     }
 
-    /// Returns the timeline in which the cluster that wrote `from` continues. That is `from` itself
-    /// while it is current, and also if several of its continuations are.
+    /// Returns the timeline in which the cluster that wrote `from` continues. Returns `from` itself
+    /// if it is still current, or if several current timelines continue it.
     pub(crate) fn successor(&self, from: TimelineName) -> TimelineName {
         let line = self.continuations(from);
         let mut current = self.current();
@@ -264,7 +263,7 @@ impl Catalog {
         name
     }
 
-    /// Returns a claim that `other` ends where it does now.
+    /// Returns a claim that the timeline `other` ends at its last listed log.
     pub(crate) fn claim(&self, other: &Timeline) -> Claim {
         let claims = self.timelines.iter().flat_map(|it| &it.claims);
         let (index, unix_ms) = other.extent();
@@ -280,11 +279,10 @@ impl Catalog {
         }
     }
 
-    /// Returns the claims that are due from the cluster that writes `own` and has reached `now`.
+    /// Returns the [`Claim`]s that the writer of timeline `own` must still record at `now`.
     ///
-    /// It claims each earlier timeline with the same root once, when it has reached that timeline's
-    /// revision. It also repeats other timelines' claims, because those expire with their
-    /// timelines.
+    /// It declares each earlier timeline with the same root ended, once it has reached that
+    /// timeline's revision. It also copies other timelines' claims, which retention may delete.
     pub(crate) fn due_claims(
         &self,
         own: TimelineName,
@@ -300,8 +298,8 @@ impl Catalog {
         };
         let claim = |other: &Timeline| {
             let mut claim = self.claim(other);
-            // The cluster's previous leader may still be uploading what it had. After a forced
-            // recovery, any further log comes from the original cluster.
+            // Leave room for late uploads by the same cluster's previous leader. After a forced
+            // recovery there is no such allowance: a later log means that the old cluster runs.
             let is_continued = origin.and_then(|it| it.continued()) == Some(other.name);
             if is_continued && own.has_same_writer(&other.name) {
                 claim.index = claim.index.max(now.position.index);
@@ -322,7 +320,7 @@ impl Catalog {
         let (start, ends) = (timeline.bases.first(), timeline.logs.iter().map(|it| it.to));
         let first = start.map(|it| it.at).or(ends.clone().next());
         let mut steps = first.into_iter().chain(ends.clone()).zip(ends);
-        // Trust a large correction only if the times jump, since the later clock may be wrong.
+        // Trust a large clock correction only if the log times jump: the new clock may be wrong.
         let is_small = corrected_ms.is_some_and(|it| timeline.extent().1 <= it + ALIVE_MS);
         let wrong = steps.find(|(before, after)| {
             let is_jump = after.unix_ms.saturating_sub(before.unix_ms) > ALIVE_MS;

@@ -48,7 +48,7 @@ impl fmt::Display for Position {
 }
 
 impl Position {
-    /// Returns a bound that sorts between the names of earlier indexes and those of this one.
+    /// Returns a listing bound that sorts just before all object names with this index.
     pub(crate) fn bound(self) -> String {
         format!("{:016x}", self.index)
     }
@@ -57,9 +57,9 @@ impl Position {
 /// A position, with the revision and time by which users know it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Point {
-    /// The state.
+    /// The applied index and its digest.
     pub position: Position,
-    /// The store's revision in that state.
+    /// The store's revision at `position`.
     pub revision: u64,
     /// The time in milliseconds since 1970.
     pub unix_ms: u64,
@@ -74,15 +74,15 @@ impl fmt::Display for Point {
 /// The name of one unbroken history. Names sort by their start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimelineName {
-    /// When it started, in seconds since 1970.
+    /// When the timeline started, in seconds since 1970.
     pub started_s: u64,
-    /// The UUID of the cluster that writes it.
+    /// The UUID of the cluster that writes the timeline.
     pub cluster: u128,
-    /// The epoch of that cluster.
+    /// The epoch of the writing cluster, which increases with each recovery from quorum loss.
     pub epoch: u64,
     /// Distinguishes timelines that start in the same second.
     pub random: u32,
-    /// Whether its objects are encrypted.
+    /// Whether the timeline's objects are encrypted.
     pub is_encrypted: bool,
 }
 
@@ -114,7 +114,7 @@ impl TimelineName {
         (name.to_string() == text).then_some(name)
     }
 
-    /// Returns whether both were written by the same cluster in the same epoch.
+    /// Returns whether both timelines were written by the same cluster in the same epoch.
     pub fn has_same_writer(&self, other: &Self) -> bool {
         (self.cluster, self.epoch) == (other.cluster, other.epoch)
     }
@@ -123,11 +123,11 @@ impl TimelineName {
 /// An object with the records between two positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// Where it starts. This is the end of another log, unless it is the first.
+    /// Where the log starts. Except for a timeline's first log, another log ends there.
     pub from: Position,
-    /// Where it ends. Everything that was acknowledged by that time is in it or before it.
+    /// Where the log ends. Every write acknowledged by `to.unix_ms` is in this or an earlier log.
     pub to: Point,
-    /// The size of its records before compression.
+    /// The size of the log's records before compression.
     pub bytes: u64,
 }
 
@@ -166,16 +166,16 @@ impl Log {
     }
 }
 
-/// A snapshot in the archive. It exists once its marker does, which is written after its parts.
+/// A full snapshot in the archive. Its marker object is written after its parts, and completes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Base {
-    /// Its state. No change in it is later than that time.
+    /// The snapshot's position and revision. It has no change later than `at.unix_ms`.
     pub at: Point,
     /// The size of the snapshot file.
     pub bytes: u64,
-    /// The ID of the key that encrypts it, or 0.
+    /// The ID of the key that encrypts the snapshot, or 0 if it is not encrypted.
     pub key: u64,
-    /// A random number that names the folder of its parts.
+    /// A random number that names the directory of the snapshot's parts.
     pub id: u64,
 }
 

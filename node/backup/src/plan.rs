@@ -23,14 +23,14 @@ pub enum Target {
     Revision(u64),
     /// The state at this time, in milliseconds since 1970.
     Time(u64),
-    /// The state at a position that a base names.
+    /// The state at this applied index and digest, taken from the name of a base.
     Position(Position),
 }
 
 /// What a user asks to restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selector {
-    /// The point.
+    /// The point to restore.
     pub target: Target,
     /// The start of a timeline's name, optionally with `@` and the digest that ends a branch. It is
     /// needed only if several histories fit.
@@ -42,7 +42,7 @@ pub struct Selector {
 /// The objects that a restore reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// `None` for a kept snapshot.
+    /// The timeline to restore from, or `None` for a kept snapshot.
     pub timeline: Option<TimelineName>,
     pub folder: String,
     pub base: Base,
@@ -106,7 +106,7 @@ pub(crate) fn plan(archive: &Archive, catalog: &Catalog, wanted: &Selector) -> R
     Ok(Plan { is_branch, ..plan })
 }
 
-/// Returns the one history that has the target. It has a base.
+/// Returns the only timeline or branch that contains the target. The result has at least one base.
 pub(crate) fn choose<'a>(
     archive: &Archive,
     catalog: &'a Catalog,
@@ -139,8 +139,8 @@ pub(crate) fn choose<'a>(
     Ok(chosen)
 }
 
-/// Fails unless `found` leads to a current timeline, and no other cluster was running at the
-/// target. An idle cluster's timeline can end minutes before a time at which it ran.
+/// Fails unless `found` is a current timeline or an ancestor of one, and no other cluster was
+/// running at the target time. An idle cluster may run for minutes after its timeline's last log.
 fn check_is_undisputed(catalog: &Catalog, found: &Timeline, target: Target) -> Result<(), Error> {
     let (current, own) = (catalog.current(), catalog.ancestry(found));
     let is_among = |all: &[&Timeline], one: &Timeline| all.iter().any(|it| it.name == one.name);
@@ -214,8 +214,8 @@ pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
     let mut logs = catalog::route_after(base.at, &timeline.logs);
     let first = logs.iter().position(|log| target.is_reached_at(log.to));
     let count = match (target, first) {
-        // Logs share a time if the clock was ahead, and then the records' own times decide. A
-        // base's time is later than its snapshot, so writes from before that time can follow it.
+        // Include all logs with the same end time, which a fast clock causes. A base is dated after
+        // its snapshot was taken, so later logs can hold writes from before the base's time.
         (Target::Time(_), Some(first)) => {
             let is_as_old = |it: &&Log| it.to.unix_ms == logs[first].to.unix_ms;
             first + logs[first..].iter().take_while(is_as_old).count()
@@ -235,12 +235,12 @@ pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
     }
 }
 
-/// Plans a restore of the end of a timeline that has a base. It never settles for an earlier point.
+/// Plans a restore to the end of a timeline that has a base. Fails if the end is unreachable.
 pub(crate) fn to_end(archive: &Archive, timeline: &Timeline) -> Result<Plan, Error> {
     let base = *timeline.bases.last().expect("the caller has checked it");
     let plan = from(timeline, base, Target::End);
     let end = catalog::end(base.at, &plan.logs);
-    // Names start with an index. A stray copy of an earlier object does no harm.
+    // A misnamed object matters only if the index that starts its name is after the end.
     let next = Position {
         index: end.position.index + 1,
         digest: 0,
@@ -335,7 +335,7 @@ fn covering<'a>(
     }
 }
 
-/// Returns the error for a time that lies somewhere between two points.
+/// Returns the error for a target time that cannot be placed exactly between `before` and `after`.
 pub(crate) fn undated(target: Target, why: &str, before: Point, after: Point) -> Error {
     Error::Target(format!(
         "the state at {target} is not known exactly, because {why}. It lies between {before} and \

@@ -1,7 +1,7 @@
 //! Deletes expired objects, and on request a whole timeline or a kept snapshot.
 //!
-//! An object is old only if the bucket's clock and the member's both say so. Markers are deleted
-//! before parts and logs, so an interrupted run leaves no base that looks complete and is not.
+//! An object expires only if it is old by both the bucket's clock and the member's. A base's marker
+//! object is deleted first, so an interrupted run leaves no incomplete base that looks complete.
 
 use crate::archive::Archive;
 use crate::catalog::{Catalog, Timeline};
@@ -11,7 +11,7 @@ use crate::names::{Base, KEPT, TimelineName, base_of_part};
 use quorate_base::env::Object;
 use std::collections::BTreeMap;
 
-/// Parts without a marker belong to an upload in progress, until the last one is this old.
+/// An unfinished base upload counts as abandoned once its latest part is this old.
 const ABANDONED_MS: u64 = 24 * 3_600_000;
 
 /// Called with the number of objects that were deleted and their total. An error stops the work.
@@ -49,7 +49,7 @@ pub(crate) fn expire(
             let is_old = |it: &Object| it.name == marker && it.modified_ms <= bucket_ms;
             base.at.unix_ms <= member_ms && objects.iter().any(is_old)
         };
-        // The first point of the window needs the newest base that is older than the window.
+        // Keep the newest base before the retention window: restoring the window's start needs it.
         let anchor = timeline.bases.iter().rfind(is_old);
         let (markers, mut rest) = expired_bases(&folder, anchor, &objects, *modified_ms);
         let first = anchor.map_or(0, |it| it.at.position.index);

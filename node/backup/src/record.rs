@@ -11,9 +11,9 @@ use std::fmt;
 pub(crate) struct Record {
     /// The timeline that the cluster writes, or the one that its data comes from.
     pub timeline: Option<TimelineName>,
-    /// The origin of that timeline, so that any leader can write it to the archive.
+    /// The origin of `timeline`, so that any leader can write it to the archive.
     pub origin: Option<Origin>,
-    /// The revision restored from that timeline. Set until the cluster starts its own timeline.
+    /// The revision that was restored from `timeline`. Set until the cluster starts its own.
     pub restored: Option<u64>,
     /// While uploads fail: the time up to which every change is archived.
     pub behind_ms: Option<u64>,

@@ -75,8 +75,7 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// Returns whether every key range of the request passes a test. The test is also told whether
-    /// the range may be written.
+    /// Returns whether `test(range, is_write)` holds for every key range of the request.
     pub(super) fn all_ranges(self, test: &mut impl FnMut(&Interval, bool) -> bool) -> bool {
         match self {
             Self::Read(interval) => test(interval, false),

@@ -61,7 +61,7 @@ pub fn changed_at_ms(record: &Record<'_>) -> Option<u64> {
     }
 }
 
-/// Like [`changed_at_ms`], but also accepts the row that holds the time of the preceding rows.
+/// Like [`changed_at_ms`], but also reads the timestamp record after an auth or keyspace change.
 pub fn dated_at_ms(record: &Record<'_>) -> Option<u64> {
     match *record {
         Record::Meta {
@@ -104,7 +104,7 @@ pub enum Imported<'a> {
     Version {
         /// The key-value pair. Its `version` is 0 for a deletion.
         kv: KeyValue,
-        /// Its position within its revision.
+        /// The sub-revision: the write's position within its revision.
         sub: u32,
         /// The timestamp and author, packed as in a record, or 0 if they are unknown.
         made: u64,

@@ -269,7 +269,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Surveys the visible key ranges, and releases the lock after each chunk.
+    /// Passes the keys or subtree totals of the visible ranges to `take`, unlocking between chunks.
     fn run(
         &mut self,
         survey: Survey<'_>,

@@ -30,8 +30,7 @@ fn revision(main: i64, sub: u32) -> Revision {
 pub(super) enum RangeDeletion {
     /// One record and one sub-revision for the entire range.
     Whole,
-    /// One record and one sub-revision per key, as on a member that applied the command in on-disk
-    /// format 1.
+    /// One record and one sub-revision per key, as members with on-disk format 1 wrote it.
     KeyByKey,
 }
 

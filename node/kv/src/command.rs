@@ -43,9 +43,8 @@ pub struct RequestId {
 }
 
 impl RequestId {
-    /// Marks an entry that was converted from on-disk format 1. Members had applied different
-    /// numbers of these entries before the conversion. Each is therefore applied as format 1 did,
-    /// and resets the digest.
+    /// Marks an entry converted from on-disk format 1. Some members had already applied it, so the
+    /// others must apply it with format 1 behavior. Applying it resets the digest.
     pub const CONVERTED: Self = Self {
         member: 0,
         counter: u64::MAX,
@@ -92,9 +91,9 @@ pub enum Op {
     Member(MemberOp),
     /// Replaces [`Members::backup_record`](crate::Members::backup_record).
     BackupRecord(String),
-    /// Records that the last timestamp is ahead of this command's. It needs feature level 4.
+    /// Records that the last change's timestamp came from a fast clock. Needs feature level 4.
     CorrectTime,
-    /// Makes the revision exceed this one, without changing a key. It needs feature level 4.
+    /// Raises the revision above this value without changing a key. Needs feature level 4.
     RaiseRevision(Revision),
     /// Raises the feature level. The leader proposes it when every member supports the level.
     RaiseFeatureLevel(FeatureLevel),

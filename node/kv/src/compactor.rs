@@ -14,7 +14,7 @@ use quorate_storage::revision_log::{self, Compacted, KeyIndex, Moved, Revision};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// The most index entries scanned per step. One with nothing to remove costs a few nanoseconds.
+/// The most index entries scanned per step. An entry with nothing to prune takes nanoseconds.
 const SCAN_ENTRIES: usize = 8 * CHUNK_ENTRIES;
 
 /// The outcome of one [`Compactor::step`] call.
@@ -45,7 +45,7 @@ pub struct Compactor {
     /// The target revision of the current pass and the key at which it continues, or `None` between
     /// passes.
     pass: Option<(i64, Vec<u8>)>,
-    /// The totals that the current pass has counted so far for the same fields of `State`.
+    /// Running totals of the current index scan, for the `State` fields with the same names.
     spared_bytes: u64,
     spared_memory_bytes: u64,
     /// The compacted revision at the last call of [`Compactor::expire_responses`].
@@ -94,7 +94,7 @@ impl Compactor {
         }
     }
 
-    /// Stops waiting for the responses whose revision was already compacted at the previous call.
+    /// Lets pruning proceed past slow responses whose revision was compacted before the last call.
     pub fn expire_responses(&mut self) {
         let mut state = self.shared.state.write();
         state.responses_from = std::mem::replace(&mut self.compacted_before, state.compacted);
@@ -176,9 +176,8 @@ impl Compactor {
         }
     }
 
-    /// Returns the revision up to which the next pass may prune, and its start key. A read that
-    /// starts later is at or above the compacted revision, so the target is safe for the whole
-    /// pass.
+    /// Returns the revision up to which the next index scan may prune, and its start key. New reads
+    /// are at or above the compacted revision, so the target stays safe during the scan.
     fn next_target(&self) -> Result<(i64, Vec<u8>), Pruned> {
         let state = self.shared.state.read();
         if state.pruned >= state.compacted {

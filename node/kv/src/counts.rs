@@ -50,7 +50,7 @@ impl Counts {
             .map(|(_, count)| *count)
     }
 
-    /// Notes that `count` keys of `interval` follow `last`.
+    /// Caches that `interval` has `count` keys after the key `last` at `revision`.
     pub(super) fn note(&self, revision: i64, interval: &Interval, last: &[u8], count: u64) {
         // The client's next page starts at the smallest key after `last`.
         let start = Bytes::from([last, &[0]].concat());

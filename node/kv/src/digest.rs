@@ -1,12 +1,12 @@
 //! A rolling digest of every change that the state machine has made.
 //!
-//! Two members at the same applied index must have the same digest (N11, G17). The digest covers
-//! the effects of commands in order, not the requests. It costs one CRC per record.
+//! Members at the same applied index must have the same digest (`docs/scenarios.md`: N11, G17). It
+//! covers the effects of commands in order, not the requests, and costs one CRC per record.
 
 use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_storage::revision_log::Record;
 
-/// The digest of all records so far, as a mark of the revision log stores it.
+/// A rolling hash of all records so far. The revision log stores it at the end of each batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest(pub u64);
 

@@ -82,7 +82,7 @@ pub enum Error {
     /// A permission check or an auth change failed.
     #[error("auth: {0:?}")]
     Auth(AuthError),
-    /// A keyspace was not changed, or it rejects its clients.
+    /// A keyspace command failed, or the caller's keyspace rejects its requests.
     #[error(transparent)]
     Keyspace(#[from] KeyspaceError),
     /// The request exceeds the quota or the alarm limit, or a `NOSPACE` alarm blocks it.

@@ -79,7 +79,7 @@ impl Reader {
     /// Returns a cursor whose first revision is `from`.
     pub fn cursor(&self, from: Revision) -> Result<Cursor, Error> {
         let state = self.shared.state.read();
-        // The revision at which a keyspace was created can hold its predecessor's deletions.
+        // Skip a keyspace's creation revision: it can hold deletions from an earlier keyspace.
         let own = self.keyspace().map(|it| it.created.0 + 1);
         let first = self.compacted_in(&state).max(own.unwrap_or(-1));
         if from.0 < first {
@@ -107,7 +107,7 @@ impl Reader {
 }
 
 impl Cursor {
-    /// The caller must hold the lock, or a pin at or below `pinned`.
+    /// Creates a cursor. The caller must hold the state lock, or a pin at or below `pinned`.
     pub(super) fn pinned(shared: &Arc<Shared>, revision: i64, pinned: i64) -> Self {
         shared.add_pin(pinned);
         let shared = Arc::clone(shared);
@@ -240,7 +240,7 @@ impl Cursor {
                     }
                     ControlFlow::Continue(())
                 });
-            // The lock has been released.
+            // Visit the events only here, where the state lock is not held.
             events.drain(..).try_for_each(&mut visit)?;
         }
         ControlFlow::Continue(())

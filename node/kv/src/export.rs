@@ -40,7 +40,7 @@ pub struct Export {
     pub keyspaces: Arc<Keyspaces>,
     /// The leases, ordered by ID.
     pub leases: Vec<(LeaseId, Lease)>,
-    /// The rows of all tables but the leases.
+    /// The locations of all metadata records, such as users and keyspaces, except for leases.
     rows: Vec<Location>,
     made_ms: u64,
     sorted_max: usize,
@@ -85,7 +85,7 @@ impl Reader {
 }
 
 impl Export {
-    /// Visits the rows, then the versions from the oldest on, and then the compaction.
+    /// Visits the metadata records, then the key versions oldest first, then the compaction record.
     pub fn visit<E: From<Error>>(&self, visit: Visit<'_, E>) -> Result<(), E> {
         let mut corrections = self.visit_rows(visit)?;
         let mut last = (0, 0);
@@ -117,7 +117,7 @@ impl Export {
         })
     }
 
-    /// Visits the rows, except for clock corrections. It returns those, because each must be
+    /// Visits the metadata records. Clock corrections are returned instead, because each must be
     /// exported after its revision.
     fn visit_rows<E: From<Error>>(
         &self,
@@ -140,7 +140,7 @@ impl Export {
             }
         }
         for (id, lease) in &self.leases {
-            // An index of this cluster's log means nothing in another one.
+            // Reset the lease's Raft log index, which is meaningless in another cluster.
             let written = LogIndex(0);
             visit(Exported::Record(Record::Meta {
                 kind: MetaKind::Lease,
@@ -226,7 +226,7 @@ impl Export {
     }
 }
 
-/// Returns how many of the first records are read together.
+/// Returns how many records at the start of `written` fit into one read of about `READ_BYTES`.
 fn run_len(written: &[Written]) -> usize {
     let mut bytes = 0;
     let fitting = written.iter().take_while(|it| {

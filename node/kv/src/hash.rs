@@ -20,7 +20,7 @@ pub struct HashKv {
     pub hash: u32,
     /// The latest revision that the hash covers.
     pub hash_revision: Revision,
-    /// The compacted revision it was computed with; -1 if never compacted.
+    /// The compacted revision when the hash was computed, or -1 if there was no compaction.
     pub compact_revision: Revision,
     /// The store's revision, for the response header.
     pub revision: Revision,

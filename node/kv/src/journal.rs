@@ -20,11 +20,11 @@ pub(super) struct Written {
 
 #[derive(Debug, Default)]
 pub(super) struct Journal {
-    /// No block is empty.
+    /// The writes in revision order, split into blocks. No block is empty.
     blocks: VecDeque<Vec<Written>>,
     /// The revisions with writes under each `keyspaces/NAME/`, in order.
     owned: BTreeMap<Box<[u8]>, VecDeque<i64>>,
-    /// The revisions that have deleted a range over several of those prefixes, in order.
+    /// The revisions that deleted a range spanning several keyspaces, in order.
     spanning: VecDeque<i64>,
 }
 

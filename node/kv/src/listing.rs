@@ -1,5 +1,4 @@
-//! Lists that are read in pieces from a pinned revision: the pairs of a range, and the events of a
-//! revision.
+//! Incremental reads at a pinned revision: a range's key-value pairs, and a revision's events.
 //!
 //! A list holds only its position. A clone continues from the same position, so a caller can
 //! measure a list before it sends it.
@@ -21,9 +20,9 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Pairs {
     pin: Arc<ResponsePin>,
-    /// The read. Unless `keys` is set, its key range shrinks with every piece.
+    /// The range request. Unless `keys` is set, its start advances as pairs are returned.
     read: Read,
-    /// All keys, if the range had to select them in advance.
+    /// All keys of the result, if sorting required selecting them in advance.
     keys: Option<Arc<Vec<Bytes>>>,
     /// The number of pairs that remain.
     left: usize,
@@ -150,9 +149,9 @@ pub struct Events {
     pin: Arc<ResponsePin>,
     revision: i64,
     wanted: Interval,
-    /// The next write of the revision.
+    /// The sub-revision of the next write to read.
     sub: u32,
-    /// If that write deletes a range, the last of its keys that was returned.
+    /// If the write at `sub` deletes a range, the last of its keys that was returned.
     last_key: Option<Bytes>,
 }
 

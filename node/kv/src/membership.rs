@@ -1,7 +1,7 @@
 //! Member metadata that Raft does not track: names, URLs and removed member IDs.
 //!
 //! Raft decides which members vote, and the learner flags here mirror its membership. Removed IDs
-//! are kept forever, because they must never be reused (C12).
+//! are kept forever, because they must never be reused (`docs/scenarios.md`: C12).
 
 use super::command::MemberOp;
 use super::error::Error;
@@ -15,13 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Member {
     /// The member ID, which is never 0.
     pub id: u64,
-    /// Its name; empty until it has started and published itself.
+    /// The member's name, which is empty until the member has started and published it.
     pub name: String,
     /// The URLs at which other members reach this member.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it; empty until published.
+    /// The URLs at which clients reach this member. Empty until the member publishes them.
     pub client_urls: Vec<String>,
-    /// Receives the log without voting.
+    /// Whether the member receives the log without voting.
     pub learner: bool,
     /// Whether the leader promotes this learner automatically once it has caught up.
     pub becomes_voter: bool,
@@ -30,9 +30,9 @@ pub struct Member {
 impl Member {
     /// Returns whether the member is known to have run. Every member publishes its name at startup.
     ///
-    /// Such a member may have voted and acknowledged entries, so no other data directory may
-    /// replace its own. A member can do both before its name is applied. Until then, only its
-    /// peers' memory of it keeps another directory out.
+    /// Such a member may have voted and acknowledged entries, so it must never come back with
+    /// another data directory. Before its name is applied, only its peers can detect a replaced
+    /// directory.
     pub fn has_started(&self) -> bool {
         !self.name.is_empty()
     }
@@ -67,7 +67,7 @@ pub struct Members {
 const FORMAT: u8 = 2;
 /// The format at every later level. It appends the level, so older versions reject such a state.
 const FORMAT_WITH_LEVEL: u8 = 3;
-/// The maximum total number of members, URLs and removed IDs in the encoded row.
+/// The maximum total number of members, URLs and removed IDs in the encoded membership.
 const ITEMS_MAX: usize = 1 << 20;
 
 codec! {
@@ -86,7 +86,7 @@ impl Members {
         self.cluster.uuid != [0; 16] || !self.members.is_empty()
     }
 
-    /// Returns whether the row holds so many removed IDs that no member may be added.
+    /// Returns whether so many removed IDs are stored that no member may be added.
     pub fn is_full(&self) -> bool {
         self.removed.len() >= ITEMS_MAX / 2
     }
@@ -144,14 +144,14 @@ impl Members {
         }
     }
 
-    /// Executes a plain command.
+    /// Checks and applies a member change that needs no Raft membership change.
     pub fn apply(&mut self, op: &MemberOp) -> Result<(), Error> {
         self.check(op)?;
         self.execute(op);
         Ok(())
     }
 
-    /// Executes the context of a committed Raft membership entry, then mirrors `raft`.
+    /// Applies the `op` of a committed Raft membership entry, then syncs the members with `raft`.
     ///
     /// This never fails. Raft's membership took effect when the entry was appended, so an error
     /// here would report a failure for a change that has happened. The leader runs

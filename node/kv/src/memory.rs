@@ -10,25 +10,24 @@ use super::types::{LeaseId, Put, Txn, TxnOp};
 
 /// The overhead of a key in the index, excluding its own bytes and its versions.
 pub(super) const KEY_BYTES: u64 = 8;
-/// A version, in the index and in the journal. Every live key also counts the version that will
-/// delete it, so that deleting keys never needs more memory than the estimate.
+/// The memory of one key version in the index and the journal. A live key is also charged for its
+/// future tombstone, so that deleting keys never needs more memory than the estimate.
 pub(super) const VERSION_BYTES: u64 = 120;
 /// The peak memory of a lease and its timer during a restart, plus its entry in a lease listing.
 pub(super) const LEASE_BYTES: u64 = 336;
-/// The attachment of a key to a lease, besides a copy of the key.
+/// The memory for attaching a key to a lease, excluding the copy of the key.
 pub(super) const ATTACHED_BYTES: u64 = 128;
-/// A row, such as that of a lease. The revision log tracks it until its records are rewritten.
+/// The memory with which the revision log tracks one metadata record, such as a lease.
 pub(super) const ROW_BYTES: u64 = 112;
-/// A name under `keyspaces/`, in the ledger and in the journal.
+/// The memory for the usage totals and the revision list of one name under `keyspaces/`.
 pub(super) const OWNER_BYTES: u64 = 256;
 
 /// The estimated memory of the key index and the leases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StateMemory {
-    /// The total.
+    /// The total estimated memory, in bytes.
     pub bytes: u64,
-    /// The part for keys that were deleted at the compacted revision. Only a compaction at a later
-    /// revision frees it.
+    /// The memory of keys deleted at the compacted revision, which only a later compaction frees.
     pub spared_bytes: u64,
     /// Whether the current revision is the compacted one, so that no compaction can free anything.
     pub is_compacted: bool,

@@ -16,12 +16,11 @@ use std::ops::RangeInclusive;
 
 /// Clocks that differ by at most this much count as equal.
 pub const CLOCK_TOLERANCE_MS: u64 = 2000;
-/// The key of the row that follows a change of users, roles or keyspaces, and holds its time.
+/// The key of the timestamp record that follows a change of users, roles or keyspaces.
 pub(super) const TIME_ROW: &[u8] = b"time";
-/// The key of the row that makes a restored store raise its revision to match the time of its first
-/// command.
+/// The key of the record that makes a restored store raise its revision at its first command.
 pub(super) const RESTORED_ROW: &[u8] = b"restored";
-/// The key prefix of a row that holds the time at which a fast clock was corrected. The revision
+/// The key prefix of a record with the time at which a fast clock was corrected. The revision
 /// follows in the key, so that a rewritten segment keeps every correction.
 pub(super) const CORRECTION_ROW: &[u8] = b"correction";
 
@@ -99,12 +98,11 @@ pub struct Uncertain {
     pub last: i64,
 }
 
-/// Revisions whose timestamps were ahead of a later clock.
+/// Revisions whose timestamps came from a clock that later proved to be ahead.
 #[derive(Debug)]
 struct Doubt {
     revisions: Uncertain,
-    /// The periods in which they were written: first according to the later clock, and then
-    /// according to their own timestamps.
+    /// When the revisions were written, by the corrected clock and by their own timestamps.
     periods: [RangeInclusive<u64>; 2],
 }
 
@@ -131,7 +129,7 @@ impl Timeline {
     }
 
     /// If the last timestamp is too far ahead of `now_ms`, returns the number of entries that are
-    /// not ahead, and the doubt about the others.
+    /// not ahead, and the revisions and periods of those that are.
     fn ahead_of(&self, now_ms: u64) -> Option<(usize, Doubt)> {
         let is_ahead = |it: &&(u64, i64)| it.0 > now_ms.saturating_add(CLOCK_TOLERANCE_MS);
         let (last_ms, last) = *self.writes.back().filter(is_ahead)?;
@@ -155,8 +153,7 @@ impl Timeline {
         let (latest_ms, latest) = latest.unwrap_or((0, FIRST_REVISION));
         let covers = |it: &&Doubt| {
             let [written, dated] = &it.periods;
-            // Once the later clock has stamped a write in `dated`, that period is no longer in
-            // doubt.
+            // `dated` stops being uncertain once the corrected clock has timed a write in it.
             written.contains(&unix_ms) || dated.contains(&unix_ms) && !dated.contains(&latest_ms)
         };
         let past = self.doubts.iter().find(covers).map(|it| it.revisions);

@@ -126,7 +126,7 @@ fn is_forbidden_when_corrupt(op: &Op) -> bool {
         | Op::Keyspace(KeyspaceOp::Remove { .. } | KeyspaceOp::Compact { .. })
         | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_)) => true,
         Op::Keyspace(KeyspaceOp::Move { step, .. }) => **step != MoveStep::Thaw,
-        // The leader proposes no checkpoint during the alarm. One that was under way is applied.
+        // The leader proposes no lease checkpoint during the alarm, but one in flight is applied.
         Op::Lease(LeaseOp::Checkpoint { .. } | LeaseOp::Renew(_))
         | Op::Noop
         | Op::Member(_)

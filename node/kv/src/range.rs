@@ -183,7 +183,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Whether a response that is sent in pieces holds all of its keys, as a sorted one must.
+    /// Returns whether a streamed response must select all of its keys first, in order to sort.
     pub(super) fn selects_in_advance(&self) -> bool {
         self.sort.is_some()
     }

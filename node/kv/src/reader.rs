@@ -28,7 +28,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Reader {
     pub(super) shared: Arc<Shared>,
-    /// Set by [`Reader::confined_to`].
+    /// The keyspace to which [`Reader::confined_to`] has restricted this reader, if any.
     pub(super) keyspace: Option<Arc<Keyspace>>,
 }
 
@@ -45,7 +45,7 @@ impl Reader {
         Revision(self.shared.state.read().revision)
     }
 
-    /// Returns whether the store was restored, and its revision is not final yet.
+    /// Returns whether the store was restored and its first command has yet to raise the revision.
     pub fn awaits_leap(&self) -> bool {
         self.shared.state.read().awaits_leap
     }
@@ -77,7 +77,7 @@ impl Reader {
 
     /// Returns the revision log's sizes, which are reported as `db_size` and `db_size_in_use`.
     pub fn sizes(&self) -> Sizes {
-        // Exclude the spared bytes, or a full store could not create the revision that frees them.
+        // Exclude bytes that only a later compaction frees, or a full store could never free them.
         let (sizes, spared_bytes) = (
             self.shared.log.sizes(),
             self.shared.state.read().spared_bytes,
@@ -250,7 +250,7 @@ impl Reader {
         );
         self.confine(0, || {
             let state = self.shared.state.read();
-            // The check below rejects anything older, so this also covers earlier revisions.
+            // Pin the compacted revision, because a range may read any revision from there on.
             let (current, held) = (state.revision, self.shared.pin(&state, state.compacted));
             drop(state);
             let now = View::At(current);

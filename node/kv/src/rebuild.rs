@@ -32,13 +32,13 @@ use std::sync::Arc;
 
 /// The revision of a store in which nothing was written.
 pub(super) const FIRST_REVISION: i64 = 1;
-/// The key of the row that holds the member list.
+/// The key of the record that holds the member list.
 pub const MEMBERS_ROW: &[u8] = b"members";
 const NEVER_COMPACTED: i64 = -1;
 
-/// A batch has one record for this many bytes of a segment, so its memory scales with the member's.
+/// The segment size divided by this is the batch size in records, so it scales with member memory.
 const SEGMENT_BYTES_PER_RECORD: u64 = 256;
-/// A key counts as one more record for this many bytes.
+/// Each this many bytes of a key count as one more record toward the batch size.
 const KEY_BYTES_PER_RECORD: usize = 64;
 
 pub(super) struct Rebuild {
@@ -49,13 +49,13 @@ pub(super) struct Rebuild {
     auth: Auth,
     keyspaces: Rows,
     awaits_leap: bool,
-    /// Why a row could not be read.
+    /// Why a metadata record could not be decoded.
     unreadable: Option<DecodeError>,
     batch: Batch,
     revision: i64,
     compacted: i64,
     members: Option<Bytes>,
-    /// The highest timestamp, and that of the last record.
+    /// `made_ms` is the highest timestamp so far, and `last_ms` is that of the latest record.
     made_ms: u64,
     last_ms: u64,
     timeline: Timeline,
@@ -68,9 +68,9 @@ pub(super) struct Rebuild {
 
 #[derive(Clone, Copy)]
 enum Pass {
-    /// The first pass has seen this many records.
+    /// The first read of the log, with the number of records seen so far.
     First(usize),
-    /// The first pass has found this compacted revision.
+    /// The second read of the log, with the compacted revision that the first one found.
     Second(i64),
 }
 
@@ -223,7 +223,7 @@ impl Rebuild {
             },
             (MetaKind::Keyspace, _) => self.keyspaces.add(key, bytes)?,
             (MetaKind::Cluster, RESTORED_ROW) => self.awaits_leap = !bytes.is_empty(),
-            // Rows that this version does not know stay in the log, and are ignored here.
+            // Unknown metadata records stay in the log, and are ignored here.
             _ => {}
         }
         Ok(())
@@ -282,7 +282,7 @@ impl Rebuild {
         if place.0 >= compacted {
             return;
         }
-        // Every earlier deletion has been pruned, so the stale keys are those of this one.
+        // Earlier deletions are already pruned, so only this deletion's keys are prunable.
         loop {
             let (mut keys, mut dead) = (Vec::new(), Vec::new());
             self.index.visit(interval.start(), Want::Stale, |entry| {

@@ -82,8 +82,7 @@ impl Scans<'_> {
                     self.answer(request, View::Own)?;
                 }
                 TxnOp::Txn(nested) => self.txn(nested)?,
-                // Deletions are not counted, because a key that one deletes is not found by the
-                // next.
+                // Deletions are not counted, because each key can be deleted only once.
                 TxnOp::Put(_) | TxnOp::DeleteRange(_) | TxnOp::Empty => {}
             }
         }

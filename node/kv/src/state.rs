@@ -45,9 +45,9 @@ pub(super) struct State {
     pub(super) spared_bytes: u64,
     /// The memory of the keys that were deleted at the revision up to which the index is pruned.
     pub(super) spared_memory_bytes: u64,
-    /// A [`ResponsePin`] below this revision has expired.
+    /// Responses that are still being sent from a revision below this one have expired.
     pub(super) responses_from: i64,
-    /// The index holds changes of a command that is not finished.
+    /// Whether the index holds changes of an unfinished command.
     pub(super) writing: bool,
     /// The store was restored, and its first command will raise the revision.
     pub(super) awaits_leap: bool,
@@ -185,7 +185,7 @@ pub(super) struct ResponsePin {
 }
 
 impl ResponsePin {
-    /// The caller must be the writer, or hold the lock or a pin at or below `revision`.
+    /// Pins `revision`. The caller must be the writer, or hold the lock or a pin at or below it.
     pub(super) fn new(shared: &Arc<Shared>, revision: i64) -> Self {
         shared.response_pins.add(revision);
         let shared = Arc::downgrade(shared);

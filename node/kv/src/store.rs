@@ -52,13 +52,13 @@ pub struct Store {
     range_deletion: RangeDeletion,
     max_level: FeatureLevel,
     session_time: SessionTime,
-    /// A copy of the flag in the state, so that a command need not take the lock for it.
+    /// A copy of `State::awaits_leap`, so that a command can check it without the lock.
     awaits_leap: bool,
 }
 
 impl Store {
     /// Opens the revision log in `dir` and rebuilds the index from it. The state is that of the
-    /// log's last mark: the WAL is replayed from there.
+    /// last complete batch, and the caller replays the WAL from there.
     pub fn open(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<(Self, Opened), Fatal> {
         let (rebuild, log, opened) = rebuild::Rebuild::open(&disk, dir, options)?;
         let (state, tables) = rebuild.finish(&log.reader())?;
@@ -151,7 +151,7 @@ impl Store {
         self.membership_index
     }
 
-    /// Digest of everything done so far; equal on all members at the same applied entry.
+    /// Returns the digest of all changes so far, which is equal on members at the same entry.
     pub fn digest(&self) -> u64 {
         self.digest.0
     }
@@ -161,7 +161,7 @@ impl Store {
         Reader::new(Arc::clone(&self.shared))
     }
 
-    /// The background half of compaction, to be driven by a thread of the member. One per store.
+    /// Returns the background compactor, which the member must drive. Create only one per store.
     pub fn compactor(&self) -> Compactor {
         Compactor::new(Arc::clone(&self.shared), self.log.compactor())
     }
@@ -323,8 +323,8 @@ impl Store {
             self.set_alarm(alarm, false);
         }
         if bump > 0 {
-            // The margin could put the revision ahead of the clock, so `leap_after_restore` adds it
-            // only if it is needed.
+            // Leave out the safety margin, which could put the revision ahead of the clock.
+            // `leap_after_restore` adds it if needed.
             let margin = u64::from(self.awaits_leap) * RESTORE_MARGIN;
             let revision = self.revision().cast_unsigned() + bump.saturating_sub(margin).max(1);
             // The compaction may remove the last change, and its time must not be lost with it.
@@ -385,7 +385,7 @@ impl Store {
         self.log.append(record);
     }
 
-    /// Writes a row of one of the tables. `None` deletes the row.
+    /// Writes a metadata record, such as a lease or a user. `None` deletes the record.
     fn save_row(&mut self, kind: MetaKind, name: &impl Codec, row: Option<&impl Codec>) {
         let (key, bytes) = (encoded(name), row.map(encoded).unwrap_or_default());
         self.record(&Record::Meta {
@@ -460,7 +460,7 @@ impl Store {
         }
     }
 
-    /// Applies a command that changes the membership row.
+    /// Applies a command that changes [`Members`].
     fn change_members(&mut self, op: &Op) -> Result<Response, Stop> {
         let (mut members, mut response) = (self.members(), Response::Done);
         match op {

@@ -305,7 +305,7 @@ pub(super) struct Run<'a> {
     pub(super) change: Change<'a>,
     /// The reads that the response needs, or `None` if no client of this member waits for it.
     pub(super) reads: Option<Vec<Read>>,
-    /// The mod revisions by which the ranges of a transaction filter and sort.
+    /// The original mod revisions of a moved keyspace's keys, by which ranges filter and sort.
     pub(super) origins: Origins,
 }
 

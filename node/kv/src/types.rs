@@ -19,8 +19,8 @@ pub const RESTORE_MARGIN: u64 = 1_000_000_000;
 
 /// Returns a revision that no cluster has reached by this time: its microseconds since 1970.
 ///
-/// A cluster makes less than one revision per microsecond, and it leaps only to this value or to
-/// the revision of another cluster.
+/// A cluster creates less than one revision per microsecond, and its revision jumps only to this
+/// value or to the revision of another cluster.
 pub fn revision_by(unix_ms: u64) -> Revision {
     let micros = i64::try_from(unix_ms.saturating_mul(1000)).unwrap_or(i64::MAX);
     Revision(micros.min(REVISION_MAX))
@@ -330,9 +330,9 @@ pub struct DeleteRangeResult {
 /// A transaction, whose compares select one of two lists of operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
-    /// All must hold for `success` to run.
+    /// The conditions that must all hold for `success` to run.
     pub compare: Vec<Compare>,
-    /// Run in order if all compares hold.
+    /// The operations that run, in order, if all compares hold.
     pub success: Vec<TxnOp>,
     /// The operations that run, in order, if any compare fails.
     pub failure: Vec<TxnOp>,
@@ -416,7 +416,7 @@ pub enum TxnOp {
 pub struct TxnResult {
     /// Whether all compares held.
     pub succeeded: bool,
-    /// One per operation run, in order.
+    /// One response for each operation that ran, in order.
     pub responses: Vec<TxnOpResult>,
 }
 

@@ -35,7 +35,7 @@ pub(super) struct Read {
     pub(super) view: View,
     /// The number of keys in the range. The index knows it only while the view is the latest.
     pub(super) count: Option<u64>,
-    /// The mod revisions by which it filters and sorts.
+    /// The original mod revisions of a moved keyspace's keys, by which the read filters and sorts.
     pub(super) origins: Origins,
 }
 
@@ -141,7 +141,7 @@ impl Response {
         }
     }
 
-    /// Converts the result of a command that changes keys.
+    /// Converts the result of a put, delete or transaction into a command response.
     pub fn of_write(result: TxnOpResult) -> Self {
         match result {
             TxnOpResult::Put { result, .. } => Self::Put(result),

@@ -39,7 +39,7 @@ impl View {
         }
     }
 
-    /// Whether the counts of the tree are those of this view.
+    /// Returns whether the key counts stored in the index tree are valid for this view.
     pub(super) fn is_counted(self, state: &State) -> bool {
         match self {
             Self::At(revision) => state.is_exactly(revision),

@@ -126,7 +126,7 @@ pub(super) fn weigh_range(
     }
     if plan.selects_in_advance() {
         let by_value = request.sort_target == SortTarget::Value;
-        // Sorting needs a second list.
+        // Sorting builds a second list of the keys, so count them twice.
         weight.selected_bytes += held(
             key_bytes + if by_value { all } else { key_bytes },
             2 * largest,

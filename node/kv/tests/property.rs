@@ -185,7 +185,7 @@ struct Subject {
 }
 
 fn open(directory: &TempDir) -> Store {
-    // Small segments, so that there are sealed ones to rewrite.
+    // Use small segments, so that compaction has sealed segments to rewrite.
     let options = Options {
         background: false,
         segment_bytes: 16 << 10,

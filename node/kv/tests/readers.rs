@@ -145,7 +145,7 @@ fn long_range_sees_one_revision_during_writes_and_compaction() {
             }
         });
         let mut round = 0;
-        // Continue until both the writer and the readers have completed enough rounds.
+        // Continue until both the writer and the readers have completed enough iterations.
         while round < ROUNDS || lists.load(Ordering::Relaxed) < ROUNDS {
             round += 1;
             let revision = writer.write_all(round);

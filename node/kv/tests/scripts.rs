@@ -37,10 +37,10 @@ use tempfile::TempDir;
 
 type Outcome<T> = Result<T, Box<dyn StdError>>;
 
-/// A store in a directory of its own.
+/// Runs a script against a store in a temporary directory.
 struct Runner {
     directory: TempDir,
-    /// It is `None` only during a restart.
+    /// The store under test, which is `None` only during a restart.
     store: Option<Store>,
     index: u64,
     ops_max: usize,
@@ -377,7 +377,7 @@ impl goldenscript::Runner for Runner {
         command: &goldenscript::Command,
         _context: &goldenscript::Context,
     ) -> Outcome<String> {
-        // After `>` the name is the whole line.
+        // For a script line that starts with `>`, the parser puts the whole line into `name`.
         let mut words: Vec<String> = command.name.split_whitespace().map(str::to_owned).collect();
         for argument in &command.args {
             words.push(match argument {
@@ -409,7 +409,7 @@ fn bytes(word: &str) -> Bytes {
     Bytes::from(text.replace("\\0", "\0").into_bytes())
 }
 
-/// `{ item ; item }` from `at` on, each item as its words.
+/// Parses `{ item ; item }` starting at token `at`, and returns the words of each item.
 fn block(tokens: &[String], at: &mut usize) -> Outcome<Vec<Vec<String>>> {
     if tokens.get(*at).map(String::as_str) != Some("{") {
         return Err(format!("expected {{ at token {at}").into());

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Limits on the downloads in progress. One is always allowed.
+/// Limits on concurrent downloads, by count and by size. A single download may exceed the size.
 const OBJECTS_MAX: usize = 16;
 const BYTES_MAX: u64 = 32 << 20;
 /// The number of retries for a failed download. The pause grows by one `TICK` each time, up to 8
@@ -54,7 +54,7 @@ type Download = oneshot::Receiver<Result<Vec<u8>, Error>>;
 /// Yields the checked contents of objects, in order.
 pub(super) struct Fetch {
     archive: Archive,
-    /// Names with their uncompressed sizes.
+    /// The names and uncompressed sizes of the objects whose download has not started.
     waiting: VecDeque<(String, u64)>,
     started: VecDeque<(Download, String, u64)>,
 }
@@ -77,14 +77,14 @@ impl Fetch {
             let (archive, (done, download)) = (self.archive.clone(), oneshot::channel());
             self.started
                 .push_back((download, name.clone(), bytes.min(BYTES_MAX)));
-            // The restore may have failed in the meantime.
+            // Ignore a send error: the receiver is gone if the restore has failed.
             spawn("restore-fetch", move || drop(done.send(archive.get(&name))))?;
         }
         let Some((download, name, _)) = self.started.pop_front() else {
             return Ok(None);
         };
         let mut first = wait(download).unwrap_or(Err(Error::Interrupted));
-        // This download may have failed while an earlier one was being repeated.
+        // Retry immediately: the failure may be old if an earlier download was retried for long.
         if matches!(first, Err(Error::Bucket { .. })) && self.archive.on_retry.is_some() {
             first = self.archive.get(&name);
         }

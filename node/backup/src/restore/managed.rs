@@ -1,4 +1,4 @@
-//! Restores a backup inside an unjoined node, on a request of the operator.
+//! Restores a backup for the operator, inside a node that has not joined a cluster yet.
 //!
 //! One thread works on the latest request, and retries until it succeeds or is replaced. The result
 //! waits in the data directory until the node bootstraps its cluster. The request is kept only in
@@ -28,15 +28,15 @@ pub type ImportFile = fn(&str, &Destination) -> Result<(), String>;
 pub struct Request {
     /// Identifies the content of the request.
     pub token: String,
-    /// The URL.
+    /// The URL of the archive or snapshot file to restore.
     pub url: String,
-    /// Opens the archive at that URL.
+    /// Opens the archive at `url`.
     pub opener: Opener,
     /// The point to restore.
     pub wanted: Selector,
     /// Whether a URL that holds nothing is acceptable.
     pub allows_empty: bool,
-    /// Whether to keep following the archive.
+    /// Whether to run as a standby, which keeps applying new logs from the archive.
     pub follows: bool,
     /// Whether to finish with the data of a standby, without contacting the bucket.
     pub is_forced: bool,
@@ -47,9 +47,9 @@ pub struct Request {
 pub enum Stage {
     /// The node lists or downloads the archive.
     Running,
-    /// A standby has data.
+    /// The node is a standby that has restored data and keeps applying new logs.
     Following,
-    /// The data is complete.
+    /// The restore has finished.
     Ready,
     /// The URL holds nothing, and the request allows that.
     Empty,
@@ -66,9 +66,9 @@ pub struct Progress {
     pub stage: Stage,
     /// The last error, or a warning about the restored data.
     pub message: Option<String>,
-    /// The bytes that are done, and their total.
+    /// The bytes restored so far, and the total bytes to restore.
     pub bytes: (u64, u64),
-    /// The data in the directory.
+    /// A description of the data restored so far, if there is any.
     pub restored: Option<Restored>,
 }
 
@@ -158,7 +158,7 @@ impl Restorer {
         self.state.lock().progress.clone()
     }
 
-    /// Hands over a finished restore at `position`, and returns how the cluster takes it over.
+    /// Reserves the finished restore at `position` for the bootstrap, and returns its settings.
     pub fn take(&self, position: &str) -> Result<Handover, Error> {
         let _deleting = self.deleting.lock();
         let mut state = self.state.lock();
@@ -182,7 +182,7 @@ impl Restorer {
         })
     }
 
-    /// Notes that the cluster exists, and that its member has the data.
+    /// Makes the restored data final after the bootstrap, so that no standby resumes from it.
     pub fn complete(&self) -> Result<(), Error> {
         let dir = HISTORY_DIR;
         Destination {
@@ -212,11 +212,11 @@ impl Restorer {
         self.clear()
     }
 
-    /// Sets the gauge, before the metrics are scraped.
+    /// Updates the standby lag gauge. Call it before the metrics are scraped.
     pub fn update_metrics(&self) {
         let following = self.progress().filter(|it| it.stage == Stage::Following);
         let lag_ms = following.and_then(|it| it.restored).map_or(0, |restored| {
-            // Data from the future is not known to be recent either.
+            // A timestamp in the future counts as lag too, because it does not prove freshness.
             self.clock.unix_ms().abs_diff(restored.point.unix_ms).max(1)
         });
         self.metrics
@@ -328,7 +328,7 @@ impl Job<'_> {
         observer: Observer<'_>,
     ) -> Result<Option<Restored>, Error> {
         match self.read_archive(looks_for_bases, observer) {
-            // A listing finds nothing at the URL of a snapshot file.
+            // An empty listing may mean that the URL names a snapshot file instead of an archive.
             Err(Error::Empty(url)) => {
                 let file = self.open()?;
                 let bytes = file.file_bytes()?.ok_or(Error::Empty(url))?;

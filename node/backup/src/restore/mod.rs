@@ -85,7 +85,7 @@ impl Destination {
 pub struct Restored {
     /// The timeline, or `None` for a snapshot.
     pub timeline: Option<TimelineName>,
-    /// The state of the data.
+    /// The position, revision and time of the restored data.
     pub point: Point,
     /// The highest revision in the whole archive, which clients may have seen.
     pub highest_revision: u64,
@@ -94,9 +94,9 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// Returns how a new cluster takes over the data. Its revision ends up `margin` above any in
-    /// the archive, so a second restore never starts below the revisions of the first one's
-    /// cluster.
+    /// Returns the settings with which a new cluster starts from this data. Its revision is
+    /// `margin` above any in the archive, so it exceeds those of a cluster that was restored
+    /// earlier.
     pub fn handover(&self, margin: u64) -> Handover {
         let bump = match margin {
             0 => 0,
@@ -106,7 +106,7 @@ impl Restored {
     }
 }
 
-/// Returns how a new cluster takes over data at `revision`. A snapshot names its own timeline.
+/// Returns a new cluster's settings for data at `revision`. A snapshot needs no `timeline`.
 pub fn handover(timeline: Option<TimelineName>, revision: u64, bump: u64) -> Handover {
     let record = BackupRecord {
         timeline,
@@ -251,7 +251,7 @@ impl Copy {
                 let why = "its snapshot has another position than its name";
                 return Err(archive.damaged(&plan.base.name(&plan.folder), why));
             }
-            // On a branch, the base may belong to the other history, which only the logs show.
+            // If a branch was chosen, a later error may mean that the base is from another one.
             has_base = !plan.is_branch;
             copy.restored.point = plan.base.at;
             copy.append(archive, &plan.folder, &plan.logs, plan.target, &mut meter)?;
@@ -259,7 +259,7 @@ impl Copy {
             Ok(copy)
         };
         fill().map_err(|error| {
-            // The first error is the one that matters.
+            // Ignore a cleanup failure, so that the original error is reported.
             drop(to.remove());
             let is_damage = matches!(error, Error::Damaged { .. } | Error::Missing(_));
             let is_in_base = is_damage && !has_base;

@@ -10,9 +10,9 @@ use std::ops::Range;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Slice {
     pub records: Range<usize>,
-    /// The state after those records.
+    /// The point that the restore reaches with `records`.
     pub reached: Point,
-    /// Whether the restore ends there.
+    /// Whether the restore ends at `reached`.
     pub is_last: bool,
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn slice(
     })
 }
 
-/// Returns the number of records up to the last change of that revision.
+/// Returns the number of records up to and including the last change at or before `revision`.
 fn until_revision(records: &[Record<'_>], revision: u64) -> usize {
     let is_wanted = |it: &Record<'_>| changed_at_ms(it).is_some() && it.revision() <= revision;
     records.iter().rposition(is_wanted).map_or(0, |at| at + 1)
@@ -102,7 +102,7 @@ fn until_revision(records: &[Record<'_>], revision: u64) -> usize {
 
 /// Returns the number of records up to a time, or `None` if the restore continues after this log.
 ///
-/// Leases have no timestamps, so those after the last wanted timestamp are left out.
+/// Lease records have no timestamp, so those after the last included timestamp are left out.
 fn until_time(
     log: &Log,
     records: &[Record<'_>],
@@ -130,8 +130,8 @@ fn until_time(
         .iter()
         .rposition(Option::is_some)
         .map_or(0, |at| at + 1);
-    // From feature level 4 on, a command that writes auth or keyspace rows ends with a row that has
-    // its time. Its changes of keys, as in the removal of a keyspace, come before that row.
+    // From feature level 4 on, a command that changes auth or keyspaces ends with a timestamp
+    // record. Any keys that it changes, as when a keyspace is removed, come before that record.
     let are_dated = later.is_some_and(|at| {
         let rest = records[at..].iter();
         rest.filter(|it| changed_at_ms(it).is_none())

@@ -23,7 +23,7 @@ pub(super) struct Source {
     pub url: String,
     /// The timeline that the user has chosen. The standby may have moved on to a later one.
     pub choice: Option<String>,
-    /// The newest timeline at the time of that choice. Only later ones can compete.
+    /// The newest timeline when the user made `choice`. Only later timelines count as conflicts.
     pub known: Option<TimelineName>,
     /// The highest revision that the standby has seen in the archive.
     pub highest_revision: u64,

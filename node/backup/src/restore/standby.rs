@@ -17,7 +17,7 @@ use quorate_member::{HISTORY_DIR, remove_tree};
 use quorate_raft::mark;
 use std::time::Duration;
 
-/// The directories of the next copy while it is built, and of the last while it is deleted.
+/// The directories of a new copy while it is built, and of the old copy while it is deleted.
 const NEXT_DIR: &str = "restore.new";
 const LAST_DIR: &str = "restore.old";
 const POLLS_PER_BASE_CHECK: u32 = 12;
@@ -66,7 +66,7 @@ impl Standby {
         standby
     }
 
-    /// Returns the data that it has, if any.
+    /// Describes the data that the standby has restored so far, if any.
     pub fn restored(&self) -> Option<&Restored> {
         self.copy.as_ref().map(|copy| &copy.restored)
     }
@@ -237,7 +237,7 @@ impl Standby {
         let appended = copy.log.flush_all().map_err(Error::from).and(appended);
         let end = copy.restored.point;
         if let Err(Error::Storage(_)) = appended {
-            // The log may be unusable now. What was durable is still there.
+            // The open revision log may be unusable after the error, so reopen it from disk.
             self.resume();
         }
         appended?;
@@ -311,7 +311,7 @@ impl Standby {
                 timeline,
                 ..kept.unwrap_or(source)
             };
-            // A damaged base counts too, so that it is not tried again every minute.
+            // Include broken bases, so that the standby does not retry one every minute.
             let bases = catalog
                 .get(timeline)
                 .into_iter()
@@ -354,8 +354,7 @@ impl Standby {
     fn resume(&mut self) {
         (self.copy, self.source) = (None, None);
         let disk = &*self.to.disk;
-        // A crash can come between the two renames, and a promotion can fail after it moved the
-        // data.
+        // Recover data that a crash between two renames or a failed promotion left elsewhere.
         for dir in [NEXT_DIR, HISTORY_DIR] {
             if disk.exists(self.to.dir).is_ok_and(|it| !it) && Source::read(disk, dir).is_some() {
                 drop(Self::swap(&self.to, dir));

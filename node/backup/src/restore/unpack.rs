@@ -8,12 +8,12 @@ use crate::names::Base;
 use quorate_storage::archive::{ARCHIVE_MAGIC, unpack_archive};
 use std::io::{self, Cursor, Read};
 
-/// The parts of a base as one file.
+/// Reads the part objects of a base as one continuous file.
 struct Parts<'a, 'b> {
     fetch: Fetch,
     current: Cursor<Vec<u8>>,
     meter: &'a mut Meter<'b>,
-    /// The real cause of a failed read.
+    /// The original error of a failed read, which `io::Read` cannot return.
     failure: Option<Error>,
 }
 
@@ -64,7 +64,7 @@ pub(super) fn unpack(
         }
         _ => Err(damaged("its parts are not a snapshot")),
     };
-    // The last part may hold only the end of the file, but it must be intact too.
+    // Read to the end, so that the last part is verified even if unpacking did not need it.
     let result = result.and_then(|()| Ok(io::copy(&mut parts, &mut io::sink())?));
     parts.failure.map_or(result, Err).map(drop)
 }

@@ -16,9 +16,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
-/// The time for a response, or for the next piece of one.
+/// The longest wait for a response, or for the next chunk of a streamed one.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// An upload gets extra time for its size, at this rate.
+/// The slowest expected upload rate. An upload's timeout grows with its size at this rate.
 const UPLOAD_BYTES_PER_S: u64 = 128 << 10;
 /// Threads for file operations. A hung network file system can occupy all of them.
 const BLOCKING_THREADS_MAX: usize = 16;
@@ -70,7 +70,7 @@ impl Bucket for Store {
             let put = async {
                 if let Some(directory) = it.directory {
                     let create = || std::fs::DirBuilder::new().mode(0o700).create(directory);
-                    // It usually exists, and the write reports any other error.
+                    // Ignore errors: the directory usually exists, and the write reports the rest.
                     drop(tokio::task::spawn_blocking(create).await);
                 }
                 it.store.put(&path, bytes.into()).await

@@ -21,7 +21,7 @@ pub(super) const AZURE_SUFFIX: &str = "AZURE_STORAGE_ENDPOINT_SUFFIX";
 /// The Secret key under which Velero stores an entire credentials file.
 const WHOLE_FILE: &str = "cloud";
 
-/// Each name, and what other tools call it. Case and punctuation do not matter.
+/// Each setting's name, with its aliases in other tools. Case and punctuation are ignored.
 const NAMES: [(&str, &[&str]); 15] = [
     (AWS_KEY_ID, &["AccessKeyId", "access_key"]),
     (

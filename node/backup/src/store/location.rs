@@ -25,9 +25,9 @@ pub enum Provider {
 /// The content of a CA or key file, or its path. A path is read again on every use.
 #[derive(Clone)]
 pub enum Content {
-    /// The path.
+    /// The path of the file.
     File(PathBuf),
-    /// The content.
+    /// The content of the file, given inline.
     Text(String),
 }
 

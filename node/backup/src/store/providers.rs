@@ -72,7 +72,7 @@ fn entry<'a>(secrets: &'a Secrets, name: &str) -> Option<&'a String> {
     secrets.entries.as_ref()?.values.get(name)
 }
 
-/// Returns the endpoint and the region. Flags and fields win over the credentials' entries.
+/// Returns the endpoint and the region. Explicit settings override those in the credentials.
 fn address(
     location: &Location,
     endpoint: Option<String>,

@@ -267,7 +267,7 @@ fn retention_deletes_only_own_objects_that_are_old_by_both_clocks() {
         (at(5, 50).name(&own), 50, true),
         (base(5).part(&own, 0), 50, true),
         (log(3, 6).name(&own), 51, true),
-        // This base has no parts. The next is old only by bucket time, the third only by name.
+        // Base 6 has no parts. Base 7 is old only by the bucket's clock, base 8 only by its name.
         (at(6, 60).name(&own), 60, true),
         (at(7, 95).name(&own), 70, true),
         (base(7).part(&own, 0), 70, true),

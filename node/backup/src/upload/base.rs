@@ -1,7 +1,7 @@
 //! Uploads a snapshot, as the base of a timeline or to be kept.
 //!
 //! A snapshot keeps its segments on the member's disk. The upload therefore gives up when the
-//! bucket keeps failing or the disk gets full, and it rests while clients are writing.
+//! bucket keeps failing or the disk gets full. It is throttled while clients are writing.
 
 use super::Shared;
 use crate::archive::Archive;
@@ -32,8 +32,8 @@ pub(super) fn upload_base(
 ) -> Result<Base, Error> {
     let folder = timeline.to_string();
     let (base, parts) = upload_parts(shared, archive, &folder, &|_, _| {})?;
-    // A base that is ahead of the logs would look as if it followed a gap. The logs must also reach
-    // its time, or the listing would offer a time whose last writes are not archived.
+    // Wait until the uploaded logs reach the base's position and time. Otherwise the archive would
+    // appear to have a gap, or would offer a restore time whose last writes are missing.
     for waits in 0..LOG_WAITS {
         shared.signal(|signals| signals.is_hurried = true);
         sleep(LOG_PAUSE * (1 << waits));
@@ -73,8 +73,8 @@ pub(super) fn upload_kept(
     Ok(base)
 }
 
-/// Applies the retention, if there is one, extended by the clock skew. If the cluster's time is not
-/// settled, expiry is left to a later base.
+/// Deletes the objects that are older than the retention period plus the clock skew. Does nothing
+/// without a retention period, or while the cluster's time is uncertain.
 pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName, base: &Base) {
     let time = shared.handle.time();
     let Some(retention_ms) = shared.settings.retention_ms.filter(|_| time.is_settled) else {
@@ -136,7 +136,7 @@ fn upload_parts(
     }
 }
 
-/// Takes a snapshot of everything that the member has applied, and names it by the mark inside it.
+/// Takes a snapshot of all applied entries, and returns it with its description as a base.
 fn take(shared: &Shared, archive: &Archive) -> Result<(SnapshotFile, Base), Error> {
     let reader = shared.trusted_reader()?;
     let backup = reader.backup();
@@ -157,7 +157,7 @@ fn take(shared: &Shared, archive: &Archive) -> Result<(SnapshotFile, Base), Erro
     Ok((file, base))
 }
 
-/// Writes a base's marker. It holds the part count and, for diagnosis, the Quorate version.
+/// Writes the marker object that completes a base. It holds the part count and the Quorate version.
 fn put_marker(
     shared: &Shared,
     archive: &Archive,

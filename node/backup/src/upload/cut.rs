@@ -1,7 +1,7 @@
 //! Reads the next log from the member's revision log.
 //!
-//! The archive may end in the middle of one of this member's batches, because another leader cut
-//! it. The reader then starts at an earlier mark, and folds records into the digest until that
+//! The archive may end in the middle of one of this member's batches, because another leader wrote
+//! it. The reader then starts at an earlier batch boundary, and adds records to the digest until it
 //! matches the archive's end. A match proves that this member has the same history.
 
 use crate::error::Error;
@@ -16,15 +16,15 @@ pub(super) struct Cut {
     /// The new log. Its end time is the latest one that the records' timestamps prove is covered.
     pub log: Log,
     pub records: Vec<u8>,
-    /// Where the next log starts.
+    /// The place in the member's revision log at which the next archive log starts.
     pub next: Place,
-    /// Whether it was cut for its size, so that more records may be waiting.
+    /// Whether the log ended at its size limit, so that more records may be waiting.
     pub is_full: bool,
 }
 
-/// Reads the durable records after `end`, and stops at the first mark after `bytes_max`. `place` is
-/// a hint from the previous cut. Timestamps too far ahead of `now_ms` are ignored. Returns `None`
-/// if this member does not have those records.
+/// Reads the durable records after `end`, up to the first batch boundary after the size limit.
+/// `limits` holds that limit and the current time; timestamps far ahead of it are ignored. `place`
+/// is a hint from the previous call. Returns `None` if this member does not have those records.
 pub(super) fn cut(
     log: &LogReader,
     end: Point,
@@ -58,7 +58,7 @@ fn read(
                 if has_joined {
                     packed.write(&mut records);
                     to.revision = to.revision.max(record.revision());
-                    // The next change can have the same timestamp, but no earlier one.
+                    // Another change may share this timestamp, so only earlier times are complete.
                     let dated =
                         dated_at_ms(&record).filter(|it| *it <= now_ms + CLOCK_TOLERANCE_MS);
                     let covered_ms = dated.unwrap_or(0).saturating_sub(1);

@@ -48,7 +48,7 @@ impl Frontier {
             .flatten();
         let start = starts.max_by_key(|point| point.position.index);
         let start = start.or(logs.first().map(|log| log.to))?;
-        // If a log was lost, this ends before it, and the leader uploads the records again.
+        // The chain of logs stops before a lost log, so the leader uploads those records again.
         let route = catalog::route_after(start, logs);
         Some(Self {
             timeline: timeline.name,
@@ -71,8 +71,8 @@ impl Frontier {
             .is_some_and(|(_, base)| base.key == key && base.at.position.index >= index)
     }
 
-    /// A base is outdated when it is old, or when the logs after it would make a restore slow. The
-    /// quota keeps a small store from being uploaded again and again.
+    /// Returns whether the newest base is old, or the logs after it would make a restore slow. Logs
+    /// may always reach a quarter of the quota, so that a small store is not uploaded often.
     pub fn is_base_outdated(&self, now_ms: u64, quota_bytes: u64, tuning: &Tuning) -> bool {
         self.bases.is_some_and(|(_, base)| {
             self.end.unix_ms.min(now_ms) >= base.at.unix_ms + tuning.base_age_ms

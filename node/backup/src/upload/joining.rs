@@ -17,7 +17,7 @@ use quorate_raft::mark;
 use quorate_storage::revision_log::LogReader;
 use std::collections::BTreeSet;
 
-/// A listing, and the member's state after a read barrier that followed it.
+/// A listing of the archive, and the member's state after a read barrier that followed the listing.
 pub(super) struct Survey<'a> {
     pub archive: &'a Archive,
     pub catalog: Catalog,
@@ -110,7 +110,7 @@ impl Uploader {
     }
 
     /// If the timeline has a history that this member lacks, returns the last common revision.
-    /// A recovered cluster needs proof that it lacks nothing.
+    /// After a forced recovery, a history that cannot be compared counts as diverged.
     fn divergence(
         &mut self,
         log: &LogReader,
@@ -176,7 +176,7 @@ impl Uploader {
         }
     }
 
-    /// Writes the lineage, and an empty log by which other members find the timeline's position.
+    /// Writes a new timeline's origin and claims, and an empty log that marks its start position.
     fn begin(
         &mut self,
         survey: &Survey<'_>,
@@ -209,7 +209,7 @@ impl Uploader {
         }
     }
 
-    /// Writes the missing parts of the timeline's lineage. Returns whether there were none.
+    /// Writes the timeline's missing origin and claim objects. Returns true if none were missing.
     fn introduce(
         &self,
         survey: &Survey<'_>,

@@ -39,13 +39,13 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often, and for how long, to check whether the applied state is durable.
 const DURABLE_POLL: Duration = Duration::from_millis(20);
 const DURABLE_TIMEOUT_MS: u64 = 10_000;
-/// The leader sends its report twice per election timeout, which is at most 50 seconds.
+/// Older backup reports are ignored. The leader sends one at least every 25 seconds.
 const REPORT_AGE_MS_MAX: u64 = 30_000;
 
 /// The sizes and periods that users do not set. Tests make them small.
 #[derive(Clone, Copy, Debug)]
 pub struct Tuning {
-    /// A log ends at the first mark after this many bytes.
+    /// A log object ends at the first batch boundary after this many bytes.
     pub log_bytes: usize,
     /// The size of a part of a base.
     pub part_bytes: usize,
@@ -102,7 +102,7 @@ struct Signals {
     is_hurried: bool,
     /// A client is waiting for a listing that shows its writes.
     is_awaited: bool,
-    /// That client also needs a base at or after this index.
+    /// The waiting client also needs a base at or after this index.
     base_index: u64,
     is_closing: bool,
     is_dropped: bool,
@@ -130,9 +130,9 @@ struct Shared {
 pub enum Keeping {
     /// The upload is running. The fields are the bytes uploaded and the total bytes.
     Running(u64, u64),
-    /// It is complete.
+    /// The snapshot is completely uploaded.
     Done(Base),
-    /// It failed for this reason.
+    /// The upload failed for this reason.
     Failed(String),
 }
 
@@ -218,8 +218,8 @@ impl Archiver {
         });
     }
 
-    /// Returns the report if a listing has shown a route to `index` from a complete base, which is
-    /// at or after `base_index`. Otherwise it returns this member's own failure, if it has one.
+    /// Returns the report if a listing has shown that `index` can be restored from a base at or
+    /// after `base_index`. Otherwise returns this member's upload failure, if there is one.
     pub fn restorable(&self, index: u64, base_index: u64) -> Result<Report, Option<String>> {
         let state = self.shared.state.lock();
         let listed = state.listed.filter(|it| {
@@ -290,7 +290,7 @@ impl Archiver {
         }
     }
 
-    /// Uploads the last changes of a member that has stopped, and ends. It takes at most 10 s.
+    /// Uploads the last changes of a stopped member, and stops the uploader. Takes at most 10 s.
     pub async fn close(&self) {
         self.shared.signal(|signals| signals.is_closing = true);
         let ended = self.ended.lock().take();
@@ -352,7 +352,7 @@ impl Shared {
     /// Returns the last report from a leader with its sender, unless it is too old.
     fn last_report(&self) -> Option<(u64, Report)> {
         let (from, age_ms, bytes) = self.handle.last_backup_report()?;
-        // A later version may append fields.
+        // Ignore trailing bytes, because a later version may append fields to the report.
         let report: Report = codec::Reader::new(&bytes, 0).read().ok()?;
         (age_ms < REPORT_AGE_MS_MAX)
             .then(|| (from, report.relayed(age_ms, &self.compared_settings())))

@@ -1,4 +1,4 @@
-//! The state that the upload threads publish, and what is reported from it.
+//! The state that the upload threads publish, and the backup status report that is built from it.
 
 use super::frontier::Frontier;
 use crate::error::Error;
@@ -37,7 +37,7 @@ pub enum Health {
 pub struct Report {
     /// Whether this member is the leader, which uploads.
     pub uploads: bool,
-    /// The summary.
+    /// The overall health of the backup.
     pub health: Health,
     /// What is wrong, unless the health is [`Health::Ok`].
     pub problem: Option<String>,
@@ -49,7 +49,7 @@ pub struct Report {
     pub checked_ms: Option<u64>,
     /// The cluster's timeline and its end.
     pub end: Option<(TimelineName, Point)>,
-    /// The oldest and the newest base of that timeline.
+    /// The oldest and the newest base of the cluster's timeline.
     pub bases: Option<(Base, Base)>,
     /// The age of the oldest change that is not archived.
     pub lag_ms: u64,
@@ -176,9 +176,9 @@ impl Problem {
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub uploads: bool,
-    /// The result of the last listing or upload.
+    /// The end of the cluster's timeline, according to the last listing or upload.
     pub frontier: Option<Frontier>,
-    /// The result of the last listing that showed only this member's history.
+    /// The end of the timeline in the last listing that showed only this member's history.
     pub listed: Option<Frontier>,
     /// The monotonic time of the leader's last complete check of the archive.
     pub checked_ms: Option<u64>,

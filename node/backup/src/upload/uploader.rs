@@ -35,17 +35,17 @@ const POLL: Duration = Duration::from_millis(250);
 pub(super) const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest pause after a failure, whatever the interval.
 const RETRY_MS: u64 = 5_000;
-/// The longest pause after a failed base. Each attempt copies up to a segment.
+/// The longest pause after a failed base upload. Each attempt copies up to one segment file.
 const BASE_RETRY_MS_MAX: u64 = 300_000;
 
 pub(super) struct Uploader {
     pub shared: Arc<Shared>,
     /// The member's identity and revision log, kept for the last upload after it has stopped.
     source: Option<(Writer, LogReader)>,
-    /// The timeline in the replicated state, kept for the same reason.
+    /// The timeline that the replicated state names, kept for the last upload after a stop.
     named: Option<TimelineName>,
     leads: bool,
-    /// Whether a client or a base upload is waiting for the current round.
+    /// Whether a client or a base upload is waiting for the log upload in progress.
     pub is_hurried: bool,
     /// The timeline that the leader continues. `None` makes it list the bucket.
     pub frontier: Option<Frontier>,
@@ -55,7 +55,7 @@ pub(super) struct Uploader {
     /// An index and a time, such that no entry after the index had been acknowledged by that time.
     pub covered: Option<(u64, u64)>,
     base: Option<oneshot::Receiver<Result<Base, Error>>>,
-    /// Monotonic times of the next round, listing and base, and of the next optional base.
+    /// Monotonic due times of the next log upload, listing, required base and optional base.
     round_ms: u64,
     survey_ms: u64,
     pub base_ms: u64,
@@ -172,7 +172,7 @@ impl Uploader {
         let lag_ms = self.shared.own_report().lag_ms;
         if lag_ms > 0 && self.shared.record().behind_ms.is_none() {
             let since_ms = self.shared.handle.time().unix_ms.saturating_sub(lag_ms);
-            // If this fails, it is retried after the next failed upload.
+            // If recording the lag fails, it is retried after the next failed upload.
             drop(self.shared.change_record(&self.shared.record(), |it| {
                 it.behind_ms = it.behind_ms.or(Some(since_ms))
             }));
@@ -191,7 +191,7 @@ impl Uploader {
         (self.leads, self.frontier, self.round_ms, self.base_ms) = (leads, None, now_ms, now_ms);
     }
 
-    /// Lists the timeline in the replicated state. A leader of version 0.1.1 names none.
+    /// Lists the timeline that the replicated state names, or else this cluster's newest one.
     fn list_own(
         &self,
         archive: &Archive,
@@ -222,7 +222,7 @@ impl Uploader {
         };
         let (known, (durable, _)) = (self.shared.state.lock().frontier, log.durable());
         let frontier = self.list_own(&self.shared.open()?, *writer, known)?;
-        // A timeline that does not exist yet will not start before what is durable now.
+        // Without a timeline, no durable entry is needed: a new timeline starts after them.
         let archived = frontier.map_or(durable.applied.index, |it| LogIndex(it.end.position.index));
         self.shared.hold.set_archived(archived);
         self.shared.state.lock().frontier = frontier;
@@ -293,7 +293,7 @@ impl Uploader {
         Ok(self.frontier.is_some())
     }
 
-    /// Returns whether the log now has everything that was committed before the call.
+    /// Performs a read barrier. Returns whether `log` has everything committed before the call.
     pub fn pass_barrier(&mut self, log: &LogReader) -> Result<bool, Error> {
         let unix_ms = self.shared.unix_ms();
         let passed = wait_for(
@@ -324,7 +324,7 @@ impl Uploader {
             self.shared.check_running()?;
             let (end, now_ms) = (frontier.end, self.shared.unix_ms());
             let cut = cut(log, end, self.place, (tuning.log_bytes, now_ms))?;
-            // Records from after the next timeline's start would make this one look active again.
+            // Stop once a newer timeline exists: more uploads would make the old one look active.
             self.named = self.shared.record().timeline.or(self.named);
             let is_current = self.named.is_none_or(|it| it == frontier.timeline);
             let Some(mut cut) = cut.filter(|_| is_current) else {
@@ -392,7 +392,7 @@ impl Uploader {
         }
     }
 
-    /// Continues the cluster's timeline if it can. It needs no quorum, because it never starts one.
+    /// Appends to the cluster's timeline if possible. It starts no timeline, so needs no quorum.
     fn extend(&mut self) -> Result<(), Error> {
         let Some((writer, log)) = self.source.clone() else {
             return Ok(());
@@ -437,7 +437,7 @@ impl Uploader {
             if let Ok(base) = &uploaded {
                 base::expire(&shared, &archive, timeline, base);
             }
-            // The uploader may have ended.
+            // The receiver is gone if the uploader has exited.
             let _ = done.send(uploaded);
         })?;
         self.base = Some(result);

@@ -15,11 +15,11 @@ use std::fmt;
 pub struct Declared {
     /// Whether auth should be enabled. Unlike the other fields, this one is always enforced.
     pub enabled: bool,
-    /// Root's password.
+    /// The password of the `root` user.
     pub root: Option<String>,
-    /// All users but root.
+    /// All users except `root`, by name.
     pub users: Option<BTreeMap<String, DeclaredUser>>,
-    /// All roles but root.
+    /// All roles except `root`, by name.
     pub roles: Option<BTreeMap<String, Vec<Permission>>>,
 }
 

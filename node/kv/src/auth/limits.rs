@@ -1,4 +1,4 @@
-//! Limits the size of users and roles. Every change rewrites the whole row in the revision log.
+//! Limits the size of a user or role, because every change rewrites its whole stored record.
 
 use super::{Auth, AuthError, Row};
 use quorate_base::codec::encoded;
@@ -8,7 +8,7 @@ use quorate_storage::revision_log::META_BYTES_MAX;
 /// The largest encoded user or role, including its name.
 pub const ROW_BYTES_MAX: usize = 4 << 20;
 
-/// Rejects a change that makes a row exceed its limit. A row that already does may still shrink.
+/// Rejects a change that grows a user or role past the size limit. An oversized one may shrink.
 pub(super) fn check(
     before: &Auth,
     after: &Auth,
@@ -18,7 +18,7 @@ pub(super) fn check(
     let bytes_max = if level >= FeatureLevel::BOUNDED_AUTH {
         ROW_BYTES_MAX
     } else {
-        // Version 0.1.0 panics on a larger row, so no member has ever applied one.
+        // Version 0.1.0 panics above this size, so no member has ever applied a larger record.
         META_BYTES_MAX
     };
     let is_too_large = |row: &Row| {

@@ -45,7 +45,7 @@ pub(super) struct Rights {
     pub(super) writes: IntervalSet,
 }
 
-/// The name of a row in the revision log.
+/// The key under which a user, a role or the auth status is stored in the revision log.
 pub(super) enum Row {
     Status,
     User(String),
@@ -130,7 +130,7 @@ impl Auth {
         Row::Role(name.to_owned())
     }
 
-    /// Returns the state after a command, and the changed rows other than the status row.
+    /// Returns the auth state after a command, and the users and roles that it changed.
     pub(super) fn changed(
         &self,
         op: &AuthOp,

@@ -65,7 +65,7 @@ impl Version {
     }
 }
 
-/// A key as the tree keeps it.
+/// A key and its versions, as stored in a leaf of the tree.
 #[derive(Debug)]
 struct Versions {
     key: Box<[u8]>,
@@ -148,8 +148,7 @@ impl<'a> Entry<'a> {
         is_needed(last, self.since(compacted).next(), compacted).then_some(last)
     }
 
-    /// Returns the bytes that a compaction at `revision` keeps only to identify the keys of a range
-    /// deletion.
+    /// Returns the disk bytes that compacting at `revision` keeps only for range deletion events.
     pub fn spared_bytes(self, revision: i64) -> u64 {
         let next = self.since(revision).next();
         let is_spared =
@@ -161,8 +160,7 @@ impl<'a> Entry<'a> {
     /// Whether a compaction at `revision` removes something.
     #[must_use]
     pub fn is_prunable(self, revision: i64) -> bool {
-        // If the oldest version stays, it is visible at `revision` or newer, so all others stay
-        // too.
+        // Check only the oldest version: if compaction keeps it, it keeps all later ones.
         let mut versions = self.versions();
         let first = versions.next();
         first.is_some_and(|first| !is_needed(first, versions.next(), revision))
@@ -305,7 +303,7 @@ impl Index {
         self.tree.get(key)
     }
 
-    /// Adds the version that `make` builds from the latest one of `key`. Returns that previous one.
+    /// Adds the version that `make` builds from the key's previous version, and returns the latter.
     ///
     /// # Panics
     /// If the new version is not newer than all others of the key, which is a bug in the writer.
@@ -424,7 +422,7 @@ impl Index {
         let _ = self.tree.visit(from, want, &mut visit);
     }
 
-    /// As [`Index::visit`], backwards from the last entry before `before` (none: from the end).
+    /// Like [`Index::visit`], but backward from the last entry before `before`, or from the end.
     pub fn visit_back(
         &self,
         before: Option<&[u8]>,

@@ -135,7 +135,7 @@ fn all(index: &Index, from: &[u8], want: Want) -> Vec<(Vec<u8>, Vec<Version>)> {
     found
 }
 
-/// Returns the key count and bytes at a revision, and the number of keys that the survey visited.
+/// Returns the key count and bytes at a revision, and how many keys were visited individually.
 fn surveyed(index: &Index, from: &[u8], end: Option<&[u8]>, revision: i64) -> ([u64; 2], usize) {
     let survey = Survey {
         from,
@@ -289,7 +289,7 @@ proptest! {
             change(&mut index, &mut model, key, main, *step);
         }
         compare(&index, &model, &probes, main / 2);
-        // Empty it again from one end: nodes merge, the root shrinks.
+        // Empty the index from one end, so that nodes merge and the root shrinks.
         let keys: Vec<Vec<u8>> = model.keys().cloned().collect();
         for (place, key) in keys.iter().enumerate() {
             main += 2;

@@ -95,7 +95,7 @@ struct Subtree {
     /// A deletion of all keys in this subtree that has not been pushed down to `node` yet.
     deletion: Option<Box<Version>>,
     node: Node,
-    /// The heads of a leaf's keys, or of the lower bounds of all children but the first.
+    /// Four-byte search hints for a leaf's keys, or for the children's bounds except the first.
     heads: Heads,
 }
 
@@ -551,8 +551,7 @@ fn merge_small(children: &mut Vec<Subtree>, at: usize) {
             left.extend(right);
         }
         (Node::Inner(left), Node::Inner(mut children)) => {
-            // The first child's own bound was ignored until now, so it may hold keys below that
-            // bound.
+            // The first child's own lower bound is unreliable, so use its parent's bound.
             children[0].low = right.low;
             left.append(&mut children);
         }

@@ -20,9 +20,9 @@ const PAGE_CHUNKS_MAX: usize = 4096;
 /// Selects the keys that differ between two revisions.
 #[derive(Clone, Copy, Debug)]
 pub struct Changes {
-    /// 0 selects all keys.
+    /// The earlier revision, or 0 to select all keys.
     pub since: Revision,
-    /// 0 is the latest revision.
+    /// The later revision, or 0 for the current one.
     pub revision: Revision,
 }
 
@@ -104,7 +104,7 @@ impl Reader {
         Ok(checksum)
     }
 
-    /// Returns the next key to scan if the limit of chunks has ended the visit.
+    /// Visits the changed keys. If it stops after `chunks_max` index chunks, returns the next key.
     fn visit_changes(
         &self,
         keyspace: &Keyspace,
@@ -166,8 +166,8 @@ impl Reader {
         (changed, next)
     }
 
-    /// Returns the leases of `all` with their TTLs. A lease that has ended since the revision gets
-    /// an arbitrary TTL, because a later round removes it.
+    /// Returns the leases of the entries in `all`, with their TTLs. A lease that has since ended
+    /// gets an arbitrary TTL, because the move removes it when it copies the later changes.
     fn leases_of(&self, keyspace: &Keyspace, all: &[Entry]) -> Result<Vec<(LeaseId, u64)>, Error> {
         let (state, mut leases) = (self.shared.state.read(), BTreeMap::new());
         for id in all.iter().map(|it| it.lease).filter(|id| id.0 != 0) {

@@ -13,12 +13,11 @@ use std::sync::Arc;
 pub struct Lineage {
     /// The keyspace's identity, or `None` if it was created or moved below feature level 4.
     pub identity: Option<u64>,
-    /// The mod revisions that its clients see.
+    /// The original mod revisions of the keys that a move has copied. Clients see these.
     pub origins: Origins,
 }
 
-/// Encodes nothing. A lineage is stored in separate rows, so that the keyspace's row keeps its
-/// released encoding.
+/// Encodes nothing: a lineage has separate records, so that the keyspace's encoding is unchanged.
 impl Codec for Lineage {
     fn write(&self, _: &mut Vec<u8>) {}
 
@@ -35,7 +34,7 @@ impl Codec for Lineage {
 pub struct Origins(Option<Arc<BTreeMap<Revision, Arc<Vec<Revision>>>>>);
 
 impl Origins {
-    /// Returns the origins of the caller's keyspace. Callers without one see the stored revisions.
+    /// Returns the original mod revisions of a keyspace's copied keys, or an empty map for `None`.
     pub(crate) fn of(keyspace: Option<&Keyspace>) -> Self {
         keyspace.map_or_else(Self::default, |it| it.lineage.origins.clone())
     }
@@ -53,7 +52,7 @@ impl Origins {
         Arc::make_mut(self.0.get_or_insert_default()).insert(first, page);
     }
 
-    /// Returns the first stored revision of each page.
+    /// Returns the first stored revision of each page of copied keys.
     pub(crate) fn pages(&self) -> impl Iterator<Item = Revision> {
         self.0.iter().flat_map(|pages| pages.keys().copied())
     }
@@ -64,14 +63,14 @@ impl Origins {
 pub struct Tombstone {
     /// The name of the keyspace.
     pub keyspace: Arc<str>,
-    /// The last generation in which the name was a client of it.
+    /// The last keyspace generation in which the name was a client.
     pub generation: u64,
     /// The ID of the move that relocated the keyspace, and the URLs that its clients are sent to.
     pub moved: Option<(u64, Vec<String>)>,
 }
 
 impl Tombstone {
-    /// Returns the error for the requests of its client.
+    /// Returns the error with which the former client's requests are rejected.
     pub fn rejection(&self) -> Error {
         match &self.moved {
             Some((_, endpoints)) => KeyspaceError::Moved(endpoints.clone()).into(),

@@ -10,24 +10,24 @@ use quorate_base::codec::codec;
 /// leases expire.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Stage {
-    /// It takes part in no move, or is a source that is still being copied.
+    /// The keyspace is not moving, or is the source of a move and still accepts writes.
     #[default]
     Active,
-    /// It is the target of a move.
+    /// The keyspace is the target of a move, and is receiving keys.
     Filling {
         /// The caller's record of what was copied. It is opaque to the state machine.
         progress: Bytes,
     },
-    /// It is the source of a move, and does not change.
+    /// The keyspace is the source of a move, and rejects all changes.
     Frozen {
-        /// The move that has frozen it.
+        /// The ID of the move that froze the keyspace.
         move_id: u64,
     },
-    /// It is the copy that a move has left behind.
+    /// The keyspace has moved to another cluster, and this copy is obsolete.
     Moved {
-        /// The move that has sealed it.
+        /// The ID of the move that relocated the keyspace.
         move_id: u64,
-        /// The URLs that its clients are sent to.
+        /// The URLs to which the keyspace's clients are redirected.
         endpoints: Vec<String>,
     },
 }
@@ -41,7 +41,7 @@ pub struct Entry {
     pub value: Bytes,
     /// The revision of the source at which the key was created.
     pub created: Revision,
-    /// The number of puts since then, or 0 if the key was deleted.
+    /// The number of puts since the key was created, or 0 if it was deleted.
     pub version: i64,
     /// The key's lease, or 0.
     pub lease: LeaseId,
@@ -52,7 +52,7 @@ pub struct Entry {
 pub struct Page {
     /// Changed and deleted keys, in order.
     pub entries: Vec<Entry>,
-    /// The leases of those keys, or all leases in `lease_span`, with their TTLs in seconds.
+    /// The leases of `entries`, or all leases in `lease_span`, with their TTLs in seconds.
     pub leases: Vec<(LeaseId, u64)>,
     /// The first and the last ID for which `leases` is complete.
     pub lease_span: Option<(LeaseId, LeaseId)>,
@@ -61,55 +61,54 @@ pub struct Page {
 /// One step of a move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MoveStep {
-    /// Creates an empty target, or empties it.
+    /// Creates an empty target keyspace, or empties an existing one.
     Prepare {
-        /// The store's revision rises to at least this.
+        /// The minimum to which the store's revision is raised.
         revision: Revision,
-        /// The first value of [`Stage::Filling`].
+        /// The initial `progress` of [`Stage::Filling`].
         progress: Bytes,
     },
-    /// Applies a page to the target.
+    /// Writes a page of copied keys and leases to the target keyspace.
     Import {
         /// The keys and leases.
         page: Page,
-        /// The next value of [`Stage::Filling`].
+        /// The new `progress` of [`Stage::Filling`].
         progress: Bytes,
     },
-    /// Stops all changes to the source.
+    /// Stops all changes to the source keyspace.
     Freeze,
     /// Makes a frozen source active again.
     Thaw,
-    /// Makes a frozen source [`Stage::Moved`]. Its generation stays.
+    /// Marks a frozen source keyspace as [`Stage::Moved`], without changing its generation.
     Seal {
         /// The step is rejected unless the store's revision is below this.
         below: Revision,
-        /// The URLs that its clients are sent to.
+        /// The URLs to which the keyspace's clients are redirected.
         endpoints: Vec<String>,
     },
-    /// Makes the target active.
+    /// Makes the target keyspace serve clients.
     Activate,
-    /// Removes the target.
+    /// Removes the target keyspace of a canceled move.
     Discard,
-    /// Like [`MoveStep::Prepare`], for an exact copy, which keeps the identity and the mod
-    /// revisions.
+    /// Like [`MoveStep::Prepare`], but the copy keeps the source's identity and mod revisions.
     PrepareExact {
-        /// The identity of the source.
+        /// The identity of the source keyspace.
         identity: u64,
-        /// The first value of [`Stage::Filling`].
+        /// The initial `progress` of [`Stage::Filling`].
         progress: Bytes,
     },
-    /// Applies a page to an exact copy.
+    /// Like [`MoveStep::Import`], but keeps the mod revisions of the keys.
     ImportExact {
         /// The keys and leases.
         page: Page,
         /// The mod revision of each entry.
         modified: Vec<Revision>,
-        /// The next value of [`Stage::Filling`].
+        /// The new `progress` of [`Stage::Filling`].
         progress: Bytes,
     },
-    /// Makes a target, or a copy that a move has left behind, active.
+    /// Activates the target keyspace, or reactivates a source that is [`Stage::Moved`].
     Serve {
-        /// The store's revision rises above this.
+        /// The store's revision is raised above this value.
         above: Revision,
     },
 }

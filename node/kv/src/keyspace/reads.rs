@@ -89,7 +89,7 @@ fn usage(state: &State, keyspace: &Keyspace) -> Usage {
     let survey = Survey {
         from: all.start(),
         end: end.as_deref(),
-        // The sums of every subtree are valid for this revision.
+        // At the highest revision, every subtree's totals are valid, so few keys are visited.
         revision: i64::MAX,
         takes_sums: true,
     };

@@ -8,19 +8,19 @@ use crate::types::Interval;
 use bytes::Bytes;
 use quorate_base::codec::codec;
 
-/// The stored keys from the first bound up to, but without, the second.
+/// A range of stored keys, as its inclusive start and exclusive end.
 pub type Span = (Bytes, Bytes);
 
 /// One partition in a routing table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// Its name.
+    /// The partition's name.
     pub name: String,
-    /// The URLs that its clients connect to.
+    /// The URLs that the partition's clients connect to.
     pub endpoints: Vec<String>,
-    /// Its prefixes, as clients see them.
+    /// The partition's key prefixes, as clients see them.
     pub prefixes: Vec<Bytes>,
-    /// The stored key ranges that belong to it, given the prefixes of all partitions, in order.
+    /// The partition's stored key ranges in order, derived from the prefixes of all partitions.
     pub spans: Vec<Span>,
 }
 
@@ -44,7 +44,7 @@ pub struct Routing {
     pub owned: Option<Vec<Span>>,
 }
 
-/// A step toward a new table.
+/// One phase, prepare or commit, of the change to a new routing table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RouteChange {
     /// The new table.
@@ -61,7 +61,7 @@ codec! {
 }
 
 impl Partition {
-    /// Returns whether it stores any key of a range. An empty range counts as its start.
+    /// Returns whether the partition stores any key of `range`. An empty range means its start key.
     pub fn overlaps(&self, range: &Interval) -> bool {
         let overlaps = |(start, end): &Span| {
             range.start() < end && (start <= range.start() || range.contains(start))
@@ -71,7 +71,7 @@ impl Partition {
 }
 
 impl Table {
-    /// Returns the partition that has this table.
+    /// Returns the partition that holds this copy of the routing table.
     pub fn own_partition(&self) -> Option<&Partition> {
         self.partitions.iter().find(|it| it.name == self.own)
     }

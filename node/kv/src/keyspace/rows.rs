@@ -1,4 +1,4 @@
-//! The rows in which the keyspaces are stored, and their assembly at startup.
+//! The revision log records that store keyspaces, and how they are loaded at startup.
 
 use super::{Keyspace, Keyspaces, Tombstone};
 use crate::rebuild::{decode_row, decode_unless_gone};
@@ -7,7 +7,7 @@ use quorate_base::codec::{DecodeError, codec};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The name of a row in the revision log.
+/// The key of a keyspace record in the revision log.
 pub(crate) enum Row {
     Generation,
     Keyspace(Arc<str>),
@@ -29,7 +29,7 @@ codec! {
     }
 }
 
-/// The latest version of each row. Obsolete rows can disagree about a client's keyspace.
+/// The latest version of each keyspace record. Older ones can assign a client to another keyspace.
 #[derive(Default)]
 pub(crate) struct Rows {
     generation: u64,

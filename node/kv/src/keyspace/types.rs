@@ -35,10 +35,10 @@ pub struct Limits {
 /// Whether a keyspace serves its clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Serving {
-    /// Its clients are served.
+    /// The keyspace serves its clients.
     #[default]
     Active,
-    /// Its clients are rejected. Its keys stay, and its leases keep expiring.
+    /// The keyspace rejects its clients. Its keys stay, and its leases keep expiring.
     Suspended,
 }
 
@@ -58,23 +58,23 @@ pub struct Settings {
 pub struct Keyspace {
     /// The name, which determines the prefix.
     pub name: Arc<str>,
-    /// The generation that created it. A later keyspace with the same name has another ID.
+    /// The keyspace's first generation. A later keyspace with the same name has another ID.
     pub id: u64,
     /// The generation of the last change to `settings`, `routing` or `stage`.
     pub generation: u64,
     /// The administrator's settings.
     pub settings: Settings,
-    /// The store's revision at its creation or its move. Its clients read no earlier one.
+    /// The store's revision when the keyspace was created or moved. Clients cannot read below it.
     pub created: Revision,
-    /// The revision at which its clients last compacted, or -1.
+    /// The revision at which the keyspace's clients last compacted, or -1.
     pub compacted: Revision,
     /// The keys that this partition serves, and where the others are.
     pub routing: Arc<Routing>,
-    /// Its part in a move.
+    /// The keyspace's role in a move between clusters.
     pub stage: Stage,
-    /// The ID of the move that created it, or 0.
+    /// The ID of the move that created the keyspace, or 0.
     pub arrived_by: u64,
-    /// Its identity and the mod revisions of its copied keys.
+    /// The keyspace's identity, and the original mod revisions of keys that a move has copied.
     pub lineage: Lineage,
 }
 
@@ -89,7 +89,7 @@ pub enum KeyspaceOp {
         generation: u64,
         /// The new settings.
         settings: Settings,
-        /// A change to its routing table.
+        /// A change to the keyspace's routing table.
         routes: Option<Arc<RouteChange>>,
     },
     /// Removes a keyspace with its keys and leases.
@@ -126,7 +126,7 @@ pub enum KeyspaceOp {
 pub struct Usage {
     /// The number of keys that exist.
     pub keys: u64,
-    /// The number of its leases.
+    /// The number of leases in the keyspace.
     pub leases: u64,
     /// The bytes that count toward its quota: the current version of each key, and its leases.
     pub bytes: u64,
@@ -135,9 +135,9 @@ pub struct Usage {
 /// The disk space and memory that a keyspace uses, including its uncompacted history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
-    /// The bytes of its records in the revision log.
+    /// The bytes of the keyspace's records in the revision log.
     pub stored_bytes: u64,
-    /// The estimated memory of its keys, versions and leases.
+    /// The estimated memory of the keyspace's keys, versions and leases.
     pub memory_bytes: u64,
 }
 
@@ -321,7 +321,7 @@ impl Keyspace {
     pub fn keys(&self) -> Interval {
         Interval::Between {
             start: [ROOT_PREFIX, &self.name, "/\0"].concat().into(),
-            // The character 0 follows the slash.
+            // `0` is the byte after `/`, so this bound follows every key with the prefix.
             end: [ROOT_PREFIX, &self.name, "0"].concat().into(),
         }
     }

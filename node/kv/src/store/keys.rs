@@ -57,7 +57,7 @@ impl Store {
         })
     }
 
-    /// Makes one change, and leaves the reads of its response to the thread that serves it.
+    /// Runs one write command. The serving thread reads the values for the response later.
     fn run(
         &mut self,
         made: Made,
@@ -113,8 +113,8 @@ impl Store {
         }
     }
 
-    /// Raises the revision above any that the lost cluster can have reached, and compacts so that
-    /// watchers start over.
+    /// Raises a restored store's revision above any that the original cluster can have reached, and
+    /// compacts so that watchers start over.
     pub(super) fn leap_after_restore(&mut self, command: &Command) {
         let (before, by_clock) = (self.revision(), revision_by(command.stamp_ms));
         let is_clock_wrong = by_clock.0 <= before || command.stamp_ms < PLAUSIBLE_MS_MIN;

@@ -126,7 +126,7 @@ impl Store {
             before.owned = Some(Vec::new());
         }
         let after = before.changed(change)?;
-        // Without prefixes, clients stay in the partition that they connect to.
+        // If the new table has no prefixes, no client is routed to this partition's keys.
         let own = before.table.as_ref().and_then(Table::own_partition);
         let is_abandoned =
             change.table.owned().is_none() && own.is_some_and(|it| !it.prefixes.is_empty());

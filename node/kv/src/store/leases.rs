@@ -9,7 +9,7 @@ use crate::types::LeaseId;
 use quorate_raft::mark;
 use quorate_storage::revision_log::MetaKind;
 
-/// The remaining time of a lease whose keyspace is moving.
+/// The remaining time given to a lease while its keyspace moves, so that it cannot expire.
 pub(super) const PAUSED_MS: u64 = 1 << 40;
 
 impl Store {
@@ -89,7 +89,7 @@ impl Store {
         lease.ok_or(Error::LeaseNotFound)
     }
 
-    /// Derives a positive, unused lease ID. It is as unlikely to repeat as the request ID is.
+    /// Derives a positive, unused lease ID from the request ID, which makes a repeat unlikely.
     fn unused_id(&self, request: RequestId) -> LeaseId {
         let first = request.member.wrapping_add(request.counter) % (1 << 61) + (1 << 62);
         let mut id = LeaseId(first.cast_signed());

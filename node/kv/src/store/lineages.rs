@@ -45,8 +45,8 @@ impl Store {
         }
     }
 
-    /// Gives a tombstone to each client that the keyspace `name` loses when it becomes `after`, and
-    /// removes those of the clients that it gains.
+    /// Updates the former-client tombstones when the keyspace `name` changes to `after`: adds one
+    /// for each client that it loses, and removes those of the clients that it gains.
     pub(super) fn update_tombstones(
         &mut self,
         table: &mut Keyspaces,
@@ -56,7 +56,7 @@ impl Store {
         if self.feature_level() < FeatureLevel::LINEAGES {
             return;
         }
-        // A move that is canceled must not end the redirect of an earlier one.
+        // An unfinished move target keeps the tombstones, so that canceling it keeps old redirects.
         let is_filling = |it: &Keyspace| matches!(it.stage, Stage::Filling { .. });
         for client in after
             .iter()

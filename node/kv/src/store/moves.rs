@@ -38,7 +38,7 @@ impl Store {
         }
     }
 
-    /// Returns the keyspace after the step, or before it was discarded.
+    /// Applies one step of a move. Returns the keyspace after it, or its last state if discarded.
     pub(super) fn step_move(
         &mut self,
         table: &Keyspaces,
@@ -104,7 +104,7 @@ impl Store {
 
     fn activate(&mut self, keyspace: &mut Keyspace, above: Revision, command: &Command) {
         if matches!(keyspace.stage, Stage::Moved { .. }) {
-            // A derived identity would change with `created`.
+            // Store the identity, because a derived one would change when `created` is set below.
             let identity = keyspace.identity(self.shared.members.load().cluster.id);
             self.save_identity(keyspace, Some(identity));
         }
@@ -183,7 +183,7 @@ impl Store {
         }
     }
 
-    /// `modified` has the mod revisions of the entries, if the copy is exact.
+    /// Writes a page of copied keys and leases. `modified` has the mod revisions to keep, if any.
     fn import(
         &mut self,
         keyspace: &mut Keyspace,
@@ -225,7 +225,7 @@ impl Store {
             .leases
             .owned_from(keyspace.id, first)
             .take_while(|id| *id <= last);
-        // A lease that has ended since this round's revision stays until its keys are deleted.
+        // A lease that has ended in the source stays until a later page deletes its keys.
         let has_ended =
             |id: &LeaseId| !listed.contains(id) && state.leases.keys(*id).next().is_none();
         let ended = Vec::from_iter(ids.filter(has_ended));
@@ -234,7 +234,7 @@ impl Store {
         Ok(())
     }
 
-    /// Stores each key at a revision of its own, which is not below its mod revision.
+    /// Stores each key at a separate revision, which is not below its original mod revision.
     fn import_exactly<'a>(
         &mut self,
         keyspace: &mut Keyspace,

@@ -19,7 +19,7 @@ impl Store {
         }
     }
 
-    /// Records the time of a command that has changed rows, so that a restore can place them.
+    /// Records the time of an auth or keyspace change, which a point-in-time restore needs.
     pub(super) fn save_time(&mut self, command: &Command) {
         if self.feature_level() >= FeatureLevel::TIMESTAMPS {
             self.record(&Record::Meta {

@@ -18,7 +18,7 @@ pub(super) struct Heads {
 }
 
 impl Heads {
-    /// `key_at` returns each of `len` sorted keys.
+    /// Computes the search hints for `len` sorted keys, which `key_at` returns by position.
     pub fn new<'a>(len: usize, key_at: impl Fn(usize) -> &'a [u8]) -> Self {
         let shared = len.checked_sub(1).map_or(0, |last| {
             let pairs = key_at(0).iter().zip(key_at(last));
@@ -34,7 +34,7 @@ impl Heads {
     /// Adds the key that was inserted at position `at`.
     pub fn insert<'a>(&mut self, at: usize, key_at: impl Fn(usize) -> &'a [u8]) {
         let key = key_at(at);
-        // A key between two others has their shared prefix.
+        // A key that sorts between two others always has their common prefix.
         let is_inside = 0 < at && at < self.len;
         let neighbor = || key_at(if at == 0 { 1 } else { at - 1 });
         if is_inside || (self.len > 0 && key.starts_with(&neighbor()[..self.shared])) {
@@ -58,7 +58,7 @@ impl Heads {
         };
         let (heads, wanted) = (&self.heads[..self.len], head(key, self.shared));
         let start = heads.partition_point(|it| *it < wanted);
-        // Any key has the shared prefix. Use this one, which the caller is about to read anyway.
+        // Take the common prefix from the key that the caller is about to read anyway.
         let prefix = &key_at(start.min(last))[..self.shared];
         if key.starts_with(prefix) {
             let ties = heads[start..].iter().take_while(|it| **it == wanted);
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Few distinct bytes give long prefixes, equal heads and trailing zeros.
+    /// Generates keys from few distinct bytes, for long shared prefixes, ties and trailing zeros.
     fn key() -> impl Strategy<Value = Vec<u8>> {
         let rest = prop::collection::vec(prop::sample::select(vec![0, 0, 0, 1, 255]), 0..8);
         (0..=3_usize, rest).prop_map(|(len, rest)| [&b"pod"[..(3 * len).min(3)], &rest].concat())

@@ -1,7 +1,7 @@
 //! Summarizes the live keys in a range at a revision, using subtree counts where possible.
 //!
-//! The counts of a subtree are valid for the revision if the subtree has not changed since. A
-//! survey therefore costs O(log n), plus O(log n) for each key that has changed since the revision.
+//! A subtree's counts are valid for the revision if the subtree has not changed since. The cost is
+//! therefore O(log n), plus O(log n) for each key that has changed since the revision.
 
 use super::{Entry, Node, Subtree, Tree, Version, child_of, find};
 use std::ops::ControlFlow;
@@ -11,13 +11,12 @@ pub struct Survey<'a> {
     pub from: &'a [u8],
     pub end: Option<&'a [u8]>,
     pub revision: i64,
-    /// Whether the caller accepts [`Piece::Many`]. If not, only subtrees without live keys are
-    /// skipped.
+    /// Whether the caller accepts a subtree's totals ([`Piece::Many`]) instead of its keys.
     pub takes_sums: bool,
 }
 
 pub enum Piece<'a> {
-    /// One key, which may or may not exist at the survey's revision.
+    /// One key, which may or may not exist at the requested revision.
     One(Entry<'a>),
     Many {
         keys: u64,
@@ -48,8 +47,8 @@ impl Tree {
 }
 
 impl Subtree {
-    /// Surveys this subtree. An empty `from` and an `end` of `None` mean its edges. `deletion` is
-    /// an ancestor's pending deletion.
+    /// Passes this subtree's keys or totals to `take`. An empty `from` and an `end` of `None` are
+    /// unbounded. `deletion` is an ancestor's pending deletion.
     fn survey(
         &self,
         survey: Survey<'_>,
@@ -57,8 +56,7 @@ impl Subtree {
         take: &mut impl FnMut(Piece<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let Survey { from, end, .. } = survey;
-        // An ancestor's deletion is newer than the revision, or the survey would have stopped
-        // there.
+        // `deletion` can be ignored here: an ancestor's deletion is always after the revision.
         if self.newest <= survey.revision {
             let keys = self.live() as u64;
             if keys == 0 {
