@@ -244,7 +244,8 @@ impl DataDir {
         disk: Arc<dyn Disk>,
         dir: &str,
         rng: &mut dyn Rng,
-        (directory_id, incarnation): ([u8; 16], u64),
+        directory_id: [u8; 16],
+        incarnation: u64,
         member: Option<Identity>,
     ) -> Result<(), Error> {
         let member = member.map(|member| MemberRecord {

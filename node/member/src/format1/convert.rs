@@ -55,7 +55,7 @@ pub fn into(
         seeds.extend(others.flat_map(|member| member.peer_urls));
     }
     PeersSeen::write_converted(Arc::clone(disk), dir, id, &seeds)?;
-    DataDir::write_converted(Arc::clone(disk), dir, rng, (id, incarnation), old.member)?;
+    DataDir::write_converted(Arc::clone(disk), dir, rng, id, incarnation, old.member)?;
     Ok(())
 }
 

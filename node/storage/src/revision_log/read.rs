@@ -129,7 +129,7 @@ impl Pin {
             let view = self.shared.view.read();
             view.segments.get(&first.segment()).cloned()
         });
-        let is_on_disk = |it: &Arc<Segment>| end(last) <= it.synced.load(Ordering::Acquire);
+        let is_on_disk = |file: &Arc<Segment>| end(last) <= file.synced.load(Ordering::Acquire);
         let Some(segment) = segment.flatten().filter(is_on_disk) else {
             for (location, at) in run {
                 records[*at] = Some(self.read(*location)?);

@@ -17,7 +17,7 @@ const SPARE_PREFIX: &str = "spare-";
 const TEMPORARY: &str = "spare.new";
 
 /// A new segment, durable and visible, without records.
-pub(crate) struct Begun {
+pub(crate) struct NewSegment {
     pub file: Box<dyn File>,
     pub path: String,
     pub header: SegmentHeader,
@@ -167,7 +167,7 @@ impl Files {
         options: &WalOptions,
         at_least: u32,
         mut header: SegmentHeader,
-    ) -> Result<Begun, Error> {
+    ) -> Result<NewSegment, Error> {
         assert_eq!(
             header.id, self.next_id,
             "segments are numbered without holes"
@@ -196,7 +196,7 @@ impl Files {
         self.sync_names()?;
         self.next_id += 1;
         let path = self.disk.display(&self.path(&named));
-        Ok(Begun {
+        Ok(NewSegment {
             file,
             path,
             header,

@@ -54,7 +54,7 @@ use quorate_base::env::{Disk, File};
 use quorate_raft::{
     Entry, EntryId, HardState, LogIndex, Membership, Payload, Persist, SnapshotMeta, mark,
 };
-use record::{Kind, Seed, Stamp, record_bytes};
+use record::{Kind, RecordContext, Seed, record_bytes};
 use segment::{BLOCK_BYTES, Start};
 use shape::LogShape;
 use std::collections::VecDeque;
@@ -118,7 +118,7 @@ pub struct Wal {
     file: Box<dyn File>,
     path: String,
     capacity: u32,
-    stamp: Stamp,
+    context: RecordContext,
     /// Checksum of the last record encoded.
     chain: u32,
     /// The position of the next record. The bytes in `buf` precede it and are not written yet.
@@ -205,7 +205,7 @@ impl Wal {
                 wal.write_copy()?;
             }
             wal.drop_released()?;
-            Ok(wal.stamp.synced)
+            Ok(wal.context.synced)
         })
     }
 
@@ -214,7 +214,7 @@ impl Wal {
     /// data it covers, and becomes durable with the next sync.
     pub fn note_idle(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {
-            let synced = wal.stamp.synced;
+            let synced = wal.context.synced;
             if synced < wal.data_end || wal.marked >= wal.data_end {
                 return Ok(());
             }
@@ -321,7 +321,7 @@ impl Wal {
 
     /// Returns the position up to which the log is durable.
     pub const fn synced(&self) -> Position {
-        self.stamp.synced
+        self.context.synced
     }
 
     /// Returns the position of the next record. Earlier records may not be durable yet.

@@ -4,7 +4,7 @@
 //! times, and the next start still recovers the same log (N10, F9).
 
 use super::fold::{DamagedRange, Folded, SegmentState, fold};
-use super::record::{Position, Stamp};
+use super::record::{Position, RecordContext};
 use super::segment::{self, SegmentHeader, Start};
 use super::shape::LogShape;
 use super::survey::{Survey, survey};
@@ -361,7 +361,7 @@ fn continue_log(
         Some(last) if !found.folded.needs_resume => reopen(&**disk, dir, last)?,
         _ => begin_anew(&mut files, &options, found, &shape)?,
     };
-    let files::Begun {
+    let files::NewSegment {
         file,
         path,
         header,
@@ -383,7 +383,7 @@ fn continue_log(
         file,
         path,
         capacity: header.capacity,
-        stamp: Stamp {
+        context: RecordContext {
             seed: seed_for(&options, header.id),
             incarnation: options.incarnation,
             synced: end,
@@ -412,7 +412,7 @@ fn begin_anew(
     options: &WalOptions,
     found: &Found,
     shape: &LogShape,
-) -> Result<(files::Begun, u32), Error> {
+) -> Result<(files::NewSegment, u32), Error> {
     let damaged = !found.survey.segments.is_empty();
     mark!("log: resumes behind damage", damaged);
     let id = files.next_id();
@@ -449,7 +449,7 @@ fn reopen(
     disk: &dyn Disk,
     dir: &str,
     last: &super::survey::Judged,
-) -> Result<(files::Begun, u32), Error> {
+) -> Result<(files::NewSegment, u32), Error> {
     const PIECE: usize = 64 * 1024;
     let path = format!("{dir}/{}", segment::file_name(last.scan.id));
     let shown = || disk.display(&path);
@@ -473,7 +473,7 @@ fn reopen(
         .header
         .clone()
         .expect("a segment without a header is not continued");
-    let begun = files::Begun {
+    let begun = files::NewSegment {
         file,
         path: disk.display(&path),
         header,

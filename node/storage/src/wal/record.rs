@@ -126,7 +126,7 @@ pub(crate) struct Header {
 
 /// The values that all records of one append share.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct RecordContext {
     pub seed: Seed,
     pub incarnation: u64,
     pub synced: Position,
@@ -140,7 +140,7 @@ pub(crate) const fn record_bytes(payload_bytes: usize) -> usize {
 /// the payload. Does not allocate once `buf` is large enough.
 pub(crate) fn push(
     buf: &mut Vec<u8>,
-    stamp: &Stamp,
+    context: &RecordContext,
     offset: u32,
     previous: u32,
     kind: Kind,
@@ -160,14 +160,14 @@ pub(crate) fn push(
     let length_and_kind = payload_bytes as u32 | (kind as u32) << 24;
     header[8..12].copy_from_slice(&previous.to_le_bytes());
     header[12..16].copy_from_slice(&length_and_kind.to_le_bytes());
-    header[16..24].copy_from_slice(&stamp.incarnation.to_le_bytes());
+    header[16..24].copy_from_slice(&context.incarnation.to_le_bytes());
     header[24..32].copy_from_slice(&id.index.0.to_le_bytes());
     header[32..40].copy_from_slice(&id.term.0.to_le_bytes());
-    header[40..48].copy_from_slice(&stamp.synced.pack().to_le_bytes());
-    let crc = crc32c_append(stamp.seed.0, &header[8..]);
+    header[40..48].copy_from_slice(&context.synced.pack().to_le_bytes());
+    let crc = crc32c_append(context.seed.0, &header[8..]);
     let crc = crc32c_append(crc, &buf[start + HEADER_BYTES..]);
     header[4..8].copy_from_slice(&crc.to_le_bytes());
-    let own = header_crc(stamp.seed, offset, &header);
+    let own = header_crc(context.seed, offset, &header);
     header[0..4].copy_from_slice(&own.to_le_bytes());
     buf[start..start + HEADER_BYTES].copy_from_slice(&header);
     crc

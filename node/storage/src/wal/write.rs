@@ -11,7 +11,7 @@ use super::files;
 use super::record::{self, Kind, record_bytes};
 use super::segment::{self, BLOCK_BYTES, Start};
 use super::{
-    SEAL_BYTES, SegmentState, Stamp, Wal, at, checked_payload_bytes, seed_for, segment_for,
+    RecordContext, SEAL_BYTES, SegmentState, Wal, at, checked_payload_bytes, seed_for, segment_for,
 };
 use crate::error::{Error, IoContext};
 use quorate_base::codec::membership_bytes_max;
@@ -123,7 +123,7 @@ impl Wal {
         let before = self.buf.len();
         self.chain = record::push(
             &mut self.buf,
-            &self.stamp,
+            &self.context,
             self.end.offset,
             self.chain,
             kind,
@@ -184,13 +184,13 @@ impl Wal {
     pub(super) fn sync_file(&mut self) -> Result<(), Error> {
         self.write()?;
         self.file.sync().context("sync", || self.path.clone())?;
-        self.stamp.synced = self.end;
+        self.context.synced = self.end;
         Ok(())
     }
 
     pub(super) fn write_copy(&mut self) -> Result<(), Error> {
         self.syncs_since_copy = 0;
-        self.copy.write(self.stamp.synced)
+        self.copy.write(self.context.synced)
     }
 
     /// Returns the segment that would become the oldest if entries up to `up_to` were released.
@@ -216,7 +216,7 @@ impl Wal {
         let Some((oldest, durable_at)) = self.release else {
             return Ok(());
         };
-        if durable_at > self.stamp.synced {
+        if durable_at > self.context.synced {
             return Ok(());
         }
         self.release = None;
@@ -247,7 +247,7 @@ impl Wal {
         let id = at(u64::from(next));
         let seal_crc = record::push(
             &mut seal,
-            &self.stamp,
+            &self.context,
             self.end.offset,
             self.chain,
             Kind::Seal,
@@ -270,7 +270,7 @@ impl Wal {
                     0
                 },
                 oldest: self.segments.front().map_or(next, |segment| segment.id),
-                synced: self.stamp.synced,
+                synced: self.context.synced,
                 base,
             },
         )?;
@@ -284,12 +284,12 @@ impl Wal {
     }
 
     /// Makes `begun` the current segment. All earlier records must be synced.
-    pub(super) fn enter(&mut self, begun: files::Begun) {
+    pub(super) fn enter(&mut self, begun: files::NewSegment) {
         assert!(
             self.buf.is_empty(),
             "records of one segment are written before the next begins"
         );
-        let files::Begun {
+        let files::NewSegment {
             file,
             path,
             header,
@@ -299,7 +299,7 @@ impl Wal {
             segment: header.id,
             offset: header.bytes() as u32,
         };
-        self.stamp = Stamp {
+        self.context = RecordContext {
             seed: seed_for(&self.options, header.id),
             incarnation: self.options.incarnation,
             synced: self.end,

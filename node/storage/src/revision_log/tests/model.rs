@@ -41,14 +41,14 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// The log under test, and the states that it may recover to after a crash.
-struct World {
+struct Model {
     disk: SimDisk,
     machine: Machine,
     /// The state after each batch, by applied log index.
     states: BTreeMap<u64, Plain>,
 }
 
-impl World {
+impl Model {
     fn new() -> Self {
         let disk = SimDisk::new(0);
         let machine = Machine::open(&disk).unwrap();
@@ -119,14 +119,14 @@ proptest! {
 
     #[test]
     fn any_sequence_of_operations_recovers_the_state_at_a_mark(steps in steps()) {
-        let mut world = World::new();
+        let mut model = Model::new();
         for step in &steps {
-            world.step(step);
+            model.step(step);
         }
-        world.step(&Step::Mark);
-        world.machine.flush().unwrap();
-        world.machine.compact_fully().unwrap();
-        world.machine.check_values();
-        world.restart(Loss::Unsynced);
+        model.step(&Step::Mark);
+        model.machine.flush().unwrap();
+        model.machine.compact_fully().unwrap();
+        model.machine.check_values();
+        model.restart(Loss::Unsynced);
     }
 }
