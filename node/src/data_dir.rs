@@ -13,7 +13,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The entries of a data directory start with one of these.
+/// The name prefixes of the files and directories that belong in a data directory.
 const OWN_ENTRIES: [&str; 10] = [
     "member",
     "identity",
@@ -37,7 +37,7 @@ pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
         return Err(RunError::Replica(LifecycleError::Failed(why)));
     }
     guard::check(&disk).map_err(LifecycleError::from)?;
-    // The member reports any error in this step when it opens the directory.
+    // A `create_dir` error is ignored here: the member reports it when it opens the directory.
     if disk.create_dir("").is_ok() && lacks_hard_links(dir, |from, to| fs::hard_link(from, to)) {
         if !dir.join(WAL_DIR).exists() {
             return Err(RunError::Replica(LifecycleError::Failed(format!(
@@ -52,7 +52,7 @@ pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
     }
 }
 
-/// Returns `--wal-dir`, unless it only spells out where Quorate or etcd keep the log by default.
+/// Returns `--wal-dir`, unless it names the default WAL location of Quorate or etcd.
 pub(crate) fn separate_wal_dir(config: &NodeConfig) -> Option<PathBuf> {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let (data_dir, wal_dir) = (
@@ -90,7 +90,7 @@ pub(crate) fn removed(dir: &Path) -> RunError {
     }))
 }
 
-/// Keeps etcd from starting in the directory. A member on a full disk must still start.
+/// Keeps etcd from starting in this directory. A failure, as on a full disk, is only logged.
 pub(crate) fn guard(disk: &dyn Disk) {
     if let Err(error) = guard::create(disk) {
         tracing::warn!(%error, "etcd could start in this data directory, with an empty store");

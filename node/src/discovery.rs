@@ -102,7 +102,7 @@ pub fn resolve(
                 why,
                 "SRV discovery failed; continuing with the membership in the data directory"
             );
-            // The list contains only this member, which must not bootstrap a cluster from it.
+            // The member list has only this member, so prevent it from bootstrapping a new cluster.
             *state = InitialState::Existing;
         }
         Err(why) => return Err(why),

@@ -33,7 +33,7 @@ pub enum Method {
         &'static sig::EcdsaSigningAlgorithm,
         &'static sig::EcdsaVerificationAlgorithm,
     ),
-    /// ring lacks this curve.
+    /// The P-521 curve, which the `ring` crate does not support.
     P521,
     Ed25519,
 }
@@ -96,7 +96,7 @@ impl Signer {
                     )
                 }
                 (Method::Ecdsa(curve, _), Ok(key @ PrivateKeyDer::Sec1(_))) => {
-                    // RFC 5915: the secret is the second field, and the public point ends the last.
+                    // RFC 5915: the private key is field 2, and the public point ends the key.
                     let (der, (_, fields)) = (key.secret_der(), parse_der(key.secret_der()).ok()?);
                     let secret = fields.as_sequence().ok()?.get(1)?.as_slice().ok()?;
                     let point = &der[der.len().checked_sub(1 + 2 * secret.len())?..];
@@ -155,7 +155,7 @@ pub struct Jwt {
     settings: JwtSettings,
     /// `None` if tokens are issued externally and only verified here.
     signer: Option<Signer>,
-    /// `None` for a shared secret.
+    /// The public key, or `None` if tokens are signed with a shared secret (HMAC).
     verifier: Option<Verifier>,
 }
 

@@ -262,7 +262,7 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
 pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let mut terminate = signal(SignalKind::terminate()).map_err(RunError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
-    // A removed member can become a new one only through the admin service. Without that, it exits.
+    // A removed member exits, unless it has an admin port through which it can join again.
     let ends_when_removed = options.config.listen_admin.is_none();
     let (disk_timeout_ms, data_dir) = (options.disk_timeout_ms, options.config.data_dir.clone());
     // This order drops the node before the watchdog, because dropping the node can block on disk.

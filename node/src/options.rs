@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NodeOptions {
-    /// The settings of release 0.1.
+    /// The core configuration, with the settings that existed in release 0.1.
     pub config: NodeConfig,
     /// The memory from which the node derives its budgets, in bytes. The default is the limit of
     /// the process's cgroup, or the machine's memory. A program that embeds a node should set it.

@@ -25,7 +25,7 @@ pub(crate) fn dialing_tls(
     ports.ok()?.peer
 }
 
-/// Binds and returns the peer addresses. If no peer URLs are advertised, it advertises these.
+/// Binds the peer ports and returns their addresses, which are also the default peer URLs.
 pub(crate) fn listen(
     config: &mut NodeConfig,
     also_plaintext: &[SocketAddr],

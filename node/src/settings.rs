@@ -142,7 +142,7 @@ impl Settings {
         let Some(mut last_read) = self.last_read.try_lock() else {
             return;
         };
-        // Take the stamp before reading, so that the next refresh detects a concurrent change.
+        // Stat the file before reading it, so that the next refresh detects a concurrent change.
         let found = FileStamp::of(path);
         let changed = last_read.stamp != found;
         if !changed && !last_read.again {

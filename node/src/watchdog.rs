@@ -6,12 +6,12 @@
 use quorate_member::{BackgroundThread, Handle};
 use std::time::Duration;
 
-/// The loop gets this long beyond the disk timeout to exit with a reason.
+/// The time beyond the disk timeout in which the event loop can still exit with its own error.
 const GRACE_S: u64 = 10;
 
 /// Starts the thread, which runs until it is dropped. A timeout of 0 disables it.
 pub fn start(handle: Handle, disk_timeout_ms: u64) -> std::io::Result<BackgroundThread> {
-    // Counting its own sleeps ignores the time for which the whole process was paused.
+    // Count sleeps instead of reading a clock, so that a paused process does not appear stuck.
     let (mut last, mut stuck_s) = (0, 0);
     BackgroundThread::start("watchdog", move || {
         let ticks = handle.ticks();

@@ -149,7 +149,7 @@ async fn admitted_write_is_denied_if_its_permission_is_revoked_first() {
     let revoke = root
         .call(Terms::default())
         .change_auth(AuthOp::DeleteRole { role: "r".into() });
-    // Both are proposed before the first has been synced.
+    // The put is proposed before the deletion of its role is durable.
     let (revoked, late) = futures_util::future::join(revoke, put()).await;
     revoked.unwrap();
     assert_eq!(late.unwrap_err().message, "etcdserver: permission denied");

@@ -316,7 +316,7 @@ async fn every_call_is_refused_exactly_when_the_model_says_so() {
     let mut judged = 0;
     // Include an alarm, because etcd had a bug that skipped permission checks during one.
     for (member, alarm) in [(0, "NONE"), (1, "NONE"), (0, "NOSPACE")] {
-        // This is a write, so it also makes the member catch up.
+        // This request is a write, so it also makes the member catch up with the leader.
         let raise = json!({"action": "ACTIVATE", "alarm": alarm});
         assert_eq!(
             post(&members[member], &root, "maintenance/alarm", &raise)["error"],

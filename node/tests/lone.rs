@@ -143,7 +143,6 @@ impl Lone {
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The next message of a stream.
 pub async fn next<T>(stream: &mut tonic::Streaming<T>) -> T {
     let message = tokio::time::timeout(PATIENCE, stream.message()).await;
     message

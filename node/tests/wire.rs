@@ -97,7 +97,7 @@ async fn late_data_of_many_rejected_requests_keeps_the_connection_open() {
     let put = b"\x83\x86\x04\x14/etcdserverpb.KV/Put\x0f\x10\x10application/grpc";
     for stream in streams.clone() {
         sent.extend(frame(headers, stream, put));
-        // This announces a message of 2 GiB.
+        // This gRPC frame header announces a message of 2 GiB.
         sent.extend(frame(data, stream, b"\0\x7f\xff\xff\xff"));
         socket.write_all(&std::mem::take(&mut sent)).await.unwrap();
         await_frame(&mut socket, reset).await.unwrap();

@@ -56,7 +56,7 @@ pub(super) fn build(raw: &Raw, dials_tls: bool) -> Result<NodeConfig, UsageError
         initial_cluster, ..
     } = &start
     {
-        // While TLS is enabled one member at a time, the others can have either scheme.
+        // During a rolling switch to TLS, other members may use either `http` or `https`.
         let urls = initial_cluster.iter().map(|member| &member.peer_url);
         tls::peer_urls_agree("initial-cluster", urls, has_tls || dials_tls, true)?;
     }
@@ -293,7 +293,7 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
             UsageError::invalid(format!("--bcrypt-cost={cost} must be between 4 and 31"))
         })?;
     config.token_ttl_ms = positive(raw, "auth-token-ttl")?.saturating_mul(1000);
-    // As in etcd, 0 means the default, and anything else at least 100 ms.
+    // As in etcd, 0 means the default interval, and other values are raised to at least 100 ms.
     let flag = "watch-progress-notify-interval";
     if let ms @ 1.. = raw.duration_ms(flag)? {
         config.watch_progress_ms = ms.max(100);
@@ -347,7 +347,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     let ms = |flag| raw.duration_ms(flag);
     config.ping_timeout_ms = ms("grpc-keepalive-timeout")?;
     config.ping_interval_ms = match ms("grpc-keepalive-interval")? {
-        // As in etcd.
+        // As in etcd, the ping interval is at least one second, and a timeout of 0 disables pings.
         ms @ 1.. if config.ping_timeout_ms > 0 => ms.max(1000),
         _ => 0,
     };
@@ -365,7 +365,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     config.history_authors = raw.bool("history-authors")?;
     config.tokens = tokens::tokens(raw.text("auth-token"))?;
     config.quota_alarm = match raw.text("quota-alarm") {
-        // A managed cluster must recover without a manual `alarm disarm`.
+        // The alarm is off by default under the operator, so that no `alarm disarm` is needed.
         "" => config.start != Start::Managed,
         _ => raw.bool("quota-alarm")?,
     };

@@ -19,7 +19,7 @@ const TEXT_BYTES_MAX: usize = 64;
 
 pub(super) fn auto_compaction(raw: &Raw) -> Result<AutoCompaction, UsageError> {
     let text = raw.text("auto-compaction-retention");
-    // As in etcd, empty stands for the default.
+    // As in etcd, an empty retention means the default, 0.
     let text = if text.is_empty() { "0" } else { text };
     if text.len() > TEXT_BYTES_MAX {
         return refuse(text, format!("is longer than {TEXT_BYTES_MAX} bytes"));

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// Variables of etcd that are not flags.
 const NOT_FLAGS: [&str; 2] = ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH"];
 
-/// Adds the variables to the arguments. One warning names all that are ignored.
+/// Adds the `ETCD_*` variables to the flags in `raw`. One warning lists all ignored variables.
 pub(super) fn read(
     called_as: CalledAs,
     env: &BTreeMap<String, String>,

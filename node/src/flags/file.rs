@@ -32,7 +32,7 @@ pub(super) fn read(called_as: CalledAs, path: &str) -> Result<Raw, UsageError> {
 fn parse(called_as: CalledAs, text: &str) -> Result<Raw, String> {
     let (mut raw, mut ignored, mut common) = (Raw::default(), Vec::new(), BTreeMap::new());
     for (key, name, value) in flatten(document(text, &mut raw.warnings)?) {
-        // Such a key is a setting that lost its indentation, which must not be dropped silently.
+        // YAML does not treat a no-break space as indentation, so the setting would be ignored.
         if key.contains(|c: char| c.is_whitespace() && !c.is_ascii()) {
             return Err(format!(
                 "has a no-break space in the key {:?}; replace it with an ordinary space",
@@ -74,7 +74,7 @@ fn parse(called_as: CalledAs, text: &str) -> Result<Raw, String> {
         raw.warnings
             .push(format!("these keys of --config-file are ignored: {keys}"));
     }
-    // etcd requires this flag only on the command line.
+    // etcd requires `advertise-client-urls` only on the command line, not in a config file.
     if raw.is_set("listen-client-urls") && !raw.is_set("advertise-client-urls") {
         let listened = raw.text("listen-client-urls").to_owned();
         raw.set("advertise-client-urls", &listened);
@@ -141,7 +141,7 @@ fn nested_flag(section: &str, field: &str) -> Option<String> {
 }
 
 fn flag_value(flag: &Flag, value: &Value) -> String {
-    // These flags have a default like `5s`. In the file they may count nanoseconds.
+    // Duration flags have a default like `5s`. In the file, a plain number means nanoseconds.
     let is_duration = flag.kind == Kind::Text && flag.default.ends_with('s');
     match (flag.name, value) {
         // YAML reads `on` and `off` as booleans.

@@ -6,9 +6,9 @@ use super::read::{Raw, parse_bool};
 enum Gate {
     /// The gate is equivalent to this etcd 3.5 flag.
     Flag(&'static str),
-    /// It has no effect, for this reason.
+    /// The feature gate has no effect in Quorate. The text gives the reason.
     Moot(&'static str),
-    /// It stands for every gate that is off by default.
+    /// `AllAlpha`, which sets every feature gate that is off by default.
     AllAlpha,
 }
 

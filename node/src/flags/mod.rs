@@ -129,7 +129,7 @@ pub fn parse(
     env: &BTreeMap<String, String>,
 ) -> Result<Request, UsageError> {
     Ok(match parse_options(called_as, args, env)? {
-        // A setting that is added to the options must be rejected here, because it is dropped.
+        // `parse` returns only the `NodeConfig`, so reject any other option that would be lost.
         ControlFlow::Continue((options, log)) => {
             let has_format = options.snapshot_format != default_format(called_as);
             let NodeOptions {
@@ -137,7 +137,7 @@ pub fn parse(
                 memory_limit,
                 disk_timeout_ms,
                 listen_peer_plaintext,
-                // These two can be dropped, because their defaults match a plain `NodeConfig`.
+                // Ignoring these two options is safe: their defaults match a plain `NodeConfig`.
                 snapshot_format: _,
                 peer_dial_tls: _,
             } = options;

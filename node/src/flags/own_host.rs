@@ -1,10 +1,10 @@
-//! Derives how the other nodes of the short form spell this node's host.
+//! Derives this node's host name from `--peers`, for the short form of the command line.
 //!
 //! Member and cluster IDs are hashes of the peer URLs, so all nodes must spell each host alike.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
-/// The facts about this machine that the derivation needs.
+/// The network queries that are needed to derive this node's host name.
 pub(super) trait Machine {
     /// Returns whether the host resolves to an address of this machine.
     fn is_local(&self, host: &str) -> bool;
@@ -48,7 +48,7 @@ pub(super) fn derive(
     let Some((first, _)) = peers.first() else {
         return Some("localhost".to_owned());
     };
-    // Every node may be given the same list, which then includes this one.
+    // All nodes may be given the same `--peers` list, which then includes this node.
     let ours = peers
         .iter()
         .filter(|(host, at)| *at == port && machine.is_local(host));

@@ -66,7 +66,6 @@ impl Raw {
             .map_or_else(|| default(name), String::as_str)
     }
 
-    /// Returns the items of a comma-separated list.
     pub(super) fn list(&self, name: &str) -> Vec<String> {
         let items = self.text(name).split(',').map(str::trim);
         items
@@ -220,7 +219,7 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
         .map(|(_, name)| name)
 }
 
-/// Rejects the flags that are not served, and warns about those that have no effect.
+/// Rejects unsupported flags, and warns about flags that have no effect.
 pub(super) fn check_served(raw: &mut Raw) -> Result<(), UsageError> {
     let mut warnings = Vec::new();
     for flag in flags() {

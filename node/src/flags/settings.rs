@@ -35,7 +35,7 @@ pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>
     }
     match parse(CalledAs::QuorateNode, &args, &BTreeMap::new())? {
         Request::Run(_, log) => Ok(log.warnings),
-        // `-h` has more spellings than the list above.
+        // `GIVEN_BY_THE_MANAGER` does not list every spelling of the help flag.
         Request::Print(_) => Err(UsageError::invalid(
             "a setting would print the help or the version instead of starting the node; remove it"
                 .to_owned(),

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 /// The peer port of a node is its client port plus this.
 pub(super) const PEER_PORT_OFFSET: u16 = 1000;
 const NODES_MAX: usize = 9;
-/// Flags of the long form that would contradict what the short form derives.
+/// etcd-style flags that conflict with the values derived from `--id`, `--port` and `--peers`.
 const EXCLUDED: &[&str] = &[
     "name",
     "listen-peer-urls",
@@ -123,7 +123,7 @@ fn peers(raw: &Raw) -> Result<Vec<(String, u16)>, UsageError> {
     raw.list("peers").into_iter().map(parse).collect()
 }
 
-/// Returns the one spelling of a node from which its ID is derived.
+/// Returns a node's canonical `host:port`, from which its member ID is derived.
 fn node(host: &str, port: u16) -> String {
     match host {
         "127.0.0.1" => format!("localhost:{port}"),
@@ -148,7 +148,7 @@ fn nodes(own: &str, peers: &[(String, u16)]) -> Result<Vec<String>, UsageError> 
     Ok(nodes)
 }
 
-/// A node that the others reach by a loopback address listens only there.
+/// Returns the IP to listen on: loopback if `host` is a loopback address, otherwise the wildcard.
 fn listen_ip(host: &str) -> IpAddr {
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(ip) if ip.is_loopback() => ip,

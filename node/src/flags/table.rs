@@ -16,8 +16,8 @@ pub enum Mark {
     /// The flag is not supported yet, and ignoring it would change behavior that users rely on. It
     /// is rejected unless it is left at the default.
     NotServed,
-    /// etcd 3.7 no longer has it, and it changed the role of the process. The flag is rejected
-    /// unless it is left at the default. The variable and the config key are ignored, as in etcd.
+    /// A flag that etcd 3.7 has removed, such as `--proxy`. It is rejected unless it has its
+    /// default value. Its environment variable and config key are ignored, as in etcd.
     Removed,
 }
 
@@ -62,14 +62,14 @@ pub fn lookup(name: &str) -> Option<&'static Flag> {
 
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
-    // Trying it out: the short form.
+    // The short form of the command line, for local experiments.
     flag("id", "", Text, Served, "short form: name of this node, such as node1"),
     flag("port", "", Number, Served, "short form: client port; the peer port is 1000 higher"),
     flag("peers", "", Text, Served, "short form: host:port of the other nodes, comma-separated"),
     flag("host", "", Text, Served,
         "short form: host name that the other nodes use for this node (default: derived from \
          --peers)"),
-    // Member.
+    // The member's name, storage, addresses and mode of operation.
     flag("name", "default", Text, Served, "name of this member"),
     flag("data-dir", "", Text, Served, "path to the data directory (default: ${name}.etcd)"),
     flag("wal-dir", "", Text, Served, "separate directory for the write-ahead log"),
@@ -161,7 +161,7 @@ const FLAGS: &[Flag] = &[
     flag("tls-max-version", "", Text, Served, "maximum TLS version: TLS1.2 or TLS1.3"),
     flag("cipher-suites", "", Text, Served,
         "comma-separated TLS 1.2 cipher suites (default: all secure suites)"),
-    // Cluster.
+    // Cluster bootstrap and membership.
     flag("initial-cluster", "", Text, Served,
         "initial members, as comma-separated name=peer-url pairs"),
     flag("initial-cluster-state", "new", Text, Served,
@@ -337,7 +337,7 @@ const FLAGS: &[Flag] = &[
     flag("wait-cluster-ready-timeout", "5s", Text, Accepted, ""),
     flag("next-cluster-version-compatible", "false", Bool, Accepted, ""),
     flag("set-member-localaddr", "false", Bool, Accepted, ""),
-    // Ignoring these would start a cluster of one where the user expects to join another.
+    // Ignoring these flags would start a one-member cluster instead of joining an existing one.
     flag("proxy", "off", Text, Removed, ""),
     flag("discovery", "", Text, Removed, ""),
     flag("discovery-endpoints", "", Text, NotServed, ""),

@@ -448,7 +448,7 @@ fn schemes_agree(
     for url in all {
         match (urls::is_secure(&url), has_certificate) {
             (true, true) | (false, false) => {}
-            // Port 0 is excluded, because it could not be distinguished from the TLS ports.
+            // A plaintext URL needs a fixed port, which distinguishes it from the TLS listeners.
             (false, true) if may_mix && url.starts_with("http") && !url.ends_with(":0") => {}
             (true, false) => {
                 return refuse(format!("--{flag} \"{url}\" needs --{cert} and --{key}"));

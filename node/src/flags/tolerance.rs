@@ -14,7 +14,7 @@ use quorate_member::WAL_DIR;
 use std::net::ToSocketAddrs as _;
 use std::ops::RangeInclusive;
 
-/// Zero and values below the range stand for the default. Larger values are limited to the range.
+/// Valid ranges of numeric flags. Zero or a lower value means the default. Higher ones are clamped.
 const RANGES: [(&str, RangeInclusive<i64>); 7] = [
     ("snapshot-catchup-entries", 1..=i64::MAX),
     ("max-request-bytes", 1024..=REQUEST_BYTES_MAX as i64),
@@ -98,7 +98,7 @@ fn retention(raw: &mut Raw) {
     {
         Some(1..RETENTION_MS_MIN) if is_periodic => replace(raw, flag, "1s"),
         Some(..=RETENTION_MS_MAX) if is_periodic => {}
-        // In revision mode, etcd counts the nanoseconds as revisions, and so never compacts.
+        // In revision mode, etcd reads a duration's nanoseconds as revisions, and never compacts.
         Some(_) if text != "0" => replace(raw, flag, ""),
         None if is_negative_duration(text) => replace(raw, flag, ""),
         Some(_) | None => {}

@@ -117,8 +117,7 @@ fn tidy(path: &Path, newest: &Path, rotation: Rotation, now_ms: u64) -> io::Resu
 mod tests {
     use super::*;
 
-    /// Creates the files `beside`, writes five lines that each fill a log file, and lists all
-    /// files.
+    /// Creates the files in `beside`, logs enough to fill five files, and lists the directory.
     fn rotated(config: &str, beside: &[&str]) -> Vec<String> {
         let dir = tempfile::tempdir().unwrap();
         for name in beside {

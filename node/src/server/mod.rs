@@ -280,7 +280,7 @@ async fn accept(
             () = shutdown.cancelled() => return,
         };
         let stream = match accepted {
-            // Only a failed connection makes etcd's Go client stop sending writes here.
+            // Drop new connections while shedding: only then does etcd's Go client switch members.
             Ok(_) if *context.sheds_clients.borrow() => continue,
             Ok(stream) => stream,
             Err(error) => {

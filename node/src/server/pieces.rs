@@ -1,7 +1,7 @@
-//! Sends a large response piece by piece, with the bytes that the whole response would have.
+//! Sends a large response in chunks (*pieces*), without holding all of it in memory.
 //!
-//! The outline of the response is encoded as usual. Each placeholder in those bytes is then
-//! replaced by the items of its list, which are read as the client accepts them.
+//! The response is first encoded as an *outline*, with a placeholder for each list of pairs or
+//! events. Each placeholder is replaced by the list's items, read as the client accepts them.
 
 use super::grpc::convert;
 use super::grpc::protobuf::{FRAME_HEADER_BYTES, header};
@@ -12,7 +12,7 @@ use prost::encoding::{self, DecodeContext, WireType};
 use quorate_kv::{Event, PLACEHOLDER};
 use std::sync::Arc;
 
-/// Whole gRPC frames, or one frame with an outline.
+/// Encoded gRPC frames. If `lists` is not empty, it is one frame with a placeholder for each list.
 pub struct Answer {
     pub frames: Bytes,
     pub lists: Lists,
@@ -32,7 +32,7 @@ impl Answer {
 }
 
 pub type Pieces = BoxStream<'static, Result<Bytes, Status>>;
-/// Encodes the items of a piece. The second argument is true for the first piece of a list.
+/// Encodes one chunk of a list. The second argument is true for the list's first chunk.
 type Encoder = Arc<dyn Fn(Piece, bool) -> Result<Vec<u8>, Status> + Send + Sync>;
 
 enum Part {
@@ -40,7 +40,7 @@ enum Part {
     List(Box<List>, Encoder),
 }
 
-/// The messages that contain lists.
+/// The protobuf message types that can contain a long list of key-value pairs or events.
 #[derive(Clone, Copy)]
 pub enum Shape {
     Range,
@@ -73,8 +73,8 @@ impl Shape {
     }
 }
 
-/// Returns the pieces of a gRPC frame. The frame starts with its length, so each list is read
-/// twice. Corruption is therefore detected before the first byte is sent.
+/// Streams a large gRPC frame in chunks. The frame starts with its length, so each list of pairs or
+/// events is read twice. Corruption is therefore detected before the first byte is sent.
 pub async fn protobuf(client: &Client, shape: Shape, answer: Answer) -> Result<Pieces, Status> {
     let Answer {
         frames,
@@ -90,7 +90,7 @@ pub async fn protobuf(client: &Client, shape: Shape, answer: Answer) -> Result<P
     Ok(send(client, parts, held))
 }
 
-/// Returns the parts of a message with its lists in place, and their total length.
+/// Splits a message into parts, with the next of `lists` for each placeholder. Sums their lengths.
 fn expand(
     shape: Shape,
     mut message: Bytes,
@@ -155,8 +155,8 @@ pub fn encode_items(number: u32, piece: Piece) -> Vec<u8> {
     }
 }
 
-/// Returns the pieces of a text that contains an outline in JSON. `array` converts the items of a
-/// piece to a JSON array, which other text without brackets may surround.
+/// Streams the JSON text `outline`, and replaces each placeholder with the items of its list.
+/// `array` converts a chunk of items to a JSON array, which text without brackets may surround.
 pub fn json(
     client: &Client,
     mut outline: Bytes,
@@ -185,7 +185,7 @@ pub fn json(
             }]),
             false => Piece::Pairs(vec![PLACEHOLDER]),
         };
-        // An outline contains no keys or values, so a user's text cannot be mistaken for this.
+        // The outline has no user keys or values, so only a real placeholder can match.
         let placeholder = encoder(placeholder, true)?;
         let at = outline
             .windows(placeholder.len())
@@ -200,7 +200,7 @@ pub fn json(
     Ok(send(client, parts, held))
 }
 
-/// Reads nothing until the stream is polled, and keeps `held` until it is dropped.
+/// Streams `parts` lazily, and keeps the memory reservation `held` until the stream is dropped.
 fn send(client: &Client, parts: Vec<Part>, held: impl Send + 'static) -> Pieces {
     let client = Arc::new(client.clone());
     let pieces = stream::iter(parts).map(move |part| {

@@ -36,7 +36,7 @@ pub struct MemberHealth {
 pub struct StopVerdict {
     pub allowed: bool,
     pub reason: String,
-    /// Healthy voters that would remain.
+    /// The number of healthy voters that would remain if the member stopped.
     pub healthy_without: usize,
     pub quorum: usize,
     pub config_index: u64,

@@ -16,9 +16,9 @@ use std::time::Duration;
 const WAIT_POLL: Duration = Duration::from_millis(50);
 /// The number of checks after which the call triggers another upload.
 const POLLS_PER_HURRY: u32 = 20;
-/// The number of checks for which a status call waits until the leader has checked the archive.
+/// How many times a status call polls for the leader's check of the backup archive.
 const STATUS_POLLS: u32 = 40;
-/// If the leader takes longer, an earlier check up to this age is accepted, in ms.
+/// The maximum age in ms of an earlier archive check that is reported if no new one completes.
 const CHECK_AGE_MS_MAX: u64 = 6_000;
 
 impl Call<'_> {
@@ -46,12 +46,12 @@ impl Call<'_> {
         Ok(Some((archiver.url().to_owned(), report)))
     }
 
-    /// Waits until a listing shows that every write that was acknowledged before the call can be
-    /// restored. With `needs_base`, that must be from a base which is newer than the call.
+    /// Waits until the backup archive can restore every write that was acknowledged before the
+    /// call. With `needs_base`, it also waits for a full copy (a base) that is newer than the call.
     pub async fn await_backup(self, needs_base: bool) -> Result<(String, Report), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let (service, archiver) = (&self.client.service, self.client.service.archiver()?);
-        // Only a log that is uploaded after the call can reach a new entry.
+        // Commit a new entry, so that only an upload made after this call can satisfy the wait.
         propose(self.client, Op::Noop).await?;
         let log = self.client.fresh_reader(Request::Maintenance).await?.log();
         let index = log.snapshotter().newest_mark().applied.index.0;
@@ -67,7 +67,7 @@ impl Call<'_> {
             service.check_joined(&service.member())?;
             match archiver.restorable(index, base_index) {
                 Ok(report) => return Ok((archiver.url().to_owned(), report)),
-                // An earlier failure may have been fixed just before the call.
+                // Report an upload error only after retries, as its cause may just have been fixed.
                 Err(Some(why)) if polls > 2 * POLLS_PER_HURRY => return Err(rejected(&why)),
                 Err(_) => {}
             }
@@ -110,7 +110,7 @@ impl Call<'_> {
             .ok_or(RequestError::Stopped)?;
         let origin = Origin::Restored(how.map_err(invalid)?);
         let result = service.handle.bootstrap_from(bootstrap, origin).await;
-        // After a failure the data may have moved, so the next request looks for it again.
+        // A failed bootstrap may have moved the restored files, so reset the restore's state.
         result.inspect_err(|_| restorer.abort())?;
         let restorer = Arc::clone(restorer);
         if let Some(Err(error)) = offload(move || restorer.complete()).await {

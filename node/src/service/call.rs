@@ -58,7 +58,7 @@ pub struct Config {
     pub contact_ms_max: u64,
     /// The memory budgets.
     pub limits: Limits,
-    /// A larger response is sent in pieces, if its caller accepts them.
+    /// A response above this size is read and sent in chunks, if the caller supports that.
     pub whole_bytes_max: usize,
     /// The size from which a group of watchers gets its events in delayed batches. Tests lower it.
     pub watch_crowd: usize,
@@ -93,8 +93,8 @@ pub struct Config {
 impl Config {
     /// Derives the service settings from `node`. The caller sets `jwt` and `backups`.
     pub fn of(node: &NodeConfig, mut limits: Limits) -> Self {
-        // One connection may hold half of this budget, and the largest request grows when it is
-        // JSON.
+        // The largest request must fit even as JSON, and a connection may hold only half the
+        // budget.
         limits.received_bytes = limits
             .received_bytes
             .max(4 * node.max_request_bytes.min(REQUEST_BYTES_MAX));
@@ -149,11 +149,11 @@ pub struct Service {
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
     pub(super) tenants: Tenants,
-    /// Whether the thread of `keyspace/departures.rs` runs.
+    /// Whether the thread that disconnects the clients of moved keyspaces has been started.
     pub(super) follows_departures: AtomicBool,
     pub(super) timers: Timers,
     pub(super) points: Mutex<Points>,
-    /// Held while the gauges are set and rendered.
+    /// Serializes metrics scrapes, each of which sets the gauges and then renders them.
     pub(super) rendering: Mutex<()>,
     pub(super) briefing: Mutex<Option<Briefing>>,
     /// Whether the member has caught up since its start, or has stopped waiting for that.
@@ -163,7 +163,7 @@ pub struct Service {
     /// The cost of the smallest write that was rejected for lack of space and would still be
     /// rejected, or `u64::MAX` if there is none.
     pub(super) refused_bytes: AtomicU64,
-    /// The bytes by which further writes in flight may grow the state.
+    /// One permit per byte by which writes in flight may still grow the state in memory.
     pub(super) growing: Semaphore,
     /// Whether the last write found the memory full. Only a change is logged.
     pub(super) was_memory_full: AtomicBool,
@@ -322,22 +322,22 @@ pub struct Client {
     pub(super) credentials: Option<Credentials>,
     pub(super) has_bad_token: bool,
     pub(super) is_read_only: bool,
-    /// Its share of the budget for request bodies.
+    /// This connection's share of the memory budget for request bodies.
     pub(crate) received: Arc<Share>,
-    /// Its share of the budget for unsent responses.
+    /// This connection's share of the memory budget for unsent responses.
     pub(crate) unsent: Arc<Share>,
-    /// Its share of the budget for watchers.
+    /// This connection's share of the memory budget for watchers.
     pub(super) watching: Arc<Share>,
-    /// Its share of the budget for queued watch events.
+    /// This connection's share of the memory budget for queued watch events.
     pub(super) events: Arc<Share>,
-    /// The number of its requests in flight.
+    /// The number of this connection's requests in flight.
     pub(super) requests: Arc<AtomicUsize>,
     /// The token that `credentials` come from. It can expire while a stream is open.
     pub(super) token: Option<Arc<[u8]>>,
     pub(super) long_answers: Arc<Semaphore>,
-    /// Set by the first request that is confined to a keyspace.
+    /// The state of this connection's keyspace, set by the first request that is confined to one.
     pub(super) tenant: Arc<OnceLock<Arc<Tenant>>>,
-    /// Canceled when that keyspace has left this cluster.
+    /// Canceled when this connection's keyspace has left this cluster.
     pub(super) dismissal: Arc<CancellationToken>,
     /// False for the internal steps of a request that has already passed the rate limit.
     pub(super) is_metered: bool,
@@ -453,6 +453,6 @@ impl ApiVersion {
 pub struct Call<'a> {
     pub(super) client: &'a Client,
     pub(super) terms: Terms,
-    /// Set by [`Call::in_pieces`].
+    /// Receives the unread key lists of a large response. Set by [`Call::in_pieces`].
     pub(super) lists: Option<&'a OnceLock<Lists>>,
 }

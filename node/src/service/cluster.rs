@@ -15,8 +15,8 @@ impl Call<'_> {
         handle.change_members(self.client.author(), change).await
     }
 
-    /// Adds a member under an ID derived from its URLs and the time. Returns the ID and the
-    /// membership after the change, as the next three do.
+    /// Adds a member, like etcd's `MemberAdd`. Returns its ID, which is derived from its URLs and
+    /// the time, and the new membership.
     pub async fn member_add(
         self,
         peer_urls: Vec<String>,
@@ -57,8 +57,8 @@ impl Call<'_> {
         Ok(self.change(MemberChange::Promote { id, expected }).await?)
     }
 
-    /// Returns the members, ordered by ID, from a linearizable or a local read. A tenant is shown
-    /// the endpoints of its partition as their URLs, because those stay valid after a move.
+    /// Returns the members, ordered by ID. For a keyspace's client, each member's URLs are replaced
+    /// by its partition's endpoints, which stay valid if the keyspace moves to another cluster.
     pub async fn member_list(self, linearizable: bool) -> Result<Arc<MemberStatus>, Status> {
         let entered = self.enter(Request::MemberList).await?;
         let handle = &self.client.service.handle;

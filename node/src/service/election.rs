@@ -35,8 +35,8 @@ struct Waiting<'a>(Option<(Call<'a>, Txn)>);
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         if let Some((call, withdrawal)) = self.0.take() {
-            // One poll proposes it, and the result is not awaited. If it fails, the claim ends with
-            // its lease.
+            // One poll is enough to propose the withdrawal, and its result is not awaited. If it
+            // fails, the key is deleted when its lease expires.
             call.txn(withdrawal).now_or_never();
         }
     }
@@ -113,7 +113,7 @@ impl Call<'_> {
         }
     }
 
-    /// Returns when the key of a claim has been deleted.
+    /// Waits until the lock or election key of `claim` has been deleted.
     pub(crate) async fn await_loss(self, claim: &Claim) -> Result<(), Status> {
         let (client, key) = (self.client.unbudgeted(), Interval::Key(claim.key.clone()));
         let call = client.call(self.terms);
@@ -145,14 +145,14 @@ impl Call<'_> {
         Ok(self.delete_range(delete(key)).await?.0)
     }
 
-    /// Changes the value of a claim. Fails if the claim is no longer valid.
+    /// Changes the value of an election key, like etcd's `Proclaim`. Fails if the key was lost.
     pub async fn proclaim(self, claim: &Claim, value: Bytes) -> Result<Revision, Status> {
         let not_leader = || Status::new(Code::Unknown, "election: not leader");
         let (revision, result) = self.txn(claim.if_current(claim.put(value))).await?;
         result.succeeded.then_some(revision).ok_or_else(not_leader)
     }
 
-    /// Deletes a claim, if it is still valid.
+    /// Deletes an election key, like etcd's `Resign`, if it still belongs to `claim`.
     pub async fn resign(self, claim: &Claim) -> Result<Revision, Status> {
         let delete = TxnOp::DeleteRange(delete(claim.key.clone()));
         Ok(self.txn(claim.if_current(delete)).await?.0)
@@ -209,8 +209,8 @@ impl Claim {
         })
     }
 
-    /// Returns a transaction that leaves the queue, unless this claim is first in it. The caller
-    /// may have retried on another member, and been granted the lock there.
+    /// Returns a transaction that deletes this lock key, unless it is first in the queue: the
+    /// caller may have retried on another member, and been granted the lock there.
     fn withdrawal(&self, name: &[u8]) -> Txn {
         let leave = self.if_current(TxnOp::DeleteRange(delete(self.key.clone())));
         Txn {

@@ -172,7 +172,7 @@ table! {
     INVALID_TOKEN = Unauthenticated "etcdserver: invalid auth token", "Unknown, expired or void.";
 }
 
-/// See `--await-auth`.
+/// The error of a new cluster that rejects requests until auth is enabled (`--await-auth`).
 pub const AWAITS_AUTH: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this cluster is new and rejects requests until its users are set up",
@@ -202,8 +202,8 @@ pub const NOT_CAUGHT_UP: Status = Status::fixed(
     "quorate: this member has not reached a quorum since it started; try again, or use another endpoint",
 );
 
-/// A keyspace's limits must give etcd's errors, and [`Status`] has no field for their cause. They
-/// therefore use these copies of the texts, and [`is_keyspace_rejection`] compares the addresses.
+/// Copies of etcd's error texts, used when a keyspace hits a limit. [`Status`] has no field for the
+/// cause, so [`is_keyspace_rejection`] recognizes these errors by the text's memory address.
 static KEYSPACE_LIMITS: LazyLock<[String; 2]> =
     LazyLock::new(|| [NO_SPACE, TOO_MANY_REQUESTS].map(|it| it.message.into_owned()));
 
@@ -290,7 +290,7 @@ impl From<kv::Error> for Status {
             kv::Error::Corrupt => CORRUPT,
             kv::Error::MemberIdExists => MEMBER_EXISTS,
             kv::Error::PeerUrlExists => PEER_URL_EXISTS,
-            // etcd returns the same error for both.
+            // etcd does not distinguish an unknown member from a removed one.
             kv::Error::MemberNotFound | kv::Error::MemberIdRemoved => MEMBER_NOT_FOUND,
             kv::Error::NotLearner => NOT_LEARNER,
             kv::Error::AlreadyBootstrapped => Self::fixed(
@@ -302,7 +302,7 @@ impl From<kv::Error> for Status {
             | kv::Error::AnswerTooLarge { .. } => {
                 Self::new(Code::InvalidArgument, format!("quorate: {error}"))
             }
-            // These are local to this member, so another one may be able to serve the request.
+            // These errors are local to this member, so the client may succeed on another one.
             kv::Error::Unreadable(_) | kv::Error::Expired => {
                 Self::new(Code::Unavailable, format!("quorate: {error}"))
             }

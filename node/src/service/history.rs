@@ -40,7 +40,7 @@ impl Call<'_> {
         })
     }
 
-    /// Makes the revision exceed `above`, and returns it.
+    /// Raises the store revision beyond `above`, and returns the resulting revision.
     pub(crate) async fn raise_revision(self, above: Revision) -> Result<Revision, Status> {
         let _room = self.enter(Request::Maintenance).await?;
         if above.0 > REVISION_MAX {

@@ -18,9 +18,9 @@ use std::sync::Arc;
 const LEASES_MAX: usize = 100;
 const LEASE_KEYS_COUNTED: usize = 10_000;
 const LEASE_KEYS_SHOWN: usize = 5;
-/// The maximum number of leased keys that are scanned for one page of claims.
+/// The maximum number of leased keys that are scanned for one page of locks and elections.
 const LEASED_KEYS_MAX: usize = 2_000;
-/// Longer keys are truncated in the list of leases, and are never listed as claims.
+/// A longer key is truncated in the list of leases, and omitted from the list of locks.
 const KEY_BYTES_MAX: usize = 1024;
 /// The memory reserved for rendering: a value of the default maximum size as both JSON and YAML,
 /// with the deepest indentation that is allowed.

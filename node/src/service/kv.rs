@@ -161,7 +161,7 @@ async fn write_put(
     let admitted = scope.admit_write(service, cost).await;
     stopwatch.resume_after(scope);
     if admitted.is_err() {
-        // A full partition must not hide that the key belongs to another one.
+        // If the key belongs to another partition, report that instead of the limit.
         scope.check_owned(&Interval::Key(put.key.clone()))?;
     }
     let _pending = admitted?;
@@ -246,7 +246,7 @@ async fn write_txn(
     }
 }
 
-/// Charges a keyspace for a change of keys that is about to be proposed.
+/// Charges the keyspace for the values that `op` copies, and starts timing the quorum wait.
 fn charged(call: Call<'_>, scope: &Scope, stopwatch: &mut Stopwatch<'_>, op: Op) -> Op {
     stopwatch.enter(Phase::Quorum);
     scope.charge_copies(&call.client.service, &op);

@@ -157,7 +157,7 @@ impl Call<'_> {
     pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
         let entered = self.enter(Request::Leases).await?;
         let reader = entered.scope.confine(self.client.service.reader()?);
-        // The state's budget includes this list, so it only waits for other large responses.
+        // Wait for memory without a size check, because the state's budget already covers the list.
         let bytes = reader.visible_lease_ids().len() * ID_BYTES;
         let reserved = self.client.unsent.wait(bytes).await;
         let _reserved = reserved.ok_or(errors::TOO_MANY_REQUESTS)?;

@@ -23,7 +23,7 @@ pub struct Standing {
     pub inflight_requests: usize,
     /// How far this machine's clock is ahead of the time that the member uses.
     pub clock_skew_ms: i64,
-    /// How far the last timestamp is in the future, if that is more than clocks usually differ.
+    /// How far the latest revision's timestamp is in the future, if that exceeds usual clock skew.
     pub timestamp_lead_ms: u64,
 }
 
@@ -37,7 +37,7 @@ pub struct Stored {
 }
 
 impl Standing {
-    /// A wrong clock is not among the errors, because the member still serves.
+    /// Returns a warning about a wrong clock. It is not an error, because the member still serves.
     pub fn clock_warning(&self) -> Option<String> {
         match (self.clock_skew_ms / 1000, self.timestamp_lead_ms / 1000) {
             (0, 0) => None,
@@ -212,7 +212,7 @@ impl Call<'_> {
         })
     }
 
-    /// Ends the rollback window. Returns the feature level before and after the call.
+    /// Raises the feature level, which rules out a rollback. Returns the old and the new level.
     pub async fn raise_feature_level(self) -> Result<(FeatureLevel, FeatureLevel), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let reader = self.client.fresh_reader(Request::Maintenance).await?;

@@ -6,8 +6,8 @@ use super::space::Shortage;
 use quorate_member::metrics::ServerMetrics;
 use quorate_member::{MemberStatus, Role};
 
-/// A member omits these until it has opened its state. A zero would look like a loss of data, and
-/// the step from it like a burst of writes.
+/// The metrics that are omitted until the state machine is open. A zero would look like data loss,
+/// and the jump from zero like a burst of writes.
 const OF_THE_STATE: [&str; 16] = [
     "etcd_debugging_auth_revision",
     "etcd_debugging_mvcc_compact_revision",
@@ -90,7 +90,7 @@ impl Service {
 
     fn update_shortage(&self, standing: &Standing) {
         let of = &self.metrics.server;
-        // One rejected write that is larger than the free space does not make a quota full.
+        // Report a quota shortage only from 90% usage, not after a single oversized write.
         let is_lasting = |shortage: &Shortage| match *shortage {
             Shortage::Quota {
                 in_use_bytes,

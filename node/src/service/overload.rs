@@ -18,16 +18,16 @@ pub(super) struct Admission {
     /// Beyond these limits, a request is rejected with `too many requests`, and has no effect.
     limits: Limits,
     requests: AtomicUsize,
-    /// The bytes of the requests that came in one piece.
+    /// The total size of the requests in flight whose body arrived in a single chunk.
     bytes: AtomicUsize,
     /// The budget for requests that arrive in several pieces.
     pub(super) received: Arc<Budget>,
     /// The budget for unsent responses that are larger than `SMALL_BYTES`.
     pub(super) unsent: Arc<Budget>,
     pub(super) watching: Arc<Budget>,
-    /// The budget for events in outboxes. A watcher that exceeds it reads the history instead.
+    /// The budget for queued watch events. A watcher that exceeds it reads the history instead.
     pub(super) events: Arc<Budget>,
-    /// For the small responses that must never wait, such as those inside a lock.
+    /// An unlimited budget for small responses that must never wait, such as a lock's own reads.
     pub(super) unlimited: Arc<Budget>,
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ServedBy {
-    /// Any node, in any phase.
+    /// Every node serves the call, even one that has not joined a cluster.
     Nodes,
     Members,
     Voters,
@@ -233,7 +233,7 @@ impl Client {
         if !is_confined || matches!(access, Access::Anybody) {
             return self.check(reader, asked, access);
         }
-        // The client may have left its keyspace since the line above.
+        // The client may have been removed from its keyspace since `is_confined` was computed.
         let keyspace = self.check(reader, asked, Access::AnyUser)?;
         keyspace.map(Some).ok_or(errors::PERMISSION_DENIED)
     }
@@ -290,8 +290,8 @@ impl Client {
             (Some(Ok(keyspace)), _) => keyspace,
             // A node without a state can still report its status.
             (None, Request::Status | Request::Overview) => None,
-            // These are authorized again when they read or are applied, except for `--await-auth`.
-            // A caller with credentials needs the state now, because it may have a keyspace.
+            // KV requests are authorized again when they are read or applied, so they can pass
+            // without a state. `--await-auth` and a user's keyspace must be checked now.
             (
                 None,
                 Request::Range(_) | Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_),
@@ -319,7 +319,7 @@ impl<'a> Call<'a> {
             return Err(errors::READ_ONLY);
         }
         let scope = self.client.permit(asked).await?;
-        // A rate limit must not end a lease. A watcher is counted when it is created.
+        // Keep-alives are exempt, or throttling could expire a lease. Watchers count on creation.
         if self.client.is_metered && !matches!(asked, Request::KeepAlive(_) | Request::Watch(_)) {
             scope.admit_request().await?;
         }

@@ -21,16 +21,16 @@ pub(super) const SHORT: Weight = Weight {
 /// A piece ends with the first pair or event that takes it beyond this size.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 
-/// The lists of an outline in the order of their placeholders, and the memory for reading them.
+/// The unread lists of pairs or events of a large response, in order, and their reserved memory.
 #[derive(Default)]
 pub struct Lists {
-    /// Empty if the response is complete.
+    /// One list per placeholder in the response. It is empty if the response is complete.
     pub lists: Vec<List>,
-    /// To be kept until the response has been sent.
+    /// The memory reservation for reading the lists, to be kept until the response is sent.
     pub(crate) held: Option<Held>,
 }
 
-/// The rest of a list. A clone continues from the same position.
+/// A cursor over the unread pairs or events of a response. A clone has the same position.
 #[derive(Clone)]
 pub struct List {
     source: Source,
@@ -86,7 +86,7 @@ impl List {
     }
 }
 
-/// The memory and the request rate that a response has acquired.
+/// The memory reserved for a response, and the amount already charged to the rate limit for it.
 #[derive(Default)]
 pub(super) struct Room {
     held: Option<Held>,
@@ -94,7 +94,7 @@ pub(super) struct Room {
 }
 
 impl<'a> Call<'a> {
-    /// Lets a range, put, delete or transaction return an outline, whose lists go into `lists`.
+    /// Lets a large KV response contain placeholders, whose unread pairs are stored in `lists`.
     #[doc(hidden)]
     #[must_use]
     pub fn in_pieces(self, lists: &'a OnceLock<Lists>) -> Self {
@@ -160,7 +160,7 @@ impl<'a> Call<'a> {
         }
         let Room { held, prepaid } = match room {
             Some(room) => room,
-            // A short response is counted once it exists, which is soon enough.
+            // A short response needs no reservation, because it is counted after it is built.
             None => {
                 self.room(scope, weight, !is_short || client.unsent.is_used_up())
                     .await?

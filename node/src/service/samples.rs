@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Five minutes.
+/// The number of chart points that cover five minutes.
 const POINTS_MAX: usize = 151;
 
 /// The counters at one moment.
@@ -44,7 +44,7 @@ pub(super) type Points = VecDeque<Point>;
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Samples {
-    /// Whether the points continue the caller's. Otherwise they replace them.
+    /// Whether `points` extend the points that the client already has, instead of replacing them.
     is_continued: bool,
     points: Vec<Point>,
     /// The keyspaces that a limit has recently affected on this member, with that limit.
@@ -119,7 +119,7 @@ fn total(buckets: &Buckets) -> u64 {
     buckets.last().map_or(0, |(_, requests)| *requests)
 }
 
-/// Interpolates within a bucket. The first and the last bucket yield their only finite bound.
+/// Estimates the 99th percentile of a histogram, interpolating only between finite bucket bounds.
 fn p99_ms(buckets: &Buckets) -> Option<f32> {
     let rank = Some(total(buckets) as f64 * 0.99).filter(|rank| *rank > 0.0)?;
     let at = buckets.iter().position(|it| it.1 as f64 >= rank)?;

@@ -25,7 +25,7 @@ const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(1);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// At most this much of a piece's time counts as work, because waiting for a client causes no load.
+/// The most time per chunk that counts as load for throttling. The rest is waiting for the client.
 const WORK_MAX: Duration = Duration::from_millis(20);
 
 /// A snapshot download in progress. It keeps its segments on disk until it is dropped.
@@ -36,9 +36,9 @@ pub struct Download {
 }
 
 enum Source {
-    /// The archive, with the start time in ns and the size of the last piece.
+    /// Quorate's format: the reader, and the last chunk's start time in ns and its size.
     Native(Box<Archive>, Option<(u64, u64)>),
-    /// The pieces from the thread that exports, and the bytes that follow the last one.
+    /// etcd's format: the export thread's chunks, its result, and the number of remaining bytes.
     Etcd(mpsc::Receiver<(Bytes, u64)>, Outcome, u64),
 }
 

@@ -11,10 +11,10 @@ use quorate_kv::{Alarm, AlarmKind, Op, memory, quota};
 use std::sync::atomic::Ordering;
 use tokio::sync::SemaphorePermit;
 
-/// The state may exceed its limit by one part in this many for each of two reasons: writes that a
-/// member has in flight, and deleted keys that only the next compaction can free.
+/// The state may exceed its memory limit by the limit divided by this number, once for writes in
+/// flight, and once for deleted keys that only the next compaction can free.
 const SLACK_PARTS: u64 = 16;
-/// The writes that one member has in flight may take one part in this many of a log buffer.
+/// One member's writes in flight may fill at most the log buffer's size divided by this number.
 const LOG_PARTS: u64 = 6;
 /// One response may always have this much memory.
 const RESPONSE_BYTES_MIN: u64 = 24 << 20;
@@ -40,7 +40,7 @@ pub enum Shortage {
     Memory(MemoryLimit),
 }
 
-/// The memory limit of the smallest member.
+/// The memory limit of the member that has the least memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimit {
     pub member_id: u64,
@@ -109,7 +109,7 @@ impl Service {
         }
     }
 
-    /// Returns whether a move must stop, so that the keyspaces that are here can still write.
+    /// Returns whether memory is so full that a keyspace move into this cluster must stop.
     pub(super) fn is_memory_nearly_full(&self) -> bool {
         let used_bytes = self.handle.reader().map_or(0, |it| it.memory().bytes);
         used_bytes > self.memory_limit().state_bytes / 8 * 7
@@ -157,7 +157,7 @@ impl Service {
 
     fn memory_shortage(&self) -> Option<Shortage> {
         let (state, limit) = (self.handle.reader()?.memory(), self.memory_limit());
-        // A compaction needs a later revision to free these keys, so one write must be possible.
+        // Discount deleted keys that only a later compaction frees, as that needs one more write.
         let spared_bytes = match state.is_compacted {
             true => state.spared_bytes,
             false => state.spared_bytes.min(limit.state_bytes / SLACK_PARTS),

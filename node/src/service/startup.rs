@@ -42,8 +42,8 @@ impl Service {
         }
     }
 
-    /// Returns whether a restored state has yet to raise its revision (its leap). Until then,
-    /// clients may have seen higher revisions than it has.
+    /// Returns whether the state was restored from a backup and has yet to bump its revision. Until
+    /// then, clients may have seen higher revisions than it has.
     fn awaits_leap(&self) -> bool {
         self.handle
             .reader()

@@ -20,9 +20,9 @@ const SLOW_KEY_BYTES_MAX: usize = 256;
 #[derive(Clone, Copy)]
 pub(super) enum Phase {
     Check,
-    /// Waits for the memory for its response.
+    /// The request waits until memory is available for its response.
     Room,
-    /// Waits for a quorum, and for this member to apply what that has committed.
+    /// The request waits for a quorum, and for this member to apply the committed entries.
     Quorum,
     Read,
 }
@@ -165,7 +165,7 @@ impl<'a> Stopwatch<'a> {
         timers.keep(SlowRequest {
             unix_ms: service.unix_ms(),
             kind,
-            // A slice would keep the whole request in memory.
+            // Copy the key, because a slice would keep the whole request in memory.
             key: Bytes::copy_from_slice(&self.key[..self.key.len().min(SLOW_KEY_BYTES_MAX)]),
             caller: caller.clone(),
             error: answer.as_ref().err().cloned(),

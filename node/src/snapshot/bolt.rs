@@ -70,7 +70,7 @@ impl Database {
         Ok(Self { file, meta })
     }
 
-    /// Returns whether bbolt has never written to the file.
+    /// Returns whether the file has only its initial transactions, so etcd has not modified it.
     pub(super) const fn is_unchanged(&self) -> bool {
         self.meta.transaction <= 1
     }

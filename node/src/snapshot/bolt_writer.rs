@@ -76,7 +76,6 @@ impl Node {
 /// A page that was written, with its first key.
 type Child = (Vec<u8>, u64);
 
-/// A bucket that is being written.
 #[derive(Default)]
 pub(super) struct Bucket {
     leaf: Node,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub struct Salvaged {
     /// The copy of the state, which is durable.
     pub store: Store,
-    /// Why the member may have acknowledged later writes.
+    /// If the copy may lack writes that the member acknowledged, the reason for that.
     pub loss: Option<String>,
     /// Whether its cluster has or had other members, which may have later writes.
     pub has_peers: bool,

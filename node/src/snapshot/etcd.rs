@@ -32,7 +32,7 @@ pub(super) struct Lease {
     pub ttl: u64,
 }
 
-/// The first row of the additional bucket.
+/// The header row of the extra `quorate` bucket, which Quorate adds to an etcd snapshot.
 #[derive(prost::Message)]
 pub struct Extras {
     #[prost(uint32, tag = "1")]
@@ -81,8 +81,8 @@ struct Versions<'d> {
 impl Versions<'_> {
     fn next(&mut self) -> Result<Option<(KeyValue, u32)>, Error> {
         while let Some((name, row)) = self.rows.next()? {
-            // Skip the empty row that etcdutl writes to raise the revision. The compaction row has
-            // it too.
+            // Skip the empty row with which etcdutl bumps the revision. The `meta` bucket has the
+            // same revision as its compaction point.
             if !row.is_empty() {
                 let (kv, sub) = version(&name, row)?;
                 let before = std::mem::replace(&mut self.last, (kv.mod_revision, sub));
@@ -102,7 +102,7 @@ impl Versions<'_> {
     }
 }
 
-/// Replays the records of the additional bucket. Each placeholder stands for the next version.
+/// Imports the records of the `quorate` bucket. A placeholder record takes the next of `versions`.
 fn read_extras(
     mut rows: Rows<'_>,
     mut versions: Versions<'_>,

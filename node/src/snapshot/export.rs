@@ -77,7 +77,7 @@ fn write_pages(
     history.flush_extras()?;
     let revision = export.revision.cast_unsigned();
     if revision > history.last.main.max(1) {
-        // etcdutl takes the revision from the last row, and itself writes such an empty one.
+        // etcdutl takes the revision from the last row, so add an empty row, as its own bump does.
         let name = row_name(revision, 0, false);
         history.writer.put(&mut history.keys, &name, &[])?;
     }
@@ -107,7 +107,7 @@ struct History<'a> {
     last: Revision,
     row: Vec<u8>,
     extras: Bucket,
-    /// The records for the next row of `extras`, and the number of its rows.
+    /// The encoded records that will form the next row of the `extras` bucket.
     packed: Vec<u8>,
     blocks: u64,
 }
@@ -118,7 +118,7 @@ impl History<'_> {
             Exported::Record(record) => record,
             Exported::Deleted(key, at) => return self.version(at, deletion(key), &[]),
         };
-        // The additional bucket has only a placeholder for a record that is in etcd's bucket.
+        // For a record that etcd's `key` bucket stores, the `quorate` bucket gets a placeholder.
         match record {
             Record::Put {
                 key,
@@ -205,7 +205,7 @@ fn meta(export: &Export) -> impl Iterator<Item = Row> {
     })
 }
 
-/// The remaining time is left out, because etcd without checkpoints would use it for every renewal.
+/// Returns the lease rows. They omit the remaining TTL, which etcd would reuse for every renewal.
 fn leases(export: &Export) -> impl Iterator<Item = Row> {
     let negative = export.leases.partition_point(|(id, _)| id.0 < 0);
     let (last, first) = export.leases.split_at(negative);
@@ -225,7 +225,7 @@ fn auth_status(export: &Export) -> impl Iterator<Item = Row> {
 fn users(export: &Export) -> impl Iterator<Item = Row> {
     export.auth.user_names().into_iter().filter_map(|name| {
         let user = export.auth.user(&name).ok()?;
-        // The roles of a keyspace's client have no effect here, and must not gain one in etcd.
+        // Omit the roles of a keyspace's client. Quorate ignores them, but etcd would apply them.
         let is_confined = export.keyspaces.confines(&name);
         let no_password = user.hash.is_none();
         let row = authpb::User {

@@ -12,7 +12,7 @@ mod spool;
 mod staging;
 
 pub use error::Error;
-// For the `quorate` binary. They are not part of the library's API.
+// The hidden exports are for the `quorate` binary, and are not part of the library's API.
 pub(crate) use staging::unfinished;
 #[doc(hidden)]
 pub use {
@@ -163,7 +163,7 @@ impl Snapshot {
         staging.finish(&source, |revision| handover(None, revision, bump))
     }
 
-    /// Converts it into a revision log, for the `quorate` binary.
+    /// Converts the snapshot into a revision log, for the `quorate` binary.
     #[doc(hidden)]
     pub fn unpack(mut self, to: &Destination) -> Result<(), Error> {
         let mut magic = [0; ARCHIVE_MAGIC.len()];

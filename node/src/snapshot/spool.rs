@@ -36,7 +36,7 @@ impl Spool {
         })
     }
 
-    /// Adds a page whose keys have no prefix.
+    /// Adds one exported page of keys and leases. The keys must not have the keyspace's prefix.
     pub fn add(&mut self, page: &pb::Page) -> Result<(), Error> {
         let mut encoded = Vec::new();
         for entry in &page.entries {

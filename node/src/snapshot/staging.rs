@@ -19,7 +19,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The subdirectory while the restore runs, and while its complete content is moved up.
+/// The staging subdirectory's names: during the restore, and while its content is moved up.
 const RESTORING: &str = "restoring";
 const RESTORED: &str = "restored";
 
@@ -65,12 +65,12 @@ impl WalScratch {
     }
 }
 
-/// The subdirectory, which is locked. Dropping it deletes it, unless it holds a standby's data.
+/// The locked staging subdirectory. It is deleted on drop, unless it holds a standby's data.
 struct Scratch {
     target: PathBuf,
     /// Whether this process has created the data directory itself.
     is_new: bool,
-    /// Set for a standby.
+    /// The location of a standby's data, which survives a drop. `None` for an ordinary restore.
     kept: Option<Destination>,
     _lock: File,
 }
@@ -158,7 +158,7 @@ pub struct Staging {
     life: String,
     /// Whether the new cluster raises the revision to the time of its start.
     pub follows_clock: bool,
-    /// Is called if the data is at feature level 3, where the revision cannot follow the clock.
+    /// Called if the data is at feature level 3, which cannot honor `follows_clock`.
     pub on_fixed_bump: fn(),
     dir: DataDir,
     to: Destination,
@@ -237,7 +237,7 @@ impl Staging {
         &self.to
     }
 
-    /// Returns the directories that dropping this deletes in any case.
+    /// Returns the directories that are deleted if this restore is dropped unfinished.
     pub fn temporary_dirs(&self) -> Vec<PathBuf> {
         let wal = self.wal.iter().map(|it| it.scratch.path().to_owned());
         let own = match (&self.scratch.kept, self.scratch.is_new) {

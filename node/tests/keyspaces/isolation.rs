@@ -13,9 +13,9 @@ use quorate_api::{client, etcdserverpb as pb};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-/// Every key and value of the others contains this.
+/// A marker in every key and value that the tenant under test must not see.
 const SECRET: &str = "secret";
-/// The leases of the neighbor and of root, with and without keys.
+/// The IDs of leases that belong to another keyspace or to root, with and without keys.
 const FOREIGN_LEASES: [i64; 3] = [7_777_777_001, 7_777_777_002, 7_777_777_003];
 const OWN_LEASE: i64 = 1;
 const KEYS: [&[u8]; 9] = [
@@ -90,13 +90,13 @@ impl Generator {
     }
 }
 
-/// Replaces the requests that would wait forever.
+/// Adjusts a generated request that would otherwise wait forever.
 fn without_waiting(name: &str, mut body: Value) -> Value {
     match name {
         "Lock.Lock" | "Election.Campaign" if body["lease"] == 0 => body["lease"] = OWN_LEASE.into(),
         "Election.Observe" => body["name"] = encoded("\x01leader").into(),
         "Watch.Watch" if body["create_request"].is_null() => body = json!({"create_request": {}}),
-        // A tenant can learn that a lease ID is taken.
+        // Use the tenant's own ID, because a grant reveals whether a lease ID is taken.
         "Lease.LeaseGrant" => body["ID"] = OWN_LEASE.into(),
         _ => {}
     }
@@ -153,7 +153,7 @@ fn assert_confined(asked: &str, answer: &Value) {
     }
 }
 
-/// Gives root and the neighbor keys on both sides of the tenant's, and returns all that they have.
+/// Returns the data of root and of the other keyspace. With `creates`, it writes that data first.
 fn foreign_data(pool: &Pool, creates: bool) -> Vec<Value> {
     let [with_key, empty, of_root] = FOREIGN_LEASES;
     let (root, neighbor) = (&pool.root, &pool.neighbor);
@@ -187,7 +187,7 @@ fn foreign_data(pool: &Pool, creates: bool) -> Vec<Value> {
     };
     let early = json!({"key": encoded("l/secret"), "revision": 2});
     let mut keyspace = pool.keyspace("shop0");
-    // Its share depends on the free space of the cluster.
+    // Ignore `share_bytes`, which depends on the cluster's free space.
     keyspace["share_bytes"].take();
     let mut all = vec![
         read("\0", "keyspaces/shop/\0", 0),

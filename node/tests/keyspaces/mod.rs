@@ -75,7 +75,7 @@ impl Pool {
         self.ok(&self.root, "keyspace/list", json!({"name": name}))["keyspaces"][0].clone()
     }
 
-    /// Creates or replaces a keyspace whose client has its name.
+    /// Creates or replaces a keyspace, whose only client is the user of the same name.
     fn save(&self, name: &str, mut settings: Value) {
         settings["clients"] = json!([name]);
         let generation = self.keyspace(name)["generation"].take();

@@ -110,7 +110,7 @@ async fn partition_releases_only_empty_prefixes_and_gains_them_at_commit() {
     );
     assert!(pool.route("users/", false).is_null());
     assert!(is_transient(&pool.put(&pool.shop, "users/1", "x")));
-    // Preparing the previous table again does not take the prefix back either.
+    // Preparing the previous routing table does not regain `users/` until it is committed.
     assert!(pool.route("orders/", false).is_null());
     assert!(is_transient(&pool.put(&pool.shop, "users/1", "x")));
     assert!(pool.route("orders/", true).is_null());

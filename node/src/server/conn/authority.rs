@@ -23,16 +23,16 @@ const AUTHORITY: usize = 1;
 /// Pseudo-headers come first. There are at most five, after at most two updates of the table size.
 const FIELDS_MAX: usize = 7;
 const MALFORMED: [&[u8]; 3] = [b"#i", b"http:/", b"https:/"];
-/// The same in HPACK's Huffman code, in which this byte is an `X`.
+/// The prefixes in `MALFORMED`, in HPACK's Huffman code.
 const MALFORMED_HUFFMAN: [&[u8]; 3] = [b"\xff\xa3", b"\x9d\x29\xae\xe3", b"\x9d\x29\xad\x17\x18"];
 const HUFFMAN_X: u8 = 0xfc;
 
 /// Wraps an HTTP/2 connection, from its first byte on.
 pub struct Authorities<S> {
     inner: S,
-    /// The bytes up to the next frame that need no change.
+    /// The number of bytes to pass through unchanged before the next frame header.
     skipped: usize,
-    /// Input that waits for the rest of a frame. The first `checked` bytes can be passed on.
+    /// Input that is buffered until its frame is complete. The first `checked` bytes are ready.
     held: BytesMut,
     checked: usize,
 }
@@ -103,7 +103,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Authorities<S> {
     }
 }
 
-/// Corrects the complete HEADERS frames, and returns how many of the bytes can be passed on.
+/// Fixes `:authority` in each complete HEADERS frame. Returns the number of bytes ready for h2.
 fn check_frames(input: &mut [u8], skipped: &mut usize) -> usize {
     let mut at = 0;
     loop {

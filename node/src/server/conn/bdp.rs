@@ -39,7 +39,7 @@ impl Position {
         while let Some(first) = bytes.first() {
             let mut len = 1;
             match self.head {
-                // The length comes first.
+                // The first three bytes of a frame header are the payload length.
                 0..3 => (self.head, self.rest) = (self.head + 1, self.rest << 8 | *first as usize),
                 3..HEAD_BYTES => self.head += 1,
                 _ => {

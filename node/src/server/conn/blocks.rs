@@ -17,7 +17,7 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Returns the memory that `len` bytes take, of a body that has at most `len_max`.
+    /// Returns the memory needed to buffer the first `len` bytes of a body of at most `len_max`.
     pub fn memory_for(len: usize, len_max: usize) -> usize {
         match len {
             ..=BLOCK_BYTES => len.next_power_of_two().min(len_max.max(len)),
@@ -39,7 +39,6 @@ impl Blocks {
         }
     }
 
-    /// Returns the first block.
     pub fn start(&self) -> &[u8] {
         self.blocks.first().map_or(&[], Vec::as_slice)
     }

@@ -28,20 +28,20 @@ const READ_BYTES_MAX: usize = 48 << 10;
 
 pub struct ClientIo<S> {
     read: Bytes,
-    /// Taken from the driver and not written yet; `poll_flush` writes it.
+    /// Output of the HTTP driver that is not on the socket yet. `poll_flush` writes it.
     unsent: Vec<u8>,
     sent: usize,
     /// The bytes that were read since the reader last had to wait.
     burst: usize,
     postpones_flushes: bool,
-    /// The last write was a payload, so more frames may follow immediately.
+    /// Whether the last write was a frame payload, so that more frames may follow immediately.
     expects_more: bool,
     sending: Transfer,
     inner: S,
 }
 
 impl<S> ClientIo<S> {
-    /// Reads `read` first, then from `inner`.
+    /// Wraps `inner`. Reads first return `read`, the bytes that protocol detection consumed.
     pub fn new(read: Bytes, inner: S, sending: Transfer) -> Self {
         Self {
             read,
@@ -55,8 +55,8 @@ impl<S> ClientIo<S> {
         }
     }
 
-    /// Lets a flush after a payload return early and wake the task. The driver must flush whenever
-    /// it is polled, as the HTTP/2 driver does.
+    /// Defers the flush after a frame payload to the task's next poll, so that frames share a
+    /// write. The HTTP driver must flush on every poll, as the HTTP/2 driver does.
     pub fn postponing_flushes(self) -> Self {
         Self {
             postpones_flushes: true,

@@ -172,7 +172,7 @@ impl Drop for Unfinished<'_> {
     }
 }
 
-/// Serves a connection until it closes. If its permit is closing, started requests are finished.
+/// Serves a connection until it closes. On eviction or shutdown, started requests are finished.
 pub async fn serve<S>(connection: Connection, io: S, permit: Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -253,8 +253,8 @@ fn http2_settings(streams: u32) -> h2::server::Builder {
         // Clients cancel many calls at once when a deadline passes. `ClientIo` limits how many
         // frames are read before calls are accepted.
         .max_pending_accept_reset_streams(CONCURRENT_STREAMS_MAX as usize)
-        // The rest of a rejected request is still on its way. Data on a forgotten stream counts as
-        // an error, and 1,024 errors close the connection with all of its calls.
+        // Remember reset streams, because data of a rejected request may still arrive. h2 counts
+        // data on an unknown stream as an error, and closes the connection after 1,024 errors.
         .max_concurrent_reset_streams(CONCURRENT_STREAMS_MAX as usize)
         .reset_stream_duration(HEAD_TIMEOUT);
     builder
@@ -289,8 +289,7 @@ where
                 match http.poll_accept(task) {
                     Poll::Ready(Some(Ok((request, respond)))) => {
                         permit.asked();
-                        // Exchanges take turns without tokio's coop budget, which is for the
-                        // socket.
+                        // Exempt calls from tokio's coop budget, which is left for socket I/O.
                         exchanges.push(unconstrained(exchange(connection, request, respond)));
                         moved = true;
                     }
@@ -305,7 +304,7 @@ where
             while let Poll::Ready(Some(())) = exchanges.poll_next_unpin(task) {
                 moved = true;
             }
-            // Poll the connection again, so that it sends the exchanges' output.
+            // Poll the connection again, so that it sends the output of its calls.
             if moved {
                 continue;
             }
@@ -426,7 +425,7 @@ async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> 
     let answer = routes::answer(connection, head, body).await;
     answer.map(|payload| match payload {
         Payload::Whole(body) => Payload::Whole(connection.count(body)),
-        // Streams count each response as a whole, before they cut it into pieces.
+        // A streamed body has already charged each response to the memory budget.
         endless @ Payload::Endless(_) => endless,
     })
 }

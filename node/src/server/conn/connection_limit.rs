@@ -24,8 +24,8 @@ pub const CONNECTIONS_MAX: usize = 20_000;
 /// monitor ports, and the threads.
 const DESCRIPTORS_RESERVED: u64 = 1024;
 
-/// One in this many connections is evicted at a time, so that a burst of new connections does not
-/// cost one search each.
+/// Connections are evicted in batches of the limit divided by this number, so that a burst of new
+/// connections does not need one search each.
 const GIVING_WAY: usize = 32;
 
 /// How long a new connection waits for an evicted one to close.
@@ -200,7 +200,7 @@ mod tests {
         for _ in 0..8 {
             open.push(permits.take().await.unwrap());
         }
-        // The fourth connection has sent no request. Neither has the last, which has just arrived.
+        // Connections 3 and 7 send no request. Connection 7 is spared because it has just arrived.
         for at in [0, 1, 2, 4, 5, 6] {
             open[at].asked();
         }

@@ -24,7 +24,6 @@ pub enum ServeError {
     Thread(io::Error),
 }
 
-/// A listener and the address that it is bound to.
 type Bound = (TcpListener, SocketAddr);
 
 pub struct ClientPort {

@@ -157,7 +157,7 @@ where
 
 pub struct RequestBody {
     stream: RecvStream,
-    /// The first piece, if `at_once` has read it from the stream but not returned it.
+    /// The body's first chunk, if `at_once` has read it from the stream but not returned it.
     first: Option<Result<Bytes, h2::Error>>,
 }
 

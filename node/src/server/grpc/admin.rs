@@ -410,7 +410,7 @@ fn room(standing: &Standing) -> pb::Room {
     pb::Room {
         shortage: match standing.shortage {
             None => pb::Shortage::Unspecified,
-            // Older operators know no other reason to report.
+            // Report a memory shortage as `Quota`, because older operators know no such reason.
             Some(Shortage::Quota { .. } | Shortage::Memory(_)) => pb::Shortage::Quota,
             Some(Shortage::Disk { .. }) => pb::Shortage::Disk,
         }

@@ -84,7 +84,7 @@ async fn change(call: Call<'_>, rpc: AuthRpc, message: Bytes) -> Result<AuthOp, 
         AuthRpc::UserChangePassword => {
             let request: pb::AuthUserChangePasswordRequest = decode(message)?;
             let password = match password(request.password, &request.hashed_password)? {
-                // As in etcd, an empty password locks the user out. It does not allow any login.
+                // As in etcd, an empty password locks the user out: no password matches it.
                 Password::Plain(plain) if plain.is_empty() => Password::Hashed(plain),
                 password => password,
             };

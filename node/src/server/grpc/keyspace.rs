@@ -30,7 +30,7 @@ pub async fn answer(call: Call<'_>, rpc: KeyspaceRpc, message: Bytes) -> Result<
     }
 }
 
-/// Serves `List`.
+/// Serves the Keyspace service's `List` call.
 pub async fn list(call: Call<'_>, request: pb::ListRequest) -> Result<pb::ListResponse, Status> {
     let name = Some(&*request.name).filter(|it| !it.is_empty());
     let found = call.keyspaces(name).await?;
@@ -54,7 +54,7 @@ pub async fn list(call: Call<'_>, request: pb::ListRequest) -> Result<pb::ListRe
     })
 }
 
-/// Serves `Set`.
+/// Serves the Keyspace service's `Set` call.
 pub async fn set(call: Call<'_>, request: pb::SetRequest) -> Result<pb::SetResponse, Status> {
     let routes = match request
         .routes
@@ -87,7 +87,7 @@ pub async fn remove(
     Ok(pb::RemoveResponse {})
 }
 
-/// Validates a table, and computes the stored keys of each partition of the keyspace `name`.
+/// Validates a routing table, and computes the stored key ranges of each of its partitions.
 fn route_change(name: &str, change: pb::RouteChange) -> Result<RouteChange, String> {
     let message = change.routes.unwrap_or_default();
     let pieces = routes::Table::new(message.clone())?.split(&[0], &[0]);

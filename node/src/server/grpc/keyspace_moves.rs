@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// A page ends at this size, unless its only entry is larger.
 const PAGE_BYTES_MAX: u64 = 512 << 10;
 
-/// Serves `Export`.
+/// Serves the `Export` call, which reads a keyspace's data for a move to another cluster.
 pub async fn export(
     call: Call<'_>,
     request: pb::ExportRequest,
@@ -65,7 +65,7 @@ fn read(
     Ok(response)
 }
 
-/// Serves `Move`.
+/// Serves the `Move` call, which runs one step of a keyspace's move to another cluster.
 pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveResponse, Status> {
     let encoded = |it: Option<pb::Progress>| Bytes::from(it.unwrap_or_default().encode_to_vec());
     let mut bytes = 0;

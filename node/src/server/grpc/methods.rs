@@ -302,7 +302,6 @@ impl Method {
         service.methods().find(|method| method.name() == name)
     }
 
-    /// Returns the service name and the method name.
     fn names(&self) -> (&'static str, &'static str) {
         split(self.path).expect("the table holds whole paths")
     }

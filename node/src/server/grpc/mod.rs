@@ -55,8 +55,8 @@ const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 const CONTENT_TYPE_GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// Only one in this many short messages of a stream waits for flow-control capacity, because that
-/// costs a wake-up.
+/// A stream waits for flow-control capacity only once per this many short messages, because each
+/// wait costs a task wake-up.
 const UNASKED_SENDS_MAX: usize = 8;
 
 pub fn is_grpc(headers: &HeaderMap) -> bool {
@@ -167,7 +167,7 @@ pub async fn call(
     Ok(Answer { frames, lists })
 }
 
-/// Returns the shape of a method's response, if that may be sent in pieces.
+/// Returns the response message type of a method whose response may be sent in chunks.
 fn shape(rpc: Rpc) -> Option<Shape> {
     match rpc {
         Rpc::Range => Some(Shape::Range),
@@ -195,7 +195,7 @@ async fn unary(
         .client_received_bytes
         .inc_by(message.bytes.len() as u64);
     method.counters.received.inc();
-    // Only these calls wait indefinitely. They must leave their queue when the client cancels.
+    // Only `Lock` and `Campaign` wait indefinitely. A canceled call must leave the lock's queue.
     let queues = matches!(method.rpc, Rpc::Lock | Rpc::Campaign);
     let made = tokio::select! {
         biased;
@@ -237,7 +237,7 @@ async fn send_revision(
     send_pieces(connection, stream, pieces, Some(transfer)).await
 }
 
-/// Sends the pieces of one frame. A watch passes its `transfer`, and has no minimum rate.
+/// Sends one gRPC frame in chunks. With `transfer`, as for a watch, there is no minimum rate.
 async fn send_pieces(
     connection: &Connection,
     stream: &mut SendStream<Bytes>,
@@ -260,7 +260,7 @@ async fn send_pieces(
     Ok(())
 }
 
-/// Serves a streaming call. `Ok` is its final status, and `Err` one that has yet to be sent.
+/// Serves a streaming call. Returns the final status: as `Err` if the caller must still send it.
 async fn streamed(
     connection: &Connection,
     method: &Method,

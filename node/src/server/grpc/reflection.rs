@@ -73,7 +73,7 @@ pub async fn serve(
     else {
         return Code::Cancelled;
     };
-    // An idle stream keeps its reservation, so it can be evicted.
+    // An idle reflection stream still holds reserved memory, so it must be evictable.
     let unsent = &connection.client.unsent;
     while let Some(frame) = Transfer::new(unsent)
         .unless_evicted(body.frame())

@@ -34,7 +34,6 @@ pub struct Spans {
     waiting: Mutex<Vec<Span>>,
 }
 
-/// A span that has begun.
 pub struct Open(Box<Span>, Instant);
 
 impl Spans {

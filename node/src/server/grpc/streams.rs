@@ -55,8 +55,8 @@ impl Streamed {
         mut requests: Requests,
     ) -> Result<Answers, Status> {
         let (this, terms) = (Arc::new(self), super::terms(metadata, 0));
-        // End streams on shutdown or shedding. Most never end otherwise, and would block the
-        // shutdown.
+        // End the stream when the server stops or sheds its clients. Most streams never end
+        // otherwise, and would block the shutdown.
         let stopped = this.context.dismissal();
         let whole = |frames: Frames| frames.map_ok(Answer::from).boxed();
         if rpc == Rpc::HealthWatch {
@@ -67,8 +67,7 @@ impl Streamed {
         }
         this.client.call(terms).await_start().await?;
         if rpc == Rpc::Snapshot {
-            // Skip the stream checks: learners serve snapshots, and they matter most without a
-            // leader.
+            // Skip the learner and leader checks: a snapshot must be available without a leader.
             let _: pb::SnapshotRequest = only(&mut requests).await?;
             let named = metadata
                 .get(FORMAT_METADATA)
@@ -80,7 +79,7 @@ impl Streamed {
         let answers = match rpc {
             Rpc::Watch => this.watch(requests)?,
             Rpc::LeaseKeepAlive => {
-                // The lease would otherwise expire in the cluster that its keyspace has moved to.
+                // End the stream if the keyspace moves, or the lease expires in the new cluster.
                 let departed = this.client.dismissed();
                 unless(whole(this.keep_alive(requests)), departed)
             }
@@ -97,8 +96,8 @@ impl Streamed {
         Ok(unless(answers, ended.map(|it| it.factor_first().0)))
     }
 
-    /// Returns a call with default options. The client's were checked when the stream opened, so an
-    /// election does not fail it.
+    /// Returns a call with default options. The client's options, such as `hasleader`, were checked
+    /// when the stream opened, and must not fail later requests during an election.
     fn call(&self) -> Call<'_> {
         self.client.call(Terms::default())
     }

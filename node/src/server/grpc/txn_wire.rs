@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn no_nesting_of_unknown_groups_overflows_the_stack() {
-        // Field 9, a group that begins and never ends.
+        // Each byte is the start-group tag of the unknown field 9, and no group is closed.
         let bytes = vec![9 << 3 | 3; 1 << 20];
         assert!(decode(bytes.clone().into()).is_err());
         let mut op = vec![2 << 3 | 2];

@@ -70,8 +70,8 @@ fn encode(
     Ok(frames.into())
 }
 
-/// Frames the responses, or the outline of a large revision. A watcher that accepts fragments gets
-/// that revision as whole frames instead, which are read one at a time.
+/// Encodes watch responses as gRPC frames. A large revision's events are read while they are sent:
+/// as separate fragments if the watcher accepts them, otherwise within one frame.
 pub fn answers(
     client: &Client,
     (responses, lists): (Vec<WatchResponse>, Lists),
@@ -103,7 +103,7 @@ pub fn answers(
     fragments.boxed().right_stream()
 }
 
-/// The rest of a large revision.
+/// The unsent part of a large revision that a watcher receives in fragments.
 struct Fragments {
     head: pb::WatchResponse,
     /// The events that have been read and not sent.

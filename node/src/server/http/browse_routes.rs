@@ -13,7 +13,7 @@ use quorate_kv::{Browse, CHANGES_MAX, CHILDREN_MAX, Child, KeyChange, Revision};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// `/children?prefix=…`
+/// Serves `/children?prefix=…`, which lists one level of the key tree.
 pub async fn children(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, Problem> {
     get(head, || Ok(()))?;
     let (mut browse, mut delimiter) = (Browse::default(), Bytes::new());
@@ -91,7 +91,7 @@ struct HistoryJson {
     compact_revision: i64,
 }
 
-/// `/history/{key}?limit=…`
+/// Serves `/history/{key}?limit=…`, which lists a key's latest changes.
 pub async fn history(
     call: Call<'_>,
     head: &request::Parts,

@@ -102,7 +102,7 @@ async fn unary(
     ))
 }
 
-/// Converts an outline. Each piece passes through a response that contains only its items.
+/// Streams a large response as JSON, converting one chunk of its pairs or events at a time.
 fn in_pieces(
     client: &Client,
     output: &MessageDescriptor,
@@ -161,7 +161,7 @@ pub async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<
     metadata.extend(websocket::token(head).map(|token| (header::AUTHORIZATION, token)));
     let call = |messages| {
         let lines = stream::once(lines(connection, method, metadata, messages)).try_flatten();
-        // A message that lacks its last part is never delivered.
+        // Dropping an error is safe: the client never sees an incomplete WebSocket message.
         reply::until_error(lines.boxed(), error_line).filter_map(|part| ready(part.ok()))
     };
     websocket::serve(head, call).await

@@ -42,7 +42,7 @@ struct StatusJson<'a> {
     name: &'a str,
     version: &'static str,
     feature_level: u32,
-    /// Absent unless every member supports a higher level.
+    /// The time until the feature level rises. Absent unless all members support a higher one.
     feature_level_rises_in_seconds: Option<u64>,
     phase: &'static str,
     role: &'static str,
@@ -64,7 +64,7 @@ struct StatusJson<'a> {
     keys: u64,
     db_size_bytes: u64,
     db_size_in_use_bytes: u64,
-    /// Absent without a limit.
+    /// The storage quota, which is absent if there is no limit.
     quota_bytes: Option<u64>,
     disk_bytes: u64,
     disk_free_bytes: u64,
@@ -87,10 +87,10 @@ struct MemberJson<'a> {
     leader: bool,
     peer_urls: &'a [String],
     client_urls: &'a [String],
-    /// This field and the next are absent until this member has connected to the other one.
+    /// The peer's version. It and the next field are absent until a connection to the peer exists.
     version: Option<&'a str>,
     max_feature_level: Option<u32>,
-    /// This field and the next two are known only on the leader.
+    /// The peer's last replicated log index. Only the leader knows it and the next two fields.
     matched_index: Option<u64>,
     last_contact_ms: Option<u128>,
     connected: Option<bool>,

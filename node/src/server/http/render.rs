@@ -6,10 +6,10 @@ use bytes::Bytes;
 /// A larger response is converted outside the threads that serve requests.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// Runs `convert` on a response of `bytes`, which becomes at most `growth` times as large.
+/// Runs `convert`, which turns a response of `bytes` into text at most `growth` times as large.
 ///
-/// That much counts against the client's budget while the response waits for a thread. The caller
-/// counts the text.
+/// A large response is converted on a blocking thread, and the text's maximum size is charged to
+/// the client's memory budget until then. The caller charges the resulting text.
 pub async fn render(
     client: &Client,
     bytes: usize,

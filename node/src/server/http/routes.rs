@@ -246,7 +246,7 @@ struct PutBody {
     value_base64: Option<String>,
 }
 
-/// `/key/{key}`
+/// Serves `/key/{key}`, which reads, writes or deletes one key.
 async fn key(
     connection: &Connection,
     call: Call<'_>,
@@ -504,7 +504,7 @@ async fn delete_key(
     .await
 }
 
-/// `/key?prefix=…&limit=…&after=…`
+/// Serves `/key?prefix=…&limit=…&after=…`, which lists keys.
 async fn list(client: &Client, head: &request::Parts) -> Result<Response<Payload>, Problem> {
     let (call, mut lists) = (client.call(Terms::default()), OnceLock::new());
     if head.method != Method::GET {
@@ -581,7 +581,7 @@ fn page(prefix: Bytes, after: Option<Vec<u8>>) -> Result<Interval, Problem> {
             "Pass the last key of the previous list as after, with the same prefix.",
         ));
     }
-    // Appending a zero byte gives the smallest key after it.
+    // Appending a zero byte gives the smallest key that follows `after`.
     start.push(0);
     let start = Bytes::from(start);
     Ok(match Interval::prefix(prefix) {

@@ -18,7 +18,7 @@ use http::{HeaderValue, Response, StatusCode, header, request};
 use quorate_kv::{Event, Interval, Revision};
 use serde_json::{Value, json};
 
-/// JSON writes a control character as six bytes.
+/// The worst-case growth of a value in JSON, which writes a control character as six bytes.
 const GROWTH: usize = 6;
 
 pub async fn watch(
@@ -162,7 +162,7 @@ fn array(events: impl Iterator<Item = Event>) -> Value {
     shown.collect()
 }
 
-/// Returns the pieces of the message of one large revision.
+/// Streams the server-sent event for one large revision in chunks.
 fn in_pieces(client: &Client, outline: &WatchResponse, lists: Lists) -> Result<Pieces, Status> {
     let revision = lists.lists[0].revision().unwrap_or_default();
     let text = message(revision, outline.events().iter().map(|it| it.event.clone()));

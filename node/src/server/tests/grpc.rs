@@ -241,7 +241,7 @@ async fn refusals_have_etcds_code_and_text() {
     }
 }
 
-/// With enough keys, such a 20 kB transaction would block every other write for a minute.
+/// Without this limit, a 20 kB transaction over many keys could block all writes for a minute.
 #[tokio::test]
 async fn small_txn_that_scans_too_many_keys_is_rejected() {
     let served = Served::joined();
@@ -493,7 +493,7 @@ async fn admin_service_reports_the_membership() {
     assert_eq!(view.members[0].role(), admin::Role::Voter);
 }
 
-/// Sends one call as raw pieces and returns gRPC's status from head or trailers.
+/// Sends a call whose body is the raw `pieces`, and returns its gRPC status code and message.
 pub(super) async fn frames(
     served: &Served,
     path: &str,

@@ -181,7 +181,7 @@ async fn a_long_list_is_read_page_by_page() {
     assert_eq!(seen, expected);
 }
 
-/// Method, path, body, status, and a piece of the message and of the remedy.
+/// Invalid requests: method, path, body, expected status, and substrings of message and remedy.
 const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
     ("GET", "/", "", 404, "path / not found", "Known paths"),
     ("GET", "/keys/a", "", 404, "/keys/a not found", "/key/NAME"),

@@ -178,7 +178,7 @@ fn one_connection_cannot_occupy_all_blocking_threads() {
         let slow = (0..100).map(|_| {
             let released = Arc::clone(&released);
             busy.offload(move || {
-                // This blocks until the sender is dropped.
+                // Occupy the thread until the channel's sender is dropped.
                 let _ = released.lock().recv();
                 Ok(())
             })

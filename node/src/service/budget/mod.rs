@@ -86,7 +86,7 @@ impl Budget {
         let grown = async {
             loop {
                 let mut freed = std::pin::pin!(self.freed.notified());
-                // Before the attempt, or memory that is freed in between would go unnoticed.
+                // Subscribe before the attempt, so that memory freed in between is not missed.
                 freed.as_mut().enable();
                 if attempt() {
                     return true;
@@ -106,7 +106,7 @@ impl Budget {
 pub(crate) struct Share {
     budget: Arc<Budget>,
     held: AtomicUsize,
-    /// The bytes that all shares of its group hold.
+    /// The bytes held by all connections in this connection's group, which is its keyspace.
     group: OnceLock<Arc<AtomicUsize>>,
 }
 
@@ -119,7 +119,7 @@ impl Share {
         })
     }
 
-    /// Adds this share to a group, unless it has one. Later reservations count toward the group.
+    /// Adds this connection to a group, unless it is in one. Only later reservations count there.
     pub(crate) fn join(&self, group: &Arc<AtomicUsize>) {
         self.group.get_or_init(|| Arc::clone(group));
     }
@@ -178,7 +178,7 @@ impl Share {
             if may_grow && held.grow_beside(counted, place.claimed_by_others()) {
                 return true;
             }
-            // A connection that waits because of its own share must not hold up the others.
+            // A connection that already holds much memory must not block the queue for others.
             let (own, needed) = (self.held_with_group(), self.held_with_group() + 2 * counted);
             place.claim((may_grow && own <= budget.bytes_max / 16).then_some(needed));
             false
@@ -215,7 +215,7 @@ impl Share {
 pub(crate) struct Held {
     share: Arc<Share>,
     bytes: usize,
-    /// The part of `bytes` that was reserved after the share joined its group.
+    /// The part of `bytes` that also counts toward the connection's group (its keyspace).
     grouped_bytes: usize,
     oversized: Option<OwnedSemaphorePermit>,
 }
@@ -236,8 +236,8 @@ impl Held {
         taken.is_ok()
     }
 
-    /// Like [`Held::grow`], but waits while stalled transfers hold the memory. It does not wait for
-    /// the others, because requests that have partly arrived would wait for each other.
+    /// Like [`Held::grow`], but waits if stalled transfers can be evicted. It never waits for
+    /// active transfers, because partly received requests could deadlock on each other's memory.
     pub(crate) async fn grow_or_evict(&mut self, bytes: usize) -> bool {
         if self.grow(bytes) {
             return true;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 pub(super) struct Queue {
     /// The free memory that each waiting reservation needs, by its ticket.
     claims: Mutex<BTreeMap<u64, usize>>,
-    /// The first value in `claims`, or 0. Callers that do not wait read it without the lock.
+    /// The bytes that the first waiter needs, or 0. It is a copy from `claims` for lock-free reads.
     claimed: AtomicUsize,
     last_ticket: AtomicU64,
 }
@@ -29,7 +29,7 @@ impl Queue {
 /// The place of one reservation, which leaves the queue when it is dropped.
 pub(super) struct Place<'a> {
     queue: &'a Queue,
-    /// Set by the first claim.
+    /// The position in the queue, which the first call of `claim` assigns.
     ticket: Option<u64>,
 }
 
@@ -46,7 +46,7 @@ impl Place<'_> {
             .map_or(0, |(_, bytes)| *bytes)
     }
 
-    /// Sets or withdraws this reservation's claim. It keeps its position either way.
+    /// Sets how much free memory this waiter needs, or none. It keeps its queue position.
     pub(super) fn claim(&mut self, bytes: Option<usize>) {
         let queue = self.queue;
         let next_ticket = || queue.last_ticket.fetch_add(1, Ordering::Relaxed);

@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// A transfer at this rate has no delay.
+/// The minimum rate at which a client must send or receive data so as not to count as stalled.
 pub const PACE_BYTES_PER_S: usize = 64 << 10;
 /// A transfer with a smaller delay is never evicted.
 const EVICTED_AFTER_NS: u64 = 2_000_000_000;
@@ -26,7 +26,7 @@ pub(super) struct Stalls(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// A transfer is evicted by removing it from here.
+    /// The transfers that wait for their client. Removing an entry evicts that transfer.
     waiting: BTreeMap<Key, Waker>,
     last_number: u64,
 }
@@ -56,11 +56,11 @@ impl Stalls {
     }
 }
 
-/// One direction of a stream or a connection.
+/// Tracks how long one direction of a stream or connection has been stalled by its client.
 pub(crate) struct Transfer {
     share: Arc<Share>,
     delay_ns: u64,
-    /// Set while the transfer waits.
+    /// This transfer's key in the map of waiting transfers, while it waits for its client.
     key: Option<Key>,
 }
 

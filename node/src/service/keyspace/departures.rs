@@ -50,7 +50,7 @@ impl Client {
         }
     }
 
-    /// Notes that a request was rejected. The connection is closed once its keyspace has moved.
+    /// Called after a rejected request, so that the connection is closed if its keyspace moves.
     pub(in crate::service) fn follow_keyspace(&self) {
         let (Some(reader), Some(credentials)) = (self.service.handle.reader(), &self.credentials)
         else {
@@ -67,7 +67,7 @@ impl Client {
     }
 }
 
-/// The user of a watch stream, and the keyspace that it had when the stream was admitted.
+/// The user of a watch stream, and that user's keyspace when the stream was admitted.
 #[derive(Clone)]
 pub(in crate::service) struct Tenancy {
     pub user: Arc<str>,
@@ -122,7 +122,7 @@ impl Service {
 
     fn end_departed(&self, table: &Keyspaces, is_new: bool) {
         self.with_hub(|hub| {
-            // A stream may have been admitted by a later table than this one.
+            // Skip a stream that was admitted under a newer keyspace table than `table`.
             let check = |stream: &Tenancy| {
                 let is_later = stream
                     .keyspace

@@ -1,4 +1,4 @@
-//! Lists the keyspaces with their usage, and the tombstones.
+//! Lists the keyspaces with their usage, and the tombstones of removed keyspaces.
 
 use super::share::{SMALL_WRITE_BYTES, Share};
 use crate::service::call::{Call, Service};
@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 /// Keyspaces, and the state of their cluster.
 pub struct Listing {
-    /// Ordered by name.
+    /// The keyspaces, ordered by name.
     pub keyspaces: Vec<Listed>,
     pub tombstones: Vec<(Arc<str>, Tombstone)>,
     pub cluster_id: u64,
     pub feature_level: FeatureLevel,
     /// The store's revision after the keyspaces were read.
     pub revision: Revision,
-    /// The moves that are filling a keyspace of this cluster.
+    /// The IDs of the moves that are copying a keyspace into this cluster.
     pub inbound_moves: Vec<u64>,
 }
 
@@ -38,7 +38,7 @@ impl Call<'_> {
         let (name, service) = (name.map(str::to_owned), Arc::clone(&self.client.service));
         let measure = move || loop {
             let listing = service.list(&reader, name.as_deref());
-            // A move compares the usage of a frozen keyspace, so a thaw must not come in between.
+            // A move relies on a frozen keyspace's usage, so measure again if it was unfrozen.
             let table = reader.keyspaces();
             let has_thawed = |Listed { keyspace, .. }: &Listed| {
                 let now = table.get(&keyspace.name);

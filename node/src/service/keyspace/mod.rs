@@ -44,14 +44,14 @@ impl Call<'_> {
         self.manage_keyspace(op, || Ok(())).await
     }
 
-    /// Returns the error for an invalid change, unless the caller may change no keyspace at all.
+    /// Returns `InvalidArgument` with `why`, or the auth error if the caller is not authorized.
     pub(crate) async fn invalid_change(self, why: impl std::fmt::Display) -> Status {
         let entered = self.enter(Request::KeyspaceManagement).await;
         let invalid = || Status::new(Code::InvalidArgument, format!("quorate: {why}"));
         entered.err().unwrap_or_else(invalid)
     }
 
-    /// `check` runs after the caller has been authorized.
+    /// Authorizes, validates and proposes a keyspace change. `check` runs after the authorization.
     async fn manage_keyspace(
         self,
         op: KeyspaceOp,
@@ -81,7 +81,7 @@ impl Call<'_> {
     }
 }
 
-/// Returns the log message for a change. The pages of a move have none.
+/// Returns the log message for a keyspace change, or `None` for compactions and imported pages.
 fn described(op: &KeyspaceOp) -> Option<&'static str> {
     Some(match op {
         KeyspaceOp::Set { .. } => "saved a keyspace",

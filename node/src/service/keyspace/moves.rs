@@ -28,12 +28,12 @@ impl Call<'_> {
         self.client.offload(read).await
     }
 
-    /// Returns a revision that no cluster can have reached by now.
+    /// Returns an upper bound for every cluster's revision: the microseconds since the Unix epoch.
     pub(crate) fn unreached_revision(self) -> kv::Revision {
         kv::revision_by(self.client.service.unix_ms())
     }
 
-    /// Takes a step of a move. `bytes` is the size that must fit before a target is prepared.
+    /// Runs one step of a keyspace move. `bytes` is the free space that the target cluster needs.
     pub async fn move_keyspace(self, op: KeyspaceOp, bytes: u64) -> Result<Arc<Keyspace>, Status> {
         let service = &self.client.service;
         let needed = bytes.max(quota::cost(&Op::Keyspace(op.clone())));

@@ -4,7 +4,7 @@
 //! later requests wait for the difference, so that no request is too large ever to pass.
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// The longest time that a request waits for its turn.
+/// The longest time for which the rate limit delays a request instead of rejecting it.
 pub(super) const WAIT_NS_MAX: u64 = SECOND_NS;
 /// One large request blocks a keyspace for at most this long.
 const DEBT_NS_MAX: u64 = 60 * SECOND_NS;
@@ -47,7 +47,7 @@ impl Bucket {
         })
     }
 
-    /// Takes `amount` for work that is already done.
+    /// Consumes `amount` tokens for work that is already done, even if that overdraws the bucket.
     pub(super) fn charge(&mut self, amount: u64, per_second: u64, now_ns: u64) {
         self.follow(per_second);
         let full_at_ns = self

@@ -7,8 +7,8 @@ use crate::service::permissions::Request;
 use quorate_kv::Interval;
 use quorate_kv::keyspace::{Keyspace, Partition, Table};
 
-/// Returns the error for a request that has stored key ranges which the keyspace does not serve.
-/// Clients parse the endpoints from its text.
+/// Returns the error for a request whose key `ranges` this partition does not serve. Clients parse
+/// the owning partition's endpoints from its text.
 pub(in crate::service) fn rejection(keyspace: &Keyspace, ranges: &[Interval]) -> Status {
     let Some(table) = keyspace.routing.table.as_ref() else {
         return errors::KEYSPACE_REROUTING;
@@ -54,7 +54,7 @@ impl super::Scope {
         self.keyspace()?.routing.table.as_ref()
     }
 
-    /// Returns the URLs of the keyspace's own partition, if it has a table.
+    /// Returns the endpoints of this cluster's partition, if the keyspace has a routing table.
     pub(in crate::service) fn endpoints(&self) -> Option<&Vec<String>> {
         Some(&self.table()?.own_partition()?.endpoints)
     }

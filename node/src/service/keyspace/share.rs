@@ -7,12 +7,12 @@ use crate::service::call::Service;
 use quorate_kv::Reader;
 use quorate_kv::keyspace::{Footprint, Keyspace};
 
-/// One keyspace can therefore fill eight ninths of a cluster.
+/// A keyspace may use this many times the cluster's free space, so at most 8/9 of the cluster.
 const MULTIPLE: u64 = 8;
 /// A keyspace or a cluster counts as full when a write of this cost would be rejected.
 pub(super) const SMALL_WRITE_BYTES: u64 = 1024;
 
-/// What a keyspace takes from the cluster, and the most that it may take now.
+/// The storage and memory that a keyspace uses, and the most that it may currently use.
 #[derive(Clone, Copy, Debug)]
 pub struct Share {
     pub used: Footprint,
@@ -28,7 +28,7 @@ impl Share {
 }
 
 impl Service {
-    /// A keyspace may always store as much as its quota, as long as the cluster accepts writes.
+    /// Returns a keyspace's usage and current limit. The storage limit is never below its quota.
     pub(super) fn share(&self, reader: &Reader, keyspace: &Keyspace) -> Share {
         let volume = self.handle.volume();
         let space = volume.space();

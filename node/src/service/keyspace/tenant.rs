@@ -27,11 +27,11 @@ const RESPONSE_BYTES_PER_REQUEST: u64 = 64 << 10;
 const WAITING_MAX: usize = 1024;
 /// A keyspace may have one lease per this many bytes of quota. It is the memory that a lease uses.
 const QUOTA_BYTES_PER_LEASE: u64 = 512;
-/// Deletes with shorter bounds are accepted even from a keyspace that exceeds its share.
+/// A delete whose range bounds total fewer bytes is accepted even if the keyspace is full.
 const FREE_BOUNDS_BYTES: u64 = 16 << 10;
-/// A watch stream that waits for its rate checks this often whether the rate has changed.
+/// How often a throttled watch stream checks whether its rate limit has changed.
 const EVENTS_WAIT_NS_MAX: u64 = 100_000_000;
-/// For this long after a limit has affected a request, the console shows that.
+/// How long the console shows a keyspace as limited after a limit has affected a request.
 const RECENT_NS: u64 = 10_000_000_000;
 
 /// The state of one keyspace on this member.
@@ -45,7 +45,7 @@ pub(in crate::service) struct Tenant {
     waiting: Semaphore,
     /// The quota cost of the writes that are not applied yet.
     pending_bytes: AtomicU64,
-    /// The bytes that its connections hold of each memory budget.
+    /// The bytes that the keyspace's connections hold in each of the four memory budgets.
     held: [Arc<AtomicUsize>; 4],
     pub(in crate::service) long_answers: Arc<Semaphore>,
     pub(super) connections: Connections,
@@ -63,7 +63,7 @@ pub(in crate::service) type Tenants = Mutex<BTreeMap<Arc<str>, Arc<Tenant>>>;
 #[derive(Clone, Copy, Default)]
 pub(in crate::service) struct Cost {
     pub quota_bytes: u64,
-    /// The bounds of deletions, which add to the history but not to the quota.
+    /// The size of the deleted ranges' start and end keys, which count as history but not as quota.
     pub bounds_bytes: u64,
     pub leases: u64,
 }
@@ -82,8 +82,8 @@ impl Drop for Pending {
 pub(in crate::service) struct Prepaid(u64);
 
 impl Tenant {
-    /// Waits for the turn of a request. A rejection is delayed too, which slows down a client that
-    /// retries immediately.
+    /// Waits until the rate limit admits `amount`. A rejection is delayed too, which slows down a
+    /// client that retries immediately.
     async fn pace(
         &self,
         bucket: &Mutex<Bucket>,
@@ -113,8 +113,8 @@ impl Tenant {
 }
 
 impl Client {
-    /// Returns the scope of a request. From now on, this connection uses the memory and the threads
-    /// of the keyspace. A connection that carries the tokens of several uses those of the first.
+    /// Returns the scope of a request in `keyspace`. The first keyspace that a connection uses is
+    /// charged for all of that connection's memory and blocking threads.
     pub(in crate::service) fn scope(&self, keyspace: Option<Arc<Keyspace>>) -> Scope {
         let Some(keyspace) = keyspace else {
             return Scope(None);
@@ -162,7 +162,7 @@ impl Scope {
         Ok(Prepaid(amount * RESPONSE_BYTES_PER_REQUEST))
     }
 
-    /// Applies the quota, the share and the write rate to a write.
+    /// Checks a write against the keyspace's quota, its share of the cluster, and its write rate.
     pub(in crate::service) async fn admit_write(
         &self,
         service: &Service,
@@ -190,7 +190,7 @@ impl Scope {
         Box::pin(admit).await
     }
 
-    /// Waits until the keyspace's watchers are within their rate, or a response `is_urgent`.
+    /// Waits until the keyspace's watchers are within their rate limit, or `is_urgent` is true.
     pub(in crate::service) async fn pace_watchers(
         &self,
         service: &Service,
@@ -289,7 +289,7 @@ fn watch_rate(service: &Service, keyspace: &Keyspace) -> u64 {
 }
 
 impl Service {
-    /// Returns `None` if the write does not fit into the keyspace's quota or its share.
+    /// Reserves space for a write. Returns `None` if it exceeds the keyspace's quota or fair share.
     fn reserve_space(
         &self,
         keyspace: &Keyspace,
@@ -398,7 +398,7 @@ impl Service {
         ];
         gauges.iter().for_each(|gauge| gauge.reset());
         for keyspace in table.all() {
-            // This starts its counters at 0.
+            // Creating the tenant exports the keyspace's counters with the value 0.
             self.tenant(keyspace);
             let usage = reader.usage(keyspace);
             let watchers = watchers.get(&keyspace.id).copied().unwrap_or(0);

@@ -13,12 +13,13 @@ use quorate_kv::{
 };
 use std::sync::Arc;
 
-/// A request whose keys get the prefix.
+/// A request to whose keys the keyspace's prefix can be added.
 pub(in crate::service) trait Inbound {
     fn add_prefix(&mut self, keyspace: &Keyspace);
 }
 
-/// A response whose keys lose the prefix, and get the mod revisions that they had before a move.
+/// A response that is translated for a keyspace's client: the prefix is stripped from its keys, and
+/// keys that were moved from another cluster get their original mod revisions.
 pub(in crate::service) trait Outbound {
     /// Returns the size of the keys and values. Fails on a key that is outside the keyspace.
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status>;
@@ -75,7 +76,7 @@ impl Inbound for Bytes {
 
 impl Inbound for Interval {
     fn add_prefix(&mut self, keyspace: &Keyspace) {
-        // Only a watch may start at the empty key, which stands for the smallest one.
+        // Only a watch may start at the empty key, which means the smallest key, `\0`.
         let mut start = self.start().clone().max(Bytes::from_static(&[0]));
         start.add_prefix(keyspace);
         *self = match (&*self, self.end()) {
@@ -92,8 +93,8 @@ impl Inbound for Interval {
     }
 }
 
-/// Moves a revision from before the keyspace existed up to `first`. The keyspace was empty until
-/// then, like a new etcd. A revision that its clients have compacted stays, and is rejected.
+/// Raises a requested revision to `first` if it predates the keyspace, which was empty until then.
+/// A revision that the keyspace has compacted is left unchanged, so that it is rejected.
 fn skip_past(revision: &mut Revision, first: Revision, keyspace: &Keyspace) {
     if revision.0 > 0 && *revision >= keyspace.compacted {
         *revision = first.max(*revision);
@@ -226,7 +227,7 @@ impl Outbound for WatchResponse {
     }
 }
 
-/// Returns the keyspace's view of an event, which all of its watchers share.
+/// Returns the event without the keyspace's prefix. The copy is cached for all its watchers.
 fn stripped(shared: &SharedEvent, keyspace: &Keyspace) -> Result<Arc<SharedEvent>, Status> {
     let mut event = shared.event.clone();
     event.remove_prefix(keyspace)?;

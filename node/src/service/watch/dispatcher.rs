@@ -27,7 +27,7 @@ const DELETED_KEYS_MAX: u64 = 4096;
 const REVISION_BYTES_MAX: usize = 4 << 20;
 /// The most memory for the events that are held back.
 const HELD_BYTES_MAX: usize = 64 << 10;
-/// The pause after a delivery to a large group, in µs: per watcher, and its upper limit.
+/// The pause after a delivery to a large watcher group: µs per watcher, then its upper limit.
 const RESPONSE_US: u64 = 30;
 const PAUSE_US_MAX: u64 = 10_000;
 const ALL_KEYS: Interval = Interval::From(Bytes::new());
@@ -154,7 +154,7 @@ impl Dispatcher {
     }
 }
 
-/// The events of large groups, which wait until the pause after their last response has passed.
+/// Events that are batched for large groups of watchers until the pause between deliveries ends.
 #[derive(Default)]
 struct HeldEvents {
     lists: BTreeMap<u64, Vec<Arc<SharedEvent>>>,
@@ -185,7 +185,7 @@ struct Collected {
     events: Vec<Event>,
     bytes: usize,
     bytes_max: usize,
-    /// Contains the keys of all events that were left out.
+    /// A key range that covers all events that were left out because of the limits.
     omitted: Option<Interval>,
 }
 
@@ -247,7 +247,7 @@ fn dispatch_next(
             // Deliver the held events of earlier revisions before the watchers start to replay.
             held.deliver(service);
         }
-        // Under one lock, because a watcher that became live in between would miss events.
+        // Do both steps under one lock, or a watcher that catches up in between would miss events.
         let mut hub = service.hub.lock();
         if let Some(omitted) = &collected.omitted {
             hub.fall_behind_in(omitted, revision);
@@ -280,7 +280,7 @@ fn hand_out(service: &Service, found: &Match, list: &EventList, held: &mut HeldE
     if !is_held {
         return service.hub.lock().deliver(found.group, list);
     }
-    // This keeps a response of several revisions far below the size that clients accept.
+    // Flush early, so that a batched response stays far below the clients' message size limit.
     if held.bytes + list.bytes > HELD_BYTES_MAX {
         held.deliver(service);
     }
@@ -292,7 +292,7 @@ fn hand_out(service: &Service, found: &Match, list: &EventList, held: &mut HeldE
     held.crowd = held.crowd.max(found.watchers);
 }
 
-/// Each event of a revision without and with its previous value, created when a group wants it.
+/// Caches each event of a revision in two forms, without and with its previous value, on demand.
 struct Variants<'a> {
     events: &'a [Event],
     shared: Vec<[Option<Arc<SharedEvent>>; 2]>,

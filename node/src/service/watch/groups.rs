@@ -9,10 +9,11 @@ use bytes::Bytes;
 use quorate_kv::{Event, Interval};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most pairs of a group and an event in one revision.
+/// The maximum number of (watcher group, event) matches in one revision.
 const MATCHES_MAX: usize = 1 << 17;
 
-/// The start and end of the key range, whether it is one key, the filters and `prev_kv`.
+/// What a group's watchers have in common: range start, range end, and the flags for a single key,
+/// the two event filters and `prev_kv`.
 type Kind = (Bytes, Option<Bytes>, [bool; 4]);
 
 struct Group {
@@ -37,7 +38,7 @@ pub struct Groups {
     numbers: BTreeMap<Kind, u64>,
     groups: BTreeMap<u64, Group>,
     interests: Interests,
-    /// Numbers are never reused, because the dispatcher keeps them while the hub is unlocked.
+    /// The last group number assigned. None is reused, as the dispatcher keeps them unlocked.
     last_number: u64,
 }
 

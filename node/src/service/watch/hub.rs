@@ -17,7 +17,7 @@ use std::task::{Poll, Waker};
 
 /// The memory of a watcher and its group, besides the keys.
 const WATCHER_BYTES: usize = 640;
-/// A stream with more watchers gets progress only on a tick, because each check visits them all.
+/// For a stream with more watchers, progress requests are answered only on a timer, to bound work.
 const PROMPT_PROGRESS_WATCHERS_MAX: usize = 1024;
 /// The maximum revisions per replay response, as in etcd. A watcher that is at most this far behind
 /// becomes live.
@@ -41,7 +41,7 @@ pub struct Stream {
     held: Held,
     /// The monotonic time of the last periodic progress report, in ms.
     reported_ms: u64,
-    /// Set by its first watcher, if the client has a name.
+    /// The stream's user and keyspace, which its first watcher sets if the client is a user.
     tenancy: Option<Tenancy>,
 }
 
@@ -63,7 +63,7 @@ pub enum Next {
     Send(Vec<WatchResponse>),
     /// Waits until the connection may hold this many more bytes.
     AwaitRoom(usize),
-    /// Reads the history, at most up to that revision.
+    /// The stream reads a watcher's missed events from the history, at most up to this revision.
     Replay(Replay, Watch, Revision),
 }
 
@@ -78,7 +78,7 @@ pub struct Hub {
     asking: BTreeMap<u64, Revision>,
     /// The streams that have new work since the last [`Hub::take_wakers`].
     touched: BTreeSet<u64>,
-    /// Whether a stream has a keyspace that [`Hub::check_keyspaces`] has not checked.
+    /// Whether any stream has a keyspace that [`Hub::check_keyspaces`] has yet to check.
     has_unchecked: bool,
     /// The last number assigned to a stream or a watcher. Numbers are never reused.
     last_number: u64,
@@ -126,8 +126,8 @@ impl Hub {
         self.has_unchecked = true;
     }
 
-    /// Ends the streams whose keyspace fails `check`. If it returns `None`, it is repeated next
-    /// time.
+    /// Ends each stream whose keyspace fails `check`. A stream for which `check` returns `None` is
+    /// checked again in the next call.
     pub fn check_keyspaces(
         &mut self,
         have_changed: bool,
@@ -267,7 +267,7 @@ impl Hub {
         }
     }
 
-    /// Queues events for a watcher. If its outbox is full, the watcher falls behind (G13).
+    /// Queues events for a watcher. If the queue is full, it must replay them from the history.
     fn offer(&mut self, number: u64, EventList { events, bytes }: EventList) {
         let mut revisions = events.iter().map(|it| it.event.kv.mod_revision);
         let (Some(watcher), Some(first)) = (self.watchers.get_mut(&number), revisions.next())
@@ -387,7 +387,7 @@ impl Hub {
             ..replay
         });
         match replay.to {
-            // Requeue it at the back, so that the stream's other watchers go first.
+            // Requeue the replay at the back, so that the stream's other watchers go first.
             None => items.push_back(rest),
             Some(to) if through < to => items.push_front(rest),
             Some(_) => {}
@@ -405,8 +405,8 @@ impl Hub {
     }
 
     /// Responds to the progress requests of streams whose watchers have all received everything up
-    /// to `delivered` (G12). As in etcd, a stream gets no response if it has no watchers, or one
-    /// that starts at a future revision.
+    /// to `delivered`. As in etcd, a stream gets no response if it has no watchers, or one that
+    /// starts at a future revision.
     pub fn answer_progress(&mut self, delivered: Revision, is_tick: bool) {
         for (stream, asked) in std::mem::take(&mut self.asking) {
             if !is_tick && self.streams[&stream].ids.len() > PROMPT_PROGRESS_WATCHERS_MAX {

@@ -29,9 +29,9 @@ pub struct Replay {
 }
 
 pub enum Item {
-    /// A response that cannot be created again later.
+    /// A response without events, such as a confirmation. It cannot be replayed from the history.
     Notice(WatchResponse),
-    /// A response that is dropped if its watcher has ended, and the size of its events.
+    /// A response with events, and their size. It is dropped if its watcher has ended.
     Events {
         watcher: u64,
         response: WatchResponse,
@@ -40,7 +40,7 @@ pub enum Item {
     Replay(Replay),
 }
 
-/// The next step of a stream that has no replay to do first.
+/// The result of [`Outbox::take`]: responses to send, or the memory to wait for.
 pub enum Taken {
     Responses(Vec<WatchResponse>),
     /// The first response needs this many bytes of the connection's budget.
@@ -148,7 +148,7 @@ impl Outbox {
     }
 }
 
-/// Events that neighboring responses share are counted once, from the first to the last of them.
+/// Returns a queued response's memory cost, without its events if `neighbor` shares them.
 fn bytes_beside(response: &WatchResponse, bytes: usize, neighbor: Option<&Item>) -> usize {
     match neighbor {
         Some(Item::Events {

@@ -11,14 +11,14 @@ const SCANNED_REVISIONS_MAX: usize = 20_000;
 pub enum Replayed {
     /// The events of whole revisions, and the last revision that was scanned.
     Events(Vec<Arc<SharedEvent>>, Revision),
-    /// The first revision with events is too large, even without the later ones.
+    /// The first revision with matching events exceeds the memory limit by itself.
     Large(LargeRevision),
 }
 
 pub struct LargeRevision {
     pub revision: Revision,
     pub events: Events,
-    /// The number of the watcher's events, and their size.
+    /// The number of events in this revision that the watcher wants.
     pub count: usize,
     pub bytes: usize,
 }
@@ -67,8 +67,8 @@ pub fn read(
     Ok(Replayed::Events(events, cursor.revision()))
 }
 
-/// Returns the watcher's events in the present revision, their number, and their size with previous
-/// values. The list is incomplete if the size exceeds `bytes_max`.
+/// Returns the watcher's events in the cursor's revision, their number, and their size with
+/// previous values. The list is incomplete if the size exceeds `bytes_max`.
 fn wanted(
     cursor: &Cursor,
     watch: &Watch,

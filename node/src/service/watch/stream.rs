@@ -26,7 +26,7 @@ use std::time::Duration;
 /// The limit for a response of several revisions. gRPC clients accept 4 MiB by default, and an
 /// event takes less on the wire than in memory.
 const MERGED_BYTES_MAX: usize = (4 << 20) - 1024;
-/// The same limit for a watcher that accepts fragments, and when memory is short.
+/// The limit for a response of several revisions, if the watcher accepts fragments.
 const FRAGMENTED_BYTES_MAX: usize = 16 << 20;
 const MERGED_BYTES_MIN: usize = 8 << 10;
 /// While a response is encoded, its events are in memory twice.
@@ -38,7 +38,7 @@ const STATE_INTERVAL: Duration = Duration::from_millis(50);
 pub struct WatchStream {
     client: Client,
     number: u64,
-    /// Set by the first watcher that is permitted. All watchers of a stream have one keyspace.
+    /// The keyspace of all watchers on this stream, which the first authorized watcher sets.
     scope: OnceLock<Scope>,
 }
 
@@ -148,7 +148,7 @@ impl WatchStream {
         Ok(())
     }
 
-    /// Returns `None` before the first watcher, and for a client that no keyspace can confine.
+    /// Returns the stream's user and keyspace. `None` for root, no user, or no watcher yet.
     fn tenancy(&self) -> Option<Tenancy> {
         let credentials = self
             .client
@@ -193,7 +193,7 @@ impl WatchStream {
         Ok(self.next_with(false).await?.0)
     }
 
-    /// Like [`WatchStream::next`], but a large revision comes alone, as an outline with one list.
+    /// Like [`WatchStream::next`], but returns a large revision's events as an unread list.
     pub async fn next_in_pieces(&self) -> Result<(Vec<WatchResponse>, Lists), Status> {
         self.next_with(true).await
     }
@@ -215,7 +215,7 @@ impl WatchStream {
             let (responses, lists) = match next.await? {
                 Next::Send(responses) => (responses, Lists::default()),
                 Next::AwaitRoom(bytes) => {
-                    // The caller counts the response when it has encoded it, before it waits again.
+                    // Release the reservation: the caller charges the response once it is encoded.
                     drop(
                         unsent
                             .wait(bytes)
