@@ -169,8 +169,8 @@ fn kept(objects: &[Object], missing: &mut Vec<String>) -> BTreeMap<String, (Base
         let base = objects.iter().find_map(|it| Base::parse(&folder, &it.name));
         let stored_bytes = objects.iter().map(|it| it.bytes).sum();
         let names = objects.iter().map(|it| it.name.as_str());
-        let parts =
-            Vec::from_iter(names.filter(|it| base_of_part(&folder, it) == base.map(|it| it.id)));
+        let id = base.map(|it| it.id);
+        let parts = Vec::from_iter(names.filter(|it| base_of_part(&folder, it) == id));
         missing.extend(base.and_then(|it| missing_part(&folder, &it, &parts)));
         kept.extend(base.map(|base| (name, (base, stored_bytes))));
     }

@@ -187,9 +187,9 @@ impl Catalog {
     /// Formats the latest few of `timelines` for a message, each with its origin.
     pub(crate) fn describe(&self, timelines: &[&Timeline]) -> String {
         let named = &timelines[timelines.len().saturating_sub(NAMED_MAX)..];
-        let one = |it: &&Timeline| {
-            let name = self.short_name(it.name);
-            let (origin, revision) = (self.describe_origin(it), it.highest_revision());
+        let one = |timeline: &&Timeline| {
+            let name = self.short_name(timeline.name);
+            let (origin, revision) = (self.describe_origin(timeline), timeline.highest_revision());
             format!("timeline {name} ({origin}, up to revision {revision})")
         };
         Vec::from_iter(named.iter().map(one)).join(" and ")
@@ -211,8 +211,8 @@ impl Catalog {
     pub(crate) fn continuations(&self, from: TimelineName) -> BTreeSet<TimelineName> {
         let mut line = BTreeSet::from([from]);
         for timeline in &self.timelines {
-            let seems_to_continue = |it: &Timeline| {
-                it.name.cluster == timeline.name.cluster && timeline.seems_to_follow(it)
+            let seems_to_continue = |earlier: &Timeline| {
+                earlier.name.cluster == timeline.name.cluster && timeline.seems_to_follow(earlier)
             };
             let continues = |name: &TimelineName| match timeline.origin {
                 Some(origin) => origin.continued() == Some(*name),
@@ -242,9 +242,9 @@ impl Catalog {
     pub(crate) fn ancestry<'a>(&'a self, of: &'a Timeline) -> Vec<&'a Timeline> {
         let mut line = vec![of];
         for earlier in self.timelines.iter().rev().filter(|it| it.name < of.name) {
-            let is_child = |it: &&Timeline| {
-                it.origin.and_then(|it| it.parent) == Some(earlier.name)
-                    || it.seems_to_follow(earlier)
+            let is_child = |later: &&Timeline| {
+                later.origin.and_then(|it| it.parent) == Some(earlier.name)
+                    || later.seems_to_follow(earlier)
             };
             if line.iter().any(is_child) {
                 line.push(earlier);
@@ -291,10 +291,10 @@ impl Catalog {
     ) -> Vec<Claim> {
         let made = self.lineage_of(own).map_or(&[][..], |it| &it.claims);
         let root = self.root(origin.and_then(|it| it.parent).unwrap_or(own));
-        let is_due = |it: &&Timeline| {
-            let is_passed = self.root(it.name) == root && it.highest_revision() <= now.revision;
-            let is_new = it.name < own && !made.iter().any(|claim| claim.other == it.name);
-            is_new && (is_passed || self.is_replaced(it))
+        let is_due = |old: &&Timeline| {
+            let is_passed = self.root(old.name) == root && old.highest_revision() <= now.revision;
+            let is_new = old.name < own && !made.iter().any(|claim| claim.other == old.name);
+            is_new && (is_passed || self.is_replaced(old))
         };
         let claim = |other: &Timeline| {
             let mut claim = self.claim(other);

@@ -216,7 +216,7 @@ pub(crate) fn base_of_part(folder: &str, name: &str) -> Option<u64> {
 
 /// Checks the name of a kept snapshot, which becomes part of object names and URLs.
 pub fn check_kept_name(name: &str) -> Result<(), String> {
-    let is_allowed = |it: char| it.is_ascii_alphanumeric() || ".-_".contains(it);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
     let is_valid = name.starts_with(|it: char| it.is_ascii_alphanumeric())
         && name.len() <= KEPT_NAME_BYTES_MAX
         && name.chars().all(is_allowed);

@@ -145,12 +145,13 @@ fn check_is_undisputed(catalog: &Catalog, found: &Timeline, target: Target) -> R
     let (current, own) = (catalog.current(), catalog.ancestry(found));
     let is_among = |all: &[&Timeline], one: &Timeline| all.iter().any(|it| it.name == one.name);
     let live = Vec::from_iter(current.iter().flat_map(|it| catalog.ancestry(it)));
-    let was_running = |it: &&Timeline| {
-        let has_started = it
+    let was_running = |rival: &&Timeline| {
+        let has_started = rival
             .bases
             .first()
             .is_some_and(|base| target.includes(base.at));
-        let is_other = it.name != found.name && (is_among(&current, it) || !is_among(&own, it));
+        let is_other =
+            rival.name != found.name && (is_among(&current, rival) || !is_among(&own, rival));
         matches!(target, Target::Time(_)) && has_started && is_other
     };
     let rivals = match is_among(&live, found) {
@@ -193,11 +194,11 @@ fn check_has_base(archive: &Archive, catalog: &Catalog, timeline: &Timeline) -> 
         )));
     }
     let mut others = catalog.timelines.iter().filter(|it| !it.bases.is_empty());
-    let remedy = others.next_back().map(|it| {
+    let remedy = others.next_back().map(|other| {
         format!(
             ". It reaches revision {}. To do without those changes, choose timeline {}",
             timeline.highest_revision(),
-            catalog.short_name(it.name)
+            catalog.short_name(other.name)
         )
     });
     Err(Error::Target(format!(
@@ -217,7 +218,7 @@ pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
         // Include all logs with the same end time, which a fast clock causes. A base is dated after
         // its snapshot was taken, so later logs can hold writes from before the base's time.
         (Target::Time(_), Some(first)) => {
-            let is_as_old = |it: &&Log| it.to.unix_ms == logs[first].to.unix_ms;
+            let is_as_old = |log: &&Log| log.to.unix_ms == logs[first].to.unix_ms;
             first + logs[first..].iter().take_while(is_as_old).count()
         }
         (Target::Time(_), None) => logs.len(),
@@ -317,9 +318,9 @@ fn covering<'a>(
         return Err(misdated.unwrap_or_else(|| not_covered(&spans, target)));
     };
     // After a clock was corrected, the same time can name two different states.
-    let is_retimed = |it: &Timeline| it.origin.is_some_and(|it| it.kind == Kind::Retimed);
-    let is_same = |it: &&Timeline| {
-        let line = catalog.continuations(it.name);
+    let is_retimed = |line: &Timeline| line.origin.is_some_and(|it| it.kind == Kind::Retimed);
+    let is_same = |older: &&Timeline| {
+        let line = catalog.continuations(older.name);
         let mut between = line
             .range(..=newest.name)
             .skip(1)

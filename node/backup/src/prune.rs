@@ -21,7 +21,8 @@ pub type Progress<'a> = &'a mut dyn FnMut(usize, usize) -> Result<(), Error>;
 /// provably continues. Returns the number of deleted objects.
 pub(crate) fn expire(
     archive: &Archive,
-    (current, base): (TimelineName, &Base),
+    current: TimelineName,
+    base: &Base,
     retention_ms: u64,
     progress: Progress<'_>,
 ) -> Result<usize, Error> {
@@ -46,7 +47,7 @@ pub(crate) fn expire(
         let timeline = Timeline::of(name, &objects);
         let is_old = |base: &&Base| {
             let marker = base.name(&folder);
-            let is_old = |it: &Object| it.name == marker && it.modified_ms <= bucket_ms;
+            let is_old = |object: &Object| object.name == marker && object.modified_ms <= bucket_ms;
             base.at.unix_ms <= member_ms && objects.iter().any(is_old)
         };
         // Keep the newest base before the retention window: restoring the window's start needs it.
@@ -69,9 +70,9 @@ fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(Ti
     let (mut history, mut child) = (vec![(current, u64::MAX)], catalog.get(current));
     while let Some((name, origin)) = child.and_then(|it| Some((it.name, it.origin?))) {
         let parent = origin.continued().and_then(|it| catalog.get(it));
-        let has_ended = |it: &Timeline| {
-            let is_same_cluster = it.name.has_same_writer(&name);
-            catalog.is_replaced(it) && (is_same_cluster || origin.unix_ms + ALIVE_MS <= now_ms)
+        let has_ended = |parent: &Timeline| {
+            let is_same_cluster = parent.name.has_same_writer(&name);
+            catalog.is_replaced(parent) && (is_same_cluster || origin.unix_ms + ALIVE_MS <= now_ms)
         };
         child = parent.filter(|it| it.name < name && has_ended(it));
         history.extend(child.map(|it| (it.name, origin.unix_ms)));

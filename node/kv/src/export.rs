@@ -229,9 +229,9 @@ impl Export {
 /// Returns how many records at the start of `written` fit into one read of about `READ_BYTES`.
 fn run_len(written: &[Written]) -> usize {
     let mut bytes = 0;
-    let fitting = written.iter().take_while(|it| {
+    let fitting = written.iter().take_while(|write| {
         let fits = bytes < READ_BYTES;
-        bytes += u64::from(it.location.disk_bytes());
+        bytes += u64::from(write.location.disk_bytes());
         fits
     });
     fitting.count()

@@ -131,7 +131,7 @@ impl Timeline {
     /// If the last timestamp is too far ahead of `now_ms`, returns the number of entries that are
     /// not ahead, and the revisions and periods of those that are.
     fn ahead_of(&self, now_ms: u64) -> Option<(usize, Doubt)> {
-        let is_ahead = |it: &&(u64, i64)| it.0 > now_ms.saturating_add(CLOCK_TOLERANCE_MS);
+        let is_ahead = |write: &&(u64, i64)| write.0 > now_ms.saturating_add(CLOCK_TOLERANCE_MS);
         let (last_ms, last) = *self.writes.back().filter(is_ahead)?;
         let kept = self.writes.partition_point(|(made, _)| *made <= now_ms);
         let before = kept.checked_sub(1).map(|at| self.writes[at]);
@@ -151,8 +151,8 @@ impl Timeline {
         let after = self.writes.partition_point(|(made, _)| *made <= unix_ms);
         let latest = after.checked_sub(1).map(|at| self.writes[at]);
         let (latest_ms, latest) = latest.unwrap_or((0, FIRST_REVISION));
-        let covers = |it: &&Doubt| {
-            let [written, dated] = &it.periods;
+        let covers = |doubt: &&Doubt| {
+            let [written, dated] = &doubt.periods;
             // `dated` stops being uncertain once the corrected clock has timed a write in it.
             written.contains(&unix_ms) || dated.contains(&unix_ms) && !dated.contains(&latest_ms)
         };

@@ -240,11 +240,8 @@ impl Rebuild {
     }
 
     fn add(&mut self, key: &[u8], version: Version) {
-        self.note_write(
-            Owner::of_key(key),
-            (version.main, version.sub),
-            version.location,
-        );
+        let Version { main, sub, .. } = version;
+        self.note_write(Owner::of_key(key), main, sub, version.location);
         self.batch.push(key, version);
         let records = self.batch.records.len() + self.batch.keys.len() / KEY_BYTES_PER_RECORD;
         if records >= self.batch_records {
@@ -252,7 +249,7 @@ impl Rebuild {
         }
     }
 
-    fn note_write(&mut self, owner: Owner<'_>, (main, sub): (i64, u32), location: Location) {
+    fn note_write(&mut self, owner: Owner<'_>, main: i64, sub: u32, location: Location) {
         self.revision = self.revision.max(main);
         if main >= self.known_compaction() {
             self.journal.push(owner, main, sub, location);
@@ -272,7 +269,7 @@ impl Rebuild {
     }
 
     fn delete(&mut self, interval: &Interval, place: (i64, u32), location: Location) {
-        self.note_write(owner_of_range(interval), place, location);
+        self.note_write(owner_of_range(interval), place.0, place.1, location);
         self.leases.detach(interval);
         // Insert the pending batch first, because the deletion must apply to all earlier writes.
         self.insert_batch();

@@ -278,7 +278,7 @@ impl<'a> Check<'a> {
             .leases
             .visible(put.lease, self.keyspace);
         lease.is_some_and(|lease| {
-            let owns_key = |it: &Arc<Keyspace>| it.id == lease.owner;
+            let owns_key = |keyspace: &Arc<Keyspace>| keyspace.id == lease.owner;
             lease.owner == 0
                 || self
                     .shared

@@ -310,7 +310,7 @@ impl Copy {
             let (name, at) = (log.name(folder), self.restored.point);
             let content = fetch.next(meter)?.unwrap_or_default();
             let records = records(archive, &name, &content)?;
-            let slice = replay::slice(log, &records, at, (target, number == logs.len()));
+            let slice = replay::slice(log, &records, at, target, number == logs.len());
             let slice = slice.map_err(|unusable| match unusable {
                 Unusable::Damaged(why) => archive.damaged(&name, why),
                 Unusable::Undated(why) => plan::undated(target, why, at, log.to),

@@ -41,7 +41,8 @@ pub(crate) fn slice(
     log: &Log,
     records: &[Record<'_>],
     at: Point,
-    (target, is_final): (Target, bool),
+    target: Target,
+    is_final: bool,
 ) -> Result<Slice, Unusable> {
     let digests = digests(log, records);
     if digests.last() != Some(&log.to.position.digest) {
@@ -59,7 +60,7 @@ pub(crate) fn slice(
     )?;
     let rest = &records[start..];
     let count = match target {
-        Target::Time(unix_ms) => until_time(log, rest, at, (unix_ms, is_final))?,
+        Target::Time(unix_ms) => until_time(log, rest, at, unix_ms, is_final)?,
         Target::Revision(revision) if is_final => Some(until_revision(rest, revision)),
         Target::Position(position) if is_final => {
             let why = "it belongs to another history than the next base";
@@ -107,7 +108,8 @@ fn until_time(
     log: &Log,
     records: &[Record<'_>],
     at: Point,
-    (limit_ms, is_final): (u64, bool),
+    limit_ms: u64,
+    is_final: bool,
 ) -> Result<Option<usize>, Unusable> {
     if at.unix_ms < log.to.unix_ms && log.to.unix_ms < limit_ms {
         return Ok(None);
@@ -137,9 +139,9 @@ fn until_time(
         rest.filter(|it| changed_at_ms(it).is_none())
             .any(|it| dated_at_ms(it) == times[at])
     });
-    let grants_access = |it: &Record<'_>| {
+    let grants_access = |record: &Record<'_>| {
         matches!(
-            it,
+            record,
             Record::Meta {
                 kind: MetaKind::Auth | MetaKind::Keyspace,
                 ..

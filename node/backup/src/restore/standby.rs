@@ -184,9 +184,10 @@ impl Standby {
         // The user's choice covers the timelines known then, but not those that fork off later.
         let is_forked = catalog.get(next).is_some_and(|it| catalog.is_replaced(it));
         let line = catalog.continuations(next);
-        rivals.retain(|it| {
-            let is_open = Some(it.name) > source.known || is_forked && line.contains(&it.name);
-            it.name != next && (is_open || Some(it.name) == chosen)
+        rivals.retain(|rival| {
+            let is_open =
+                Some(rival.name) > source.known || is_forked && line.contains(&rival.name);
+            rival.name != next && (is_open || Some(rival.name) == chosen)
         });
         if rivals.is_empty() {
             return Ok((next, Ok(())));
@@ -254,8 +255,8 @@ impl Standby {
             timeline: self.choice.clone(),
             ..Selector::default()
         };
-        self.rebuild(archive, observer, None, &|it| {
-            plan::plan(archive, it, &wanted)
+        self.rebuild(archive, observer, None, &|catalog| {
+            plan::plan(archive, catalog, &wanted)
         })
     }
 

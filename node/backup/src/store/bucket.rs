@@ -66,14 +66,14 @@ impl Bucket for Store {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
         let path = self.path(name)?;
         let limit = TIMEOUT + Duration::from_secs(bytes.len() as u64 / UPLOAD_BYTES_PER_S);
-        self.run(async move |it| {
+        self.run(async move |bucket| {
             let put = async {
-                if let Some(directory) = it.directory {
+                if let Some(directory) = bucket.directory {
                     let create = || std::fs::DirBuilder::new().mode(0o700).create(directory);
                     // Ignore errors: the directory usually exists, and the write reports the rest.
                     drop(tokio::task::spawn_blocking(create).await);
                 }
-                it.store.put(&path, bytes.into()).await
+                bucket.store.put(&path, bytes.into()).await
             };
             within(limit, put).await.map(drop)
         })
@@ -81,8 +81,8 @@ impl Bucket for Store {
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
         let (path, options) = (self.path(name)?, GetOptions::new().with_range(range));
-        self.run(async move |it| {
-            let found = within(TIMEOUT, it.store.get_opts(&path, options)).await?;
+        self.run(async move |bucket| {
+            let found = within(TIMEOUT, bucket.store.get_opts(&path, options)).await?;
             let len = found.range.end - found.range.start;
             if len > OBJECT_BYTES_MAX {
                 return Err(BucketError::Failed(
@@ -121,10 +121,10 @@ impl Bucket for Store {
             before.map(bound).transpose()?,
         );
         let folder = self.path(folder)?;
-        self.run(async move |it| {
+        self.run(async move |bucket| {
             let mut listing = match &after {
-                Some(after) => it.store.list_with_offset(Some(&folder), after),
-                None => it.store.list(Some(&folder)),
+                Some(after) => bucket.store.list_with_offset(Some(&folder), after),
+                None => bucket.store.list(Some(&folder)),
             };
             let mut objects = Vec::new();
             while let Some(meta) =
@@ -132,7 +132,7 @@ impl Bucket for Store {
             {
                 if before.as_ref().is_none_or(|before| meta.location < *before) {
                     objects.push(Object {
-                        name: it.name(&meta.location),
+                        name: bucket.name(&meta.location),
                         bytes: meta.size,
                         modified_ms: meta
                             .last_modified
@@ -147,14 +147,15 @@ impl Bucket for Store {
     }
 
     fn children(&self) -> Result<Vec<String>, BucketError> {
-        self.run(async |it| {
-            let listed = within(TIMEOUT, it.store.list_with_delimiter(Some(&it.root))).await?;
+        self.run(async |bucket| {
+            let listing = bucket.store.list_with_delimiter(Some(&bucket.root));
+            let listed = within(TIMEOUT, listing).await?;
             let objects = listed.objects.iter().map(|meta| &meta.location);
             let names = listed
                 .common_prefixes
                 .iter()
                 .chain(objects)
-                .map(|path| it.name(path));
+                .map(|path| bucket.name(path));
             Ok(names.filter(|name| !name.is_empty()).collect())
         })
     }
@@ -164,8 +165,10 @@ impl Bucket for Store {
             .iter()
             .map(|it| self.path(it))
             .collect::<Result<_, _>>()?;
-        self.run(async move |it| {
-            let mut results = it.store.delete_stream(stream::iter(paths).map(Ok).boxed());
+        self.run(async move |bucket| {
+            let mut results = bucket
+                .store
+                .delete_stream(stream::iter(paths).map(Ok).boxed());
             loop {
                 match within(TIMEOUT, async { results.next().await.transpose() }).await {
                     Ok(Some(_)) | Err(BucketError::NotFound(_)) => {}

@@ -80,9 +80,9 @@ fn is_spelled(name: &str, known: &str) -> bool {
 }
 
 fn canonical(name: &str) -> Option<&'static str> {
-    let is_it = |it: &&str| is_spelled(name, it);
+    let is_match = |alias: &&str| is_spelled(name, alias);
     let mut names = NAMES.iter();
-    let found = names.find(|(ours, others)| is_it(ours) || others.iter().any(is_it));
+    let found = names.find(|(ours, others)| is_match(ours) || others.iter().any(is_match));
     found.map(|(ours, _)| *ours)
 }
 

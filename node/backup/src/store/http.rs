@@ -142,7 +142,7 @@ pub(super) fn is_metadata_host(host: &str) -> bool {
 }
 
 fn is_metadata(address: IpAddr) -> bool {
-    let is_aws = |it: Ipv6Addr| it.segments().starts_with(&METADATA_NETWORK_V6);
+    let is_aws = |address: Ipv6Addr| address.segments().starts_with(&METADATA_NETWORK_V6);
     match address.to_canonical() {
         IpAddr::V4(it) => it.is_link_local() || it == METADATA_V4,
         IpAddr::V6(it) => it.is_unicast_link_local() || is_aws(it),

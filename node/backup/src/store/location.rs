@@ -112,7 +112,7 @@ impl Location {
         };
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
         let mut parts = Vec::from_iter(path.split('/').filter(|it| !it.is_empty() && *it != "."));
-        let is_name = |it: char| it.is_ascii_alphanumeric() || ".-_".contains(it);
+        let is_name = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
         if url.len() > URL_BYTES_MAX || url.contains(char::is_control) || parts.contains(&"..") {
             let why = format!("must have at most {URL_BYTES_MAX} bytes, and no \"..\" in its path");
             return Err(invalid(&why));
@@ -164,8 +164,9 @@ pub(super) fn check_access(provider: Provider, access: &Access) -> Result<(), St
         ..
     } = access;
     let is_remote = endpoint.is_some() || region.is_some() || ca.is_some() || credentials.is_some();
-    let is_region = |it: &String| {
-        it.chars()
+    let is_region = |region: &String| {
+        region
+            .chars()
             .all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
     };
     let why = match provider {
@@ -192,9 +193,9 @@ pub(super) fn check_access(provider: Provider, access: &Access) -> Result<(), St
 
 fn is_endpoint(text: &str) -> bool {
     text.parse::<http::Uri>().is_ok_and(|uri| {
-        let has_host = uri.authority().is_some_and(|it| {
-            let has_port = it.as_str().len() > it.host().len();
-            quorate_api::host::is_host(it.host()) && has_port == it.port_u16().is_some()
+        let has_host = uri.authority().is_some_and(|server| {
+            let has_port = server.as_str().len() > server.host().len();
+            quorate_api::host::is_host(server.host()) && has_port == server.port_u16().is_some()
         });
         has_host
             && matches!(uri.scheme_str(), Some("http" | "https"))

@@ -78,11 +78,11 @@ fn address(
     endpoint: Option<String>,
     region: Option<String>,
 ) -> Result<Access, String> {
-    let endpoint = endpoint.map(|it| {
-        if it.contains("://") {
-            it
+    let endpoint = endpoint.map(|url| {
+        if url.contains("://") {
+            url
         } else {
-            format!("https://{it}")
+            format!("https://{url}")
         }
     });
     let given = location.access.clone();

@@ -113,7 +113,7 @@ fn check(provider: Provider, entries: &BTreeMap<&'static str, String>) -> Result
     };
     if let Some(names) = needed
         .iter()
-        .find(|it| !it.iter().any(|it| entries.contains_key(it)))
+        .find(|names| !names.iter().any(|it| entries.contains_key(it)))
     {
         let lines = Vec::from_iter(needed.iter().map(|it| format!("{}=VALUE", it[0])));
         let (missing, lines) = (names.join(" or "), lines.join(" and "));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Starts a timeline as its leader would, with a base and a log from revision `from` to `to`.
-fn start(all: &mut Vec<Timeline>, kind: Kind, parent: Option<usize>, (from, to): (u64, u64)) {
+fn start(all: &mut Vec<Timeline>, kind: Kind, parent: Option<usize>, from: u64, to: u64) {
     let name = name(all.len() as u64 + 1, 1);
     let origin = Some(Origin {
         kind,
@@ -32,7 +32,7 @@ fn start(all: &mut Vec<Timeline>, kind: Kind, parent: Option<usize>, (from, to):
 
 fn first() -> Vec<Timeline> {
     let mut all = Vec::new();
-    start(&mut all, Kind::Created, None, (1, 5));
+    start(&mut all, Kind::Created, None, 1, 5);
     all
 }
 
@@ -41,7 +41,7 @@ const COMPETING: &str = "competing histories";
 #[test]
 fn an_unrelated_cluster_competes_even_with_a_higher_revision() {
     let mut all = first();
-    start(&mut all, Kind::Created, None, (9, 20));
+    start(&mut all, Kind::Created, None, 9, 20);
     assert!(planned(&all, Target::End).contains(COMPETING));
     let claim = catalog(&all).claim(&all[1]);
     all[0].claims.push(claim);
@@ -50,7 +50,7 @@ fn an_unrelated_cluster_competes_even_with_a_higher_revision() {
         "1 [5]",
         "an administrator has chosen"
     );
-    start(&mut all, Kind::Continued, Some(0), (6, 7));
+    start(&mut all, Kind::Continued, Some(0), 6, 7);
     all.remove(0);
     assert_eq!(
         planned(&all, Target::End),
@@ -62,7 +62,7 @@ fn an_unrelated_cluster_competes_even_with_a_higher_revision() {
 #[test]
 fn target_found_only_in_another_clusters_timeline_is_rejected() {
     let mut all = first();
-    start(&mut all, Kind::Created, None, (9, 20));
+    start(&mut all, Kind::Created, None, 9, 20);
     assert_eq!(planned(&all, Target::Time(4000)), "1 [5]");
     assert!(planned(&all, Target::Time(10_000)).contains("is only in"));
     let claim = catalog(&all).claim(&all[1]);
@@ -75,7 +75,7 @@ fn target_found_only_in_another_clusters_timeline_is_rejected() {
 #[test]
 fn a_continuation_is_the_successor_only_while_its_parent_is_not_written() {
     let mut all = first();
-    start(&mut all, Kind::Continued, Some(0), (5, 7));
+    start(&mut all, Kind::Continued, Some(0), 5, 7);
     assert_eq!(catalog(&all).successor(all[0].name), all[1].name);
     all[0].logs.push(log(5, 6));
     assert_eq!(catalog(&all).successor(all[0].name), all[0].name);
@@ -110,8 +110,8 @@ fn an_invalid_name_stops_a_restore_only_if_it_is_after_the_end() {
 #[test]
 fn restored_timeline_replaces_related_ones_until_one_is_written() {
     let mut all = first();
-    start(&mut all, Kind::Restored, Some(0), (100, 101));
-    start(&mut all, Kind::Restored, Some(0), (200, 201));
+    start(&mut all, Kind::Restored, Some(0), 100, 101);
+    start(&mut all, Kind::Restored, Some(0), 200, 201);
     assert_eq!(planned(&all, Target::End), "200 [201]");
     let mut heartbeat = log(5, 5);
     heartbeat.to.unix_ms += 1;
@@ -123,10 +123,10 @@ fn restored_timeline_replaces_related_ones_until_one_is_written() {
 #[test]
 fn neither_a_diverged_timeline_nor_one_without_a_base_is_passed_over() {
     let mut all = first();
-    start(&mut all, Kind::Diverged, Some(0), (2, 3));
+    start(&mut all, Kind::Diverged, Some(0), 2, 3);
     assert!(planned(&all, Target::End).contains(COMPETING));
     let mut all = first();
-    start(&mut all, Kind::Continued, Some(0), (8, 9));
+    start(&mut all, Kind::Continued, Some(0), 8, 9);
     assert_eq!(catalog(&all).continuations(all[0].name).len(), 2);
     all[1].bases.clear();
     assert!(planned(&all, Target::End).contains("It reaches revision 9"));
@@ -147,7 +147,7 @@ fn times_after_a_jump_of_the_clock_come_from_the_records_or_are_rejected() {
     let mut expired = all[0].clone();
     expired.logs.drain(..2);
     assert_eq!(catalog(&all).last_dated(&expired, HOUR_MS), Some(point(1)));
-    start(&mut all, Kind::Retimed, Some(0), (8, 9));
+    start(&mut all, Kind::Retimed, Some(0), 8, 9);
     assert!(planned(&all, Target::Time(6000)).contains("clock was wrong"));
     assert_eq!(planned(&all, Target::Time(4000)), "1 [5]");
     assert_eq!(planned(&all, Target::Time(8500)), "8 [9]");
@@ -159,7 +159,7 @@ fn a_small_clock_correction_is_remembered_after_the_time_has_passed() {
     let mut ahead = log(5, 7);
     ahead.to.unix_ms = 30_000;
     all[0].logs.push(ahead);
-    start(&mut all, Kind::Retimed, Some(0), (8, 9));
+    start(&mut all, Kind::Retimed, Some(0), 8, 9);
     assert!(planned(&all, Target::Time(6000)).contains("clock was wrong"));
     assert_eq!(planned(&all, Target::Time(8500)), "8 [9]");
 }
@@ -219,7 +219,7 @@ fn a_timestamp_that_is_later_than_its_log_is_not_trusted() {
     let cut = |records: &[revision_log::Record<'_>]| {
         let mut log = log(10, 20);
         log.to.position.digest = *digests(&log, records).last().unwrap();
-        replay(&log, records, point(10), (Target::Time(15_000), true)).map(|it| it.records.len())
+        replay(&log, records, point(10), Target::Time(15_000), true).map(|it| it.records.len())
     };
     assert_eq!(cut(&[deletion(11, 14_000), deletion(12, 16_000)]), Ok(1));
     assert!(cut(&[deletion(11, HOUR_MS), deletion(12, HOUR_MS)]).is_err());

@@ -278,8 +278,8 @@ fn retention_deletes_only_own_objects_that_are_old_by_both_clocks() {
     ];
     let path = |name: &str| dir.path().join("a").join(name);
     write_at_hours(&dir, &objects.clone().map(|(name, hour, _)| (name, hour)));
-    let current = (names[2], &at(10, 100));
-    let deleted = prune::expire(&archive, current, 10 * HOUR_MS, &mut |_, _| Ok(()));
+    let (current, newest) = (names[2], at(10, 100));
+    let deleted = prune::expire(&archive, current, &newest, 10 * HOUR_MS, &mut |_, _| Ok(()));
     for (name, _, stays) in objects {
         assert_eq!(path(&name).exists(), stays, "{name}");
     }
@@ -313,7 +313,7 @@ fn retention_spares_the_original_cluster_right_after_a_forced_recovery() {
             (newest.name(&folders[1]), 100),
         ];
         write_at_hours(&dir, &objects);
-        let deleted = prune::expire(&archive, (own, &newest), 10 * HOUR_MS, &mut |_, _| Ok(()));
+        let deleted = prune::expire(&archive, own, &newest, 10 * HOUR_MS, &mut |_, _| Ok(()));
         assert_eq!(deleted.unwrap(), expected);
     }
 }

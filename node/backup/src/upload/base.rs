@@ -81,7 +81,7 @@ pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName,
         return;
     };
     let retention_ms = retention_ms.saturating_add(time.skew_ms.unsigned_abs());
-    let result = prune::expire(archive, (timeline, base), retention_ms, &mut |_, _| {
+    let result = prune::expire(archive, timeline, base, retention_ms, &mut |_, _| {
         shared.check_running()
     });
     match &result {

@@ -22,22 +22,23 @@ pub(super) struct Cut {
     pub is_full: bool,
 }
 
-/// Reads the durable records after `end`, up to the first batch boundary after the size limit.
-/// `limits` holds that limit and the current time; timestamps far ahead of it are ignored. `place`
-/// is a hint from the previous call. Returns `None` if this member does not have those records.
+/// Reads the durable records after `end`, up to the first batch boundary after `bytes_max`. `place`
+/// is a hint from the previous call. Timestamps far ahead of `now_ms` are ignored. Returns `None`
+/// if this member does not have those records.
 pub(super) fn cut(
     log: &LogReader,
     end: Point,
     place: Option<Place>,
-    limits: (usize, u64),
+    bytes_max: usize,
+    now_ms: u64,
 ) -> Result<Option<Cut>, Error> {
     if let Some(place) = place
-        && let Some(cut) = read(log, end, place, limits)?
+        && let Some(cut) = read(log, end, place, bytes_max, now_ms)?
     {
         return Ok(Some(cut));
     }
     match log.seek(LogIndex(end.position.index))? {
-        Some(place) => read(log, end, place, limits),
+        Some(place) => read(log, end, place, bytes_max, now_ms),
         None => Ok(None),
     }
 }
@@ -46,7 +47,8 @@ fn read(
     log: &LogReader,
     end: Point,
     from: Place,
-    (bytes_max, now_ms): (usize, u64),
+    bytes_max: usize,
+    now_ms: u64,
 ) -> Result<Option<Cut>, Error> {
     let mut digest = Digest(from.mark.digest);
     let mut has_joined = digest.0 == end.position.digest;

@@ -95,8 +95,10 @@ impl Uploader {
     /// Takes over a timeline that version 0.1.1 has started for this cluster. Returns the record.
     fn adopt(&self, survey: &Survey<'_>) -> Result<Record, Error> {
         let record = self.shared.record();
-        let found = survey.catalog.timelines.iter().rfind(|it| {
-            it.origin.is_none() && survey.writer.wrote(it.name) && Some(it.name) > record.timeline
+        let found = survey.catalog.timelines.iter().rfind(|old| {
+            old.origin.is_none()
+                && survey.writer.wrote(old.name)
+                && Some(old.name) > record.timeline
         });
         match found.and_then(|it| Frontier::of(it, None)) {
             Some(it) if relation(survey.log, it.end.position)? == Relation::Contains => {
@@ -130,8 +132,8 @@ impl Uploader {
                 Relation::Unknown | Relation::Differs => {
                     let first = timeline.logs[0].to;
                     let route = catalog::route(first.position, &timeline.logs);
-                    let common = route.partition_point(|it| {
-                        relation(log, it.to.position).is_ok_and(|it| it != Relation::Differs)
+                    let common = route.partition_point(|step| {
+                        relation(log, step.to.position).is_ok_and(|it| it != Relation::Differs)
                     });
                     return Ok(Some(route[..common].last().map_or(0, |it| it.to.revision)));
                 }

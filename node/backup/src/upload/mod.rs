@@ -222,11 +222,9 @@ impl Archiver {
     /// after `base_index`. Otherwise returns this member's upload failure, if there is one.
     pub fn restorable(&self, index: u64, base_index: u64) -> Result<Report, Option<String>> {
         let state = self.shared.state.lock();
-        let listed = state.listed.filter(|it| {
-            let has_base = it
-                .bases
-                .is_some_and(|it| it.1.at.position.index >= base_index);
-            has_base && it.end.position.index >= index
+        let listed = state.listed.filter(|listed| {
+            let newest = listed.bases.map(|(_, base)| base.at.position.index);
+            newest >= Some(base_index) && listed.end.position.index >= index
         });
         let listed = listed.ok_or_else(|| state.failure().map(|it| it.text.clone()))?;
         drop(state);

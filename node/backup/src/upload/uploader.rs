@@ -173,8 +173,8 @@ impl Uploader {
         if lag_ms > 0 && self.shared.record().behind_ms.is_none() {
             let since_ms = self.shared.handle.time().unix_ms.saturating_sub(lag_ms);
             // If recording the lag fails, it is retried after the next failed upload.
-            drop(self.shared.change_record(&self.shared.record(), |it| {
-                it.behind_ms = it.behind_ms.or(Some(since_ms))
+            drop(self.shared.change_record(&self.shared.record(), |state| {
+                state.behind_ms = state.behind_ms.or(Some(since_ms))
             }));
         }
     }
@@ -235,7 +235,7 @@ impl Uploader {
             return Ok(());
         };
         let (archive, time) = (self.shared.open()?, self.shared.handle.time());
-        let is_ahead = |it: Frontier| it.end.unix_ms > time.unix_ms + CLOCK_TOLERANCE_MS;
+        let is_ahead = |own: Frontier| own.end.unix_ms > time.unix_ms + CLOCK_TOLERANCE_MS;
         let mut is_due = now_ms >= self.survey_ms
             || self
                 .frontier
@@ -269,7 +269,7 @@ impl Uploader {
         now_ms: u64,
     ) -> Result<bool, Error> {
         let named = self.shared.record().timeline;
-        let is_own = |it| Some(it) == named || writer.wrote(it) && Some(it) > named;
+        let is_own = |name| Some(name) == named || writer.wrote(name) && Some(name) > named;
         let catalog = Catalog::read_ends(archive, Some(&is_own))?;
         self.survey_ms = 0;
         if !self.pass_barrier(log)? || self.shared.record().timeline != named {
@@ -323,7 +323,7 @@ impl Uploader {
         while let Some(mut frontier) = self.frontier {
             self.shared.check_running()?;
             let (end, now_ms) = (frontier.end, self.shared.unix_ms());
-            let cut = cut(log, end, self.place, (tuning.log_bytes, now_ms))?;
+            let cut = cut(log, end, self.place, tuning.log_bytes, now_ms)?;
             // Stop once a newer timeline exists: more uploads would make the old one look active.
             self.named = self.shared.record().timeline.or(self.named);
             let is_current = self.named.is_none_or(|it| it == frontier.timeline);
@@ -419,9 +419,9 @@ impl Uploader {
         let shared = Arc::clone(&self.shared);
         let quota_bytes = (shared.quota)().unwrap_or(QUOTA_BYTES_DEFAULT);
         let (key, unix_ms) = (archive.keys.writing_id(), shared.handle.time().unix_ms);
-        let is_due = |it: &Frontier| {
-            let is_outdated = it.is_base_outdated(unix_ms, quota_bytes, &shared.tuning);
-            (self.leads || signals.base_index > 0) && !it.has_base(key, signals.base_index)
+        let is_due = |own: &Frontier| {
+            let is_outdated = own.is_base_outdated(unix_ms, quota_bytes, &shared.tuning);
+            (self.leads || signals.base_index > 0) && !own.has_base(key, signals.base_index)
                 || self.leads && is_outdated && now_ms >= self.refresh_ms
         };
         let Some(Frontier { timeline, .. }) = frontier.filter(is_due) else {

@@ -122,7 +122,7 @@ impl Reader {
         for _ in 0..chunks_max {
             let Some(start) = next else { break };
             let changed;
-            (changed, next) = self.scan_chunk(keyspace, &start, (since.0, revision));
+            (changed, next) = self.scan_chunk(keyspace, &start, since.0, revision);
             for (key, version) in changed {
                 let mut entry = Entry {
                     key,
@@ -145,7 +145,8 @@ impl Reader {
         &self,
         keyspace: &Keyspace,
         start: &[u8],
-        (since, revision): (i64, i64),
+        since: i64,
+        revision: i64,
     ) -> (Vec<Changed>, Option<Bytes>) {
         let (mut changed, mut next, mut left) = (Vec::new(), None, CHUNK_ENTRIES);
         let state = self.shared.state.read();

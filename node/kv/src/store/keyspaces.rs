@@ -81,7 +81,7 @@ impl Store {
                 move_id,
                 step,
             } => {
-                let keyspace = self.step_move(&table, (name, *generation), *move_id, step, command);
+                let keyspace = self.step_move(&table, name, *generation, *move_id, step, command);
                 keyspace.map(Response::Keyspace)
             }
         }

@@ -57,7 +57,7 @@ impl Store {
             return;
         }
         // An unfinished move target keeps the tombstones, so that canceling it keeps old redirects.
-        let is_filling = |it: &Keyspace| matches!(it.stage, Stage::Filling { .. });
+        let is_filling = |keyspace: &Keyspace| matches!(keyspace.stage, Stage::Filling { .. });
         for client in after
             .iter()
             .filter(|it| !is_filling(it))

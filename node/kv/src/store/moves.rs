@@ -42,7 +42,8 @@ impl Store {
     pub(super) fn step_move(
         &mut self,
         table: &Keyspaces,
-        (name, expected): (&Arc<str>, u64),
+        name: &Arc<str>,
+        expected: u64,
         move_id: u64,
         step: &MoveStep,
         command: &Command,

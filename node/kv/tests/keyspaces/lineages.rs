@@ -68,10 +68,9 @@ fn two_moves_keep_the_identity_and_the_mod_revisions_that_clients_use() {
     let mut target = moved(&moved(&source));
     assert_eq!(target.keyspace().identity(2), source.keyspace().identity(1));
     assert!(target.store.reader().revision() > last);
-    let checksum = |it: &Cluster| {
-        it.store
-            .reader()
-            .keyspace_checksum(&it.keyspace(), Revision(0), true)
+    let checksum = |cluster: &Cluster| {
+        let reader = cluster.store.reader();
+        reader.keyspace_checksum(&cluster.keyspace(), Revision(0), true)
     };
     assert_eq!(checksum(&target), checksum(&source));
 
@@ -156,7 +155,7 @@ fn a_former_client_never_gets_its_roles_back() {
 #[test]
 fn a_keyspace_is_charged_for_its_history_until_the_cluster_compacts_it() {
     let mut cluster = with_tenants();
-    let footprint = |it: &Cluster| it.store.reader().footprint(&it.keyspace());
+    let footprint = |cluster: &Cluster| cluster.store.reader().footprint(&cluster.keyspace());
     for _ in 0..10 {
         cluster
             .apply("a", Op::Put(Put::new("keyspaces/a/k", vec![0; 1000])))

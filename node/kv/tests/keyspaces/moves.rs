@@ -91,7 +91,7 @@ fn move_copies_every_change_and_raised_revision_survives_restart() {
     target.step(MoveStep::Activate).unwrap();
     let target = target.restarted();
     assert_eq!(target.checksum(), source.checksum());
-    let usage = |it: &Cluster| it.store.reader().usage(&it.keyspace());
+    let usage = |cluster: &Cluster| cluster.store.reader().usage(&cluster.keyspace());
     assert_eq!(usage(&target), usage(&source));
     assert_eq!(target.store.reader().keys_total(), 2);
     assert!(matches!(
