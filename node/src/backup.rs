@@ -25,7 +25,8 @@ impl Backups {
     pub(crate) fn start(
         config: &NodeConfig,
         handle: &Handle,
-        (disk, clock): (Arc<dyn Disk>, &Arc<dyn Clock>),
+        disk: Arc<dyn Disk>,
+        clock: &Arc<dyn Clock>,
         metrics: &Arc<Metrics>,
         settings: &Arc<Settings>,
     ) -> Result<Self, RunError> {

@@ -78,7 +78,8 @@ fn lacks_hard_links(dir: &Path, link: impl Fn(&Path, &Path) -> io::Result<()>) -
         Errno::MLINK,
         Errno::XDEV,
     ];
-    linked.is_err_and(|it| Errno::from_io_error(&it).is_some_and(|it| unsupported.contains(&it)))
+    let errno = linked.err().as_ref().and_then(Errno::from_io_error);
+    errno.is_some_and(|it| unsupported.contains(&it))
 }
 
 /// Returns the error for a start in the directory of a removed member.

@@ -161,8 +161,8 @@ impl Node {
         data_dir::restrict(&config.data_dir);
         let (shutdown, settings) = (CancellationToken::new(), Arc::new(settings));
         let rng = Box::new(SystemRng::open().map_err(RunError::Random)?);
-        let (handle, machine) = (member.handle(), (disk as _, &clock));
-        let backups = Backups::start(&config, &handle, machine, &metrics, &settings)?;
+        let handle = member.handle();
+        let backups = Backups::start(&config, &handle, disk, &clock, &metrics, &settings)?;
         service_config.backups = backups.clone();
         let service = Service::new(
             service_config,

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// How often the file is checked for changes with a `stat`.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 #[error("settings file {}: {why}", .path.display())]
@@ -169,7 +169,7 @@ impl Settings {
             return;
         }
         while stop
-            .run_until_cancelled(tokio::time::sleep(LOOK_INTERVAL))
+            .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
             .await
             .is_some()
         {

@@ -249,8 +249,8 @@ async fn listings_hide_keys_and_leases_that_the_user_may_not_read() {
 
 #[tokio::test]
 async fn read_only_console_rejects_writes_but_other_clients_can_write() {
-    let lone = Lone::configured(TempDir::new().unwrap(), |it| {
-        it.hot.console = Console::ReadOnly
+    let lone = Lone::configured(TempDir::new().unwrap(), |config| {
+        config.hot.console = Console::ReadOnly
     })
     .await;
     post(&lone, "", "lease/grant", &json!({"ID": 7, "TTL": 600}));

@@ -7,25 +7,25 @@ enum Gate {
     /// The gate is equivalent to this etcd 3.5 flag.
     Flag(&'static str),
     /// The feature gate has no effect in Quorate. The text gives the reason.
-    Moot(&'static str),
+    NoEffect(&'static str),
     /// `AllAlpha`, which sets every feature gate that is off by default.
     AllAlpha,
 }
 
-use Gate::{AllAlpha, Flag, Moot};
+use Gate::{AllAlpha, Flag, NoEffect};
 
 #[rustfmt::skip]
 const GATES: &[(&str, Gate)] = &[
     ("InitialCorruptCheck", Flag("initial-corrupt-check")),
     ("CompactHashCheck", Flag("compact-hash-check-enabled")),
-    ("LeaseCheckpoint", Moot("it is always on")),
-    ("LeaseCheckpointPersist", Moot("it is always on")),
-    ("FastLeaseKeepAlive", Moot("keep-alives are always confirmed by a quorum")),
-    ("StopGRPCServiceOnDefrag", Moot("defragmentation does not block requests")),
-    ("TxnModeWriteWithSharedBuffer", Moot("Quorate has no such buffer")),
-    ("SetMemberLocalAddr", Moot("the system chooses the source address of peer connections")),
-    ("PriorityRequest", Moot("all requests have the same priority")),
-    ("AllBeta", Moot("no beta gate changes Quorate's behavior")),
+    ("LeaseCheckpoint", NoEffect("it is always on")),
+    ("LeaseCheckpointPersist", NoEffect("it is always on")),
+    ("FastLeaseKeepAlive", NoEffect("keep-alives are always confirmed by a quorum")),
+    ("StopGRPCServiceOnDefrag", NoEffect("defragmentation does not block requests")),
+    ("TxnModeWriteWithSharedBuffer", NoEffect("Quorate has no such buffer")),
+    ("SetMemberLocalAddr", NoEffect("the system chooses the source address of peer connections")),
+    ("PriorityRequest", NoEffect("all requests have the same priority")),
+    ("AllBeta", NoEffect("no beta gate changes Quorate's behavior")),
     ("AllAlpha", AllAlpha),
 ];
 
@@ -48,7 +48,7 @@ pub(super) fn resolve(raw: &mut Raw) -> Result<(), UsageError> {
                 raw.set("initial-corrupt-check", value);
                 raw.set("compact-hash-check-enabled", value);
             }
-            Some((_, Moot(why))) => {
+            Some((_, NoEffect(why))) => {
                 let warning = format!("--feature-gates {pair} has no effect: {why}");
                 raw.warnings.push(warning);
             }

@@ -6,7 +6,7 @@ use super::{CalledAs, Request, parse};
 use std::collections::BTreeMap;
 
 /// Flags that the operator sets or reserves, in addition to addresses, files and identity.
-const GIVEN_BY_THE_MANAGER: &[&str] = &[
+const RESERVED_FLAGS: &[&str] = &[
     "help",
     "listen-admin",
     "log-format",
@@ -26,7 +26,7 @@ pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>
         "--listen-admin=127.0.0.1:2381".to_owned(),
     ];
     for (name, value) in settings {
-        if GIVEN_BY_THE_MANAGER.contains(&name.as_str()) {
+        if RESERVED_FLAGS.contains(&name.as_str()) {
             return Err(UsageError::invalid(format!(
                 "--{name} is reserved for the operator; remove it"
             )));
@@ -35,7 +35,7 @@ pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>
     }
     match parse(CalledAs::QuorateNode, &args, &BTreeMap::new())? {
         Request::Run(_, log) => Ok(log.warnings),
-        // `GIVEN_BY_THE_MANAGER` does not list every spelling of the help flag.
+        // `RESERVED_FLAGS` does not list every spelling of the help flag.
         Request::Print(_) => Err(UsageError::invalid(
             "a setting would print the help or the version instead of starting the node; remove it"
                 .to_owned(),

@@ -58,8 +58,8 @@ pub(super) fn adjust(raw: &mut Raw) {
     retention(raw);
     keep_valid(raw, "cors", "", |it| urls::origins("", it).is_ok());
     // The fallback is `localhost`, because an empty list would allow every host name.
-    keep_valid(raw, "host-whitelist", "localhost", |it| {
-        urls::hosts("", it).is_ok()
+    keep_valid(raw, "host-whitelist", "localhost", |host| {
+        urls::hosts("", host).is_ok()
     });
     initial_cluster(raw);
 }
@@ -161,9 +161,9 @@ fn is_same_place(advertised: &str, listed: &str) -> bool {
     places(advertised)
         .zip(places(listed))
         .is_some_and(|((scheme, ours), (other, theirs))| {
-            let is_theirs = |it: &std::net::SocketAddr| match it.ip().is_unspecified() {
-                true => theirs.iter().any(|other| other.port() == it.port()),
-                false => theirs.contains(it),
+            let is_theirs = |address: &std::net::SocketAddr| match address.ip().is_unspecified() {
+                true => theirs.iter().any(|other| other.port() == address.port()),
+                false => theirs.contains(address),
             };
             scheme == other && ours.iter().any(is_theirs)
         })

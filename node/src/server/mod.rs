@@ -69,10 +69,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
 /// The TCP user timeout. A client that accepts no data for this long is disconnected.
-const TAKES_NOTHING_TIMEOUT: Duration = Duration::from_secs(120);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The minimum time between two warnings about rejected connections.
-const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct Running {
     /// The bound client addresses, with port 0 replaced by the assigned port.
@@ -161,10 +161,10 @@ struct Acceptor {
 
 /// A socket that is not registered with a runtime yet, so that it can move to any thread.
 type Unregistered = Either<std::net::TcpStream, unix::UnixStream>;
-type Arrival = (Unregistered, Guest);
+type Arrival = (Unregistered, Grant);
 
 /// A connection's permit, and the settings of the port that accepted it.
-struct Guest {
+struct Grant {
     permit: Permit,
     surface: Surface,
     needs_tls: bool,
@@ -227,7 +227,7 @@ impl Worker {
                 () = self.shutdown.cancelled() => None,
             };
             // `None` means that the server is stopping, or that all acceptors have exited.
-            let Some((stream, guest)) = arrival else {
+            let Some((stream, grant)) = arrival else {
                 break;
             };
             let stream = match stream {
@@ -238,8 +238,8 @@ impl Worker {
             if let Ok(stream) = stream {
                 let context = Arc::clone(&self.context);
                 match self.context.tls.client.clone() {
-                    None => tasks.spawn(serve_client(context, Either::Left(stream), guest)),
-                    Some(port) => tasks.spawn(serve_secure(context, port, stream, guest)),
+                    None => tasks.spawn(serve_client(context, Either::Left(stream), grant)),
+                    Some(port) => tasks.spawn(serve_secure(context, port, stream, grant)),
                 };
             }
         }
@@ -292,7 +292,7 @@ async fn accept(
         let Some(permit) = permits.take().await else {
             context.metrics.server.refused_connections.inc();
             let now = Instant::now();
-            if complained.is_none_or(|last| now - last > COMPLAINT_PAUSE) {
+            if complained.is_none_or(|last| now - last > WARNING_INTERVAL) {
                 complained = Some(now);
                 tracing::warn!(
                     connections = context.config.connections_max,
@@ -308,7 +308,7 @@ async fn accept(
         if worker
             .send((
                 stream,
-                Guest {
+                Grant {
                     permit,
                     surface,
                     needs_tls,
@@ -334,28 +334,28 @@ fn prepared(stream: TcpStream) -> io::Result<std::net::TcpStream> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(&stream);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
-    quorate_base::env::real::set_user_timeout(&socket, TAKES_NOTHING_TIMEOUT)?;
+    quorate_base::env::real::set_user_timeout(&socket, TCP_USER_TIMEOUT)?;
     stream.into_std()
 }
 
-async fn serve_client(context: Arc<Context>, stream: Accepted<ClientSocket>, guest: Guest) {
+async fn serve_client(context: Arc<Context>, stream: Accepted<ClientSocket>, grant: Grant) {
     let is_secure = matches!(stream, Either::Right(_));
-    let connection = Connection::new(context, secure::caller(&stream), is_secure, guest.surface);
-    connection::serve(connection, stream, guest.permit).await;
+    let connection = Connection::new(context, secure::caller(&stream), is_secure, grant.surface);
+    connection::serve(connection, stream, grant.permit).await;
 }
 
-async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSocket, guest: Guest) {
+async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSocket, grant: Grant) {
     let plaintext = context.settings.client_plaintext();
-    let allowed = || !guest.needs_tls || *plaintext.borrow();
+    let allowed = || !grant.needs_tls || *plaintext.borrow();
     let stream = tokio::select! {
         stream = secure::handshake(&port, &context.handshakes, stream, allowed) => stream,
-        () = guest.permit.closing().cancelled() => None,
+        () = grant.permit.closing().cancelled() => None,
     };
     match stream {
-        Some(stream @ Either::Left(_)) if guest.needs_tls => {
-            serve_plaintext(context, stream, guest, plaintext).await;
+        Some(stream @ Either::Left(_)) if grant.needs_tls => {
+            serve_plaintext(context, stream, grant, plaintext).await;
         }
-        Some(stream) => serve_client(context, stream, guest).await,
+        Some(stream) => serve_client(context, stream, grant).await,
         None => {}
     }
 }
@@ -365,11 +365,11 @@ async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSock
 async fn serve_plaintext(
     context: Arc<Context>,
     stream: Accepted<ClientSocket>,
-    guest: Guest,
+    grant: Grant,
     mut allowed: watch::Receiver<bool>,
 ) {
     let _open = Open::new(context.metrics.server.plaintext_connections.clone());
-    let closing = guest.permit.closing().clone();
+    let closing = grant.permit.closing().clone();
     let forbidden = async {
         // An error means that the settings were dropped, so the server is stopping anyway.
         let _ = allowed.wait_for(|allowed| !allowed).await;
@@ -377,7 +377,7 @@ async fn serve_plaintext(
         tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        () = serve_client(context, stream, guest) => {}
+        () = serve_client(context, stream, grant) => {}
         () = forbidden => {}
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// How often a waiting call checks the archive's end.
 const WAIT_POLL: Duration = Duration::from_millis(50);
 /// The number of checks after which the call triggers another upload.
-const POLLS_PER_HURRY: u32 = 20;
+const POLLS_PER_UPLOAD: u32 = 20;
 /// How many times a status call polls for the leader's check of the backup archive.
 const STATUS_POLLS: u32 = 40;
 /// The maximum age in ms of an earlier archive check that is reported if no new one completes.
@@ -58,7 +58,7 @@ impl Call<'_> {
         drop(log);
         let (base_index, mut polls) = (if needs_base { index } else { 0 }, 0_u32);
         loop {
-            if polls.is_multiple_of(POLLS_PER_HURRY) {
+            if polls.is_multiple_of(POLLS_PER_UPLOAD) {
                 archiver.hurry(base_index);
                 archiver.refresh();
             }
@@ -68,7 +68,7 @@ impl Call<'_> {
             match archiver.restorable(index, base_index) {
                 Ok(report) => return Ok((archiver.url().to_owned(), report)),
                 // Report an upload error only after retries, as its cause may just have been fixed.
-                Err(Some(why)) if polls > 2 * POLLS_PER_HURRY => return Err(rejected(&why)),
+                Err(Some(why)) if polls > 2 * POLLS_PER_UPLOAD => return Err(rejected(&why)),
                 Err(_) => {}
             }
         }

@@ -171,7 +171,7 @@ impl Call<'_> {
         let _room = self.enter(Request::Overview).await?;
         let standing = service.standing();
         let briefing = service.briefing.lock().clone();
-        let aged = |it: Briefing| (it.status, service.now_ms() - it.at_ms);
+        let aged = |report: Briefing| (report.status, service.now_ms() - report.at_ms);
         Ok((standing, briefing.map(aged)))
     }
 

@@ -8,7 +8,7 @@ use quorate_member::{MemberStatus, Role};
 
 /// The metrics that are omitted until the state machine is open. A zero would look like data loss,
 /// and the jump from zero like a burst of writes.
-const OF_THE_STATE: [&str; 16] = [
+const STATE_METRICS: [&str; 16] = [
     "etcd_debugging_auth_revision",
     "etcd_debugging_mvcc_compact_revision",
     "etcd_debugging_mvcc_current_revision",
@@ -84,7 +84,7 @@ impl Service {
         }
         match standing.stored.is_some() && standing.member.applied > 0 {
             true => self.metrics.render(),
-            false => self.metrics.render_without(&OF_THE_STATE),
+            false => self.metrics.render_without(&STATE_METRICS),
         }
     }
 

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The minimum time between slow-request warnings, because under overload every request is slow.
-const COMPLAINT_PAUSE_MS: u64 = 1000;
+const WARNING_INTERVAL_MS: u64 = 1000;
 const SLOW_REQUESTS_MAX: usize = 100;
 const SLOW_KEY_BYTES_MAX: usize = 256;
 
@@ -172,7 +172,7 @@ impl<'a> Stopwatch<'a> {
             phases_ns: self.phases_ns,
         });
         let now_ms = service.now_ms();
-        let pause = |until_ms| (until_ms <= now_ms).then_some(now_ms + COMPLAINT_PAUSE_MS);
+        let pause = |until_ms| (until_ms <= now_ms).then_some(now_ms + WARNING_INTERVAL_MS);
         let quiet = &timers.quiet_until_ms;
         if quiet
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, pause)

@@ -212,12 +212,12 @@ fn read_auth(database: &Database, take: Take<'_>) -> Result<(), Error> {
     })?;
     database.each("authRoles", &mut |name, row| {
         let role: authpb::Role = decode(row)?;
-        let permissions = role.key_permission.into_iter().map(|it| {
-            let kind = Type::try_from(it.perm_type);
+        let permissions = role.key_permission.into_iter().map(|permission| {
+            let kind = Type::try_from(permission.perm_type);
             Permission {
                 reads: matches!(kind, Ok(Type::Read | Type::Readwrite)),
                 writes: matches!(kind, Ok(Type::Write | Type::Readwrite)),
-                interval: Interval::from_wire(it.key, it.range_end),
+                interval: Interval::from_wire(permission.key, permission.range_end),
             }
         });
         // etcd can list a key range twice, and old versions accepted empty ones.

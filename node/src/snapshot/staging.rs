@@ -82,8 +82,8 @@ impl Scratch {
             let why = format!("{target:?} is a link to a directory that does not exist. Create it");
             return Err(io::Error::other(why).into());
         }
-        let is_foreign = |it: io::Result<fs::DirEntry>| {
-            !it.is_ok_and(|it| it.file_name() == RESTORING || it.file_name() == "lost+found")
+        let is_foreign = |entry: io::Result<fs::DirEntry>| {
+            !entry.is_ok_and(|it| it.file_name() == RESTORING || it.file_name() == "lost+found")
         };
         if !is_new && fs::read_dir(&target).map_or(true, |mut all| all.any(is_foreign)) {
             return Err(Error::Occupied(target));

@@ -118,12 +118,12 @@ impl AsyncRead for AdminStream {
         task: &mut task::Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.closing.as_mut().poll(task).is_ready() && self.permit.gives_way() {
+        if self.closing.as_mut().poll(task).is_ready() && self.permit.is_evicted() {
             return Poll::Ready(Ok(()));
         }
         let read = Pin::new(&mut self.io).poll_read(task, buffer);
         if read.is_ready() {
-            self.permit.asked();
+            self.permit.note_request();
         }
         read
     }

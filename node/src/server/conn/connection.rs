@@ -58,7 +58,7 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time that an evicted connection gets to send its GOAWAY frame.
-const FAREWELL_TIMEOUT: Duration = Duration::from_millis(100);
+const GOAWAY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The HTTP/2 receive windows of one stream and of one connection. Further data waits at the
 /// client.
@@ -192,7 +192,7 @@ where
                     Box::pin(http1(&connection, io, &permit)).await;
                     if let Some(head) = connection.upgrade.get() {
                         let call = Box::pin(gateway::upgraded(&connection, head));
-                        let call = seated(&connection, &permit, call);
+                        let call = protected(&connection, &permit, call);
                         permit.closing().run_until_cancelled(call).await;
                     }
                 }
@@ -269,18 +269,18 @@ where
     let Ok(Ok(mut http)) = handshake else {
         return;
     };
-    let mut silent = pin!(falls_silent(
+    let mut silent = pin!(ping_timed_out(
         http.ping_pong(),
         connection.context.config.pings
     ));
     let mut exchanges = FuturesUnordered::new();
     let mut closing = pin!(permit.closing().cancelled());
     let mut is_closing = false;
-    let gives_way = poll_fn(|task| {
+    let is_evicted = poll_fn(|task| {
         loop {
             if !is_closing && closing.as_mut().poll(task).is_ready() {
                 is_closing = true;
-                if !permit.gives_way() {
+                if !permit.is_evicted() {
                     http.graceful_shutdown();
                 }
             }
@@ -288,7 +288,7 @@ where
             loop {
                 match http.poll_accept(task) {
                     Poll::Ready(Some(Ok((request, respond)))) => {
-                        permit.asked();
+                        permit.note_request();
                         // Exempt calls from tokio's coop budget, which is left for socket I/O.
                         exchanges.push(unconstrained(exchange(connection, request, respond)));
                         moved = true;
@@ -314,18 +314,18 @@ where
             let is_asking = exchanges.len() > connection.unfinished.load(Ordering::Relaxed);
             let is_waiting = is_asking || connection.client.unsent.is_held();
             permit.set_waiting(is_waiting);
-            if is_closing && permit.gives_way() && !is_waiting {
+            if is_closing && permit.is_evicted() && !is_waiting {
                 return Poll::Ready(true);
             }
             return Poll::Pending;
         }
     })
     .await;
-    if gives_way {
+    if is_evicted {
         // A conforming client responds to this GOAWAY by retrying its incomplete requests
         // elsewhere.
         http.abrupt_shutdown(Reason::NO_ERROR);
-        let _ = timeout(FAREWELL_TIMEOUT, poll_fn(|task| http.poll_closed(task))).await;
+        let _ = timeout(GOAWAY_TIMEOUT, poll_fn(|task| http.poll_closed(task))).await;
     }
 }
 
@@ -334,7 +334,7 @@ fn is_flood(error: &h2::Error) -> bool {
 }
 
 /// Sends keepalive pings, and returns when the client fails to acknowledge one in time.
-async fn falls_silent(pings: Option<PingPong>, times: Option<(Duration, Duration)>) {
+async fn ping_timed_out(pings: Option<PingPong>, times: Option<(Duration, Duration)>) {
     let Some((mut pings, (interval, patience))) = pings.zip(times) else {
         return std::future::pending().await;
     };
@@ -431,7 +431,7 @@ async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> 
 }
 
 /// Runs `work`, and protects the connection from eviction once its request is fully received.
-async fn seated<F: Future + Unpin>(
+async fn protected<F: Future + Unpin>(
     connection: &Connection,
     permit: &Permit,
     mut work: F,
@@ -449,25 +449,25 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let answer = |head: request::Parts, body: Incoming| async move {
-        permit.asked();
+        permit.note_request();
         let head = connection.restricted(head);
         let answer = pin!(plain(connection, &head, Either::Left(body)));
-        let answer = seated(connection, permit, answer).await;
+        let answer = protected(connection, permit, answer).await;
         // A streamed or large response has yet to be sent, so the client is still waiting.
         let is_endless = matches!(answer.body(), Payload::Endless(_));
         permit.set_waiting(is_endless || connection.client.unsent.is_held());
         answer
     };
-    let gives_way = async {
+    let evicted = async {
         permit.closing().cancelled().await;
-        if !permit.gives_way() || permit.is_waiting() {
+        if !permit.is_evicted() || permit.is_waiting() {
             // The connection closes gracefully after the response is sent.
             std::future::pending::<()>().await;
         }
     };
     tokio::select! {
         () = http1_with(io, permit.closing().clone(), answer) => {}
-        () = gives_way => {}
+        () = evicted => {}
     }
 }
 

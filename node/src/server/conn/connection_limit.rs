@@ -26,7 +26,7 @@ const DESCRIPTORS_RESERVED: u64 = 1024;
 
 /// Connections are evicted in batches of the limit divided by this number, so that a burst of new
 /// connections does not need one search each.
-const GIVING_WAY: usize = 32;
+const EVICTION_DIVISOR: usize = 32;
 
 /// How long a new connection waits for an evicted one to close.
 const LEAVING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,30 +39,30 @@ pub fn connections_max(descriptors: u64) -> usize {
 }
 
 pub struct ConnectionLimit {
-    seats_max: usize,
+    permits_max: usize,
     free: Arc<Semaphore>,
     /// The number of connections admitted so far. It serves as the clock for idleness, which
     /// matters only when new connections arrive.
-    come: AtomicU64,
+    admissions: AtomicU64,
     taken: Mutex<BTreeMap<u64, Arc<Occupant>>>,
     shutdown: CancellationToken,
 }
 
 struct Occupant {
-    /// The value of `ConnectionLimit::come` at the last request, or 0 if there was no request.
-    asked: AtomicU64,
+    /// The value of `ConnectionLimit::admissions` at the last request, or 0 if there was none.
+    last_request: AtomicU64,
     is_waiting: AtomicBool,
     /// Whether the connection is being evicted, as opposed to closed by a server shutdown.
-    gives_way: AtomicBool,
+    is_evicted: AtomicBool,
     closing: CancellationToken,
 }
 
 impl ConnectionLimit {
-    pub fn new(seats_max: usize, shutdown: CancellationToken) -> Arc<Self> {
+    pub fn new(permits_max: usize, shutdown: CancellationToken) -> Arc<Self> {
         Arc::new(Self {
-            seats_max,
-            free: Arc::new(Semaphore::new(seats_max)),
-            come: AtomicU64::new(0),
+            permits_max,
+            free: Arc::new(Semaphore::new(permits_max)),
+            admissions: AtomicU64::new(0),
             taken: Mutex::default(),
             shutdown,
         })
@@ -80,11 +80,11 @@ impl ConnectionLimit {
             }
             Err(_) => return None,
         };
-        let number = self.come.fetch_add(1, Ordering::Relaxed) + 1;
+        let number = self.admissions.fetch_add(1, Ordering::Relaxed) + 1;
         let occupant = Arc::new(Occupant {
-            asked: AtomicU64::new(0),
+            last_request: AtomicU64::new(0),
             is_waiting: AtomicBool::new(false),
-            gives_way: AtomicBool::new(false),
+            is_evicted: AtomicBool::new(false),
             closing: self.shutdown.child_token(),
         });
         self.taken.lock().insert(number, Arc::clone(&occupant));
@@ -98,30 +98,30 @@ impl ConnectionLimit {
 
     /// Evicts a batch of idle connections, and returns whether there was any.
     fn make_room(&self) -> bool {
-        let now = self.come.load(Ordering::Relaxed);
+        let now = self.admissions.load(Ordering::Relaxed);
         let taken = self.taken.lock();
         let mut idle: Vec<_> = taken
             .iter()
             .filter(|(_, occupant)| !occupant.is_waiting.load(Ordering::Relaxed))
-            .map(|(&number, occupant)| (self.patience(now, number, occupant), occupant))
+            .map(|(&number, occupant)| (self.rank(now, number, occupant), occupant))
             .collect();
-        let count = (self.seats_max / GIVING_WAY + 1).min(idle.len());
+        let count = (self.permits_max / EVICTION_DIVISOR + 1).min(idle.len());
         if count == 0 {
             return false;
         }
-        idle.select_nth_unstable_by_key(count - 1, |(patience, _)| *patience);
+        idle.select_nth_unstable_by_key(count - 1, |(rank, _)| *rank);
         for (_, occupant) in &idle[..count] {
-            occupant.gives_way.store(true, Ordering::Relaxed);
+            occupant.is_evicted.store(true, Ordering::Relaxed);
             occupant.closing.cancel();
         }
         true
     }
 
     /// Returns a connection's eviction rank. The lowest rank is evicted first.
-    fn patience(&self, now: u64, number: u64, occupant: &Occupant) -> (bool, u64, u64) {
-        let asked = occupant.asked.load(Ordering::Relaxed);
-        let had_time = now - number > self.seats_max as u64 / 4;
-        (asked != 0 || !had_time, asked.max(number), number)
+    fn rank(&self, now: u64, number: u64, occupant: &Occupant) -> (bool, u64, u64) {
+        let last = occupant.last_request.load(Ordering::Relaxed);
+        let had_time = now - number > self.permits_max as u64 / 4;
+        (last != 0 || !had_time, last.max(number), number)
     }
 }
 
@@ -140,13 +140,13 @@ impl Permit {
     }
 
     /// Returns whether the connection is evicted, and must close as soon as no response is pending.
-    pub fn gives_way(&self) -> bool {
-        self.occupant.gives_way.load(Ordering::Relaxed)
+    pub fn is_evicted(&self) -> bool {
+        self.occupant.is_evicted.load(Ordering::Relaxed)
     }
 
-    pub fn asked(&self) {
-        let now = self.permits.come.load(Ordering::Relaxed);
-        self.occupant.asked.store(now, Ordering::Relaxed);
+    pub fn note_request(&self) {
+        let now = self.permits.admissions.load(Ordering::Relaxed);
+        self.occupant.last_request.store(now, Ordering::Relaxed);
     }
 
     pub fn is_waiting(&self) -> bool {
@@ -189,8 +189,8 @@ mod tests {
     /// Runs an eviction, and returns the indexes of the evicted connections.
     fn leaving(permits: &Arc<ConnectionLimit>, open: &[Permit]) -> Vec<usize> {
         permits.make_room();
-        let gives_way = |(at, permit): (usize, &Permit)| permit.gives_way().then_some(at);
-        open.iter().enumerate().filter_map(gives_way).collect()
+        let is_evicted = |(at, permit): (usize, &Permit)| permit.is_evicted().then_some(at);
+        open.iter().enumerate().filter_map(is_evicted).collect()
     }
 
     #[tokio::test]
@@ -202,14 +202,14 @@ mod tests {
         }
         // Connections 3 and 7 send no request. Connection 7 is spared because it has just arrived.
         for at in [0, 1, 2, 4, 5, 6] {
-            open[at].asked();
+            open[at].note_request();
         }
         open[0].set_waiting(true);
         assert_eq!(leaving(&permits, &open), [3]);
         assert!(open[3].closing().is_cancelled());
         drop(open.remove(3));
         open.push(permits.take().await.unwrap());
-        open[1].asked();
+        open[1].note_request();
         assert_eq!(leaving(&permits, &open), [2]);
     }
 

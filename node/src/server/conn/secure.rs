@@ -28,7 +28,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const HANDSHAKES_MAX: usize = 1024;
 
 /// How long a rejected connection stays open, so that the client can read the reason.
-const FAREWELL_TIMEOUT: Duration = Duration::from_millis(200);
+const LINGER_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The response to a client that sends plain HTTP to a TLS port.
 const PLAIN_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\
@@ -127,7 +127,7 @@ async fn close_gracefully(mut stream: impl Socket) {
     let mut rest = [0; 4096];
     let drained = async { while matches!(stream.read(&mut rest).await, Ok(1..)) {} };
     // A client that keeps sending is disconnected after the timeout.
-    let _ = timeout(FAREWELL_TIMEOUT, drained).await;
+    let _ = timeout(LINGER_TIMEOUT, drained).await;
 }
 
 #[cfg(test)]

@@ -263,13 +263,13 @@ fn declared(asked: pb::DeclareAuthRequest) -> Result<Declared, tonic::Status> {
         let (password, roles) = (user.password, user.roles.into_iter().collect());
         (user.name, DeclaredUser { password, roles })
     };
-    let permission = |it: pb::DeclaredPermission| Permission {
-        interval: match it.prefix {
-            true => Interval::prefix(it.key),
-            false => Interval::Key(it.key),
+    let permission = |declared: pb::DeclaredPermission| Permission {
+        interval: match declared.prefix {
+            true => Interval::prefix(declared.key),
+            false => Interval::Key(declared.key),
         },
-        reads: it.reads,
-        writes: it.writes,
+        reads: declared.reads,
+        writes: declared.writes,
     };
     let role = |role: pb::DeclaredRole| {
         let permissions = role.permissions.into_iter().map(permission);

@@ -98,10 +98,10 @@ fn route_change(name: &str, change: pb::RouteChange) -> Result<RouteChange, Stri
         [0] => (with_prefix(&piece.key), end.clone()),
         range_end => (with_prefix(&piece.key), with_prefix(range_end)),
     };
-    let partition = |(index, it): (usize, pb::Partition)| Partition {
-        name: it.name,
-        endpoints: it.endpoints,
-        prefixes: it.prefixes,
+    let partition = |(index, wire): (usize, pb::Partition)| Partition {
+        name: wire.name,
+        endpoints: wire.endpoints,
+        prefixes: wire.prefixes,
         spans: pieces
             .iter()
             .filter(|it| it.partition == index)
@@ -122,10 +122,10 @@ fn route_change(name: &str, change: pb::RouteChange) -> Result<RouteChange, Stri
 }
 
 fn routes_message(table: &Table) -> pb::Routes {
-    let partition = |it: &Partition| pb::Partition {
-        name: it.name.clone(),
-        endpoints: it.endpoints.clone(),
-        prefixes: it.prefixes.clone(),
+    let partition = |partition: &Partition| pb::Partition {
+        name: partition.name.clone(),
+        endpoints: partition.endpoints.clone(),
+        prefixes: partition.prefixes.clone(),
     };
     pb::Routes {
         partition: table.own.clone(),

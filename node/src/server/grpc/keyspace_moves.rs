@@ -67,7 +67,7 @@ fn read(
 
 /// Serves the `Move` call, which runs one step of a keyspace's move to another cluster.
 pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveResponse, Status> {
-    let encoded = |it: Option<pb::Progress>| Bytes::from(it.unwrap_or_default().encode_to_vec());
+    let encoded = |at: Option<pb::Progress>| Bytes::from(at.unwrap_or_default().encode_to_vec());
     let mut bytes = 0;
     let step = match request.step {
         None => return Err(call.invalid_change(KeyspaceError::InvalidStep).await),
@@ -127,12 +127,12 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
 }
 
 fn page(page: pb::Page) -> Page {
-    let entry = |it: pb::Entry| Entry {
-        key: it.key,
-        value: it.value,
-        created: Revision(it.create_revision),
-        version: it.version,
-        lease: LeaseId(it.lease),
+    let entry = |entry: pb::Entry| Entry {
+        key: entry.key,
+        value: entry.value,
+        created: Revision(entry.create_revision),
+        version: entry.version,
+        lease: LeaseId(entry.lease),
     };
     Page {
         entries: page.entries.into_iter().map(entry).collect(),
@@ -148,12 +148,12 @@ fn page(page: pb::Page) -> Page {
 }
 
 fn page_message(page: Page) -> pb::Page {
-    let entry = |it: Entry| pb::Entry {
-        key: it.key,
-        value: it.value,
-        create_revision: it.created.0,
-        version: it.version,
-        lease: it.lease.0,
+    let entry = |entry: Entry| pb::Entry {
+        key: entry.key,
+        value: entry.value,
+        create_revision: entry.created.0,
+        version: entry.version,
+        lease: entry.lease.0,
         mod_revision: 0,
     };
     let lease = |(id, ttl): (LeaseId, u64)| pb::Lease { id: id.0, ttl };

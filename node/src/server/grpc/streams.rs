@@ -110,9 +110,9 @@ impl Streamed {
     fn watch(self: Arc<Self>, requests: Requests) -> Result<Answers, Status> {
         let watches = Arc::new(self.call().watch()?);
         let answers = stream::try_unfold((self, Arc::clone(&watches)), |(this, watches)| async {
-            let (next, context) = (watches.next_in_pieces().await?, &this.context);
+            let ((responses, lists), context) = (watches.next_in_pieces().await?, &this.context);
             let (member, bytes_max) = (context.service.member(), context.receive_bytes_max());
-            let answers = watch_wire::answers(&this.client, next, &member, bytes_max);
+            let answers = watch_wire::answers(&this.client, &responses, lists, &member, bytes_max);
             Ok::<_, Status>(Some((answers, (this, watches))))
         });
         let answers = answers.try_flatten();

@@ -74,12 +74,13 @@ fn encode(
 /// as separate fragments if the watcher accepts them, otherwise within one frame.
 pub fn answers(
     client: &Client,
-    (responses, lists): (Vec<WatchResponse>, Lists),
+    responses: &[WatchResponse],
+    lists: Lists,
     member: &MemberStatus,
     fragment_bytes: usize,
 ) -> impl Stream<Item = Result<Answer, Status>> + use<> {
     if lists.lists.is_empty() || !may_split(&responses[0]) {
-        let frames = encode(&responses, member, fragment_bytes);
+        let frames = encode(responses, member, fragment_bytes);
         return stream::iter([frames.map(|frames| Answer { frames, lists })]).left_stream();
     }
     let rest = Fragments {

@@ -103,7 +103,7 @@ async fn websocket(served: &Served, request: &str) -> Vec<u8> {
 }
 
 fn txn(requests: Vec<request_op::Request>) -> pb::TxnRequest {
-    let op = |it| pb::RequestOp { request: Some(it) };
+    let op = |op| pb::RequestOp { request: Some(op) };
     pb::TxnRequest {
         success: requests.into_iter().map(op).collect(),
         ..Default::default()

@@ -28,7 +28,8 @@ pub struct LargeRevision {
 pub fn read(
     reader: &Reader,
     watch: &Watch,
-    (from, to): (Revision, Revision),
+    from: Revision,
+    to: Revision,
     bytes_max: usize,
     skipped_bytes: &mut usize,
 ) -> Result<Replayed, kv::Error> {

@@ -324,8 +324,8 @@ impl WatchStream {
             };
             let reader = self.confine(reader)?;
             let read = move || {
-                let mut skipped_bytes = 0;
-                let read = replay::read(&reader, &watch, revisions, bytes_max, &mut skipped_bytes);
+                let ((from, to), mut skipped_bytes) = (revisions, 0);
+                let read = replay::read(&reader, &watch, from, to, bytes_max, &mut skipped_bytes);
                 Ok(((read, reserved), skipped_bytes))
             };
             let (read, skipped_bytes) = self.client.offload(read).await?;
