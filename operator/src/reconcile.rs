@@ -79,7 +79,6 @@ pub struct Memory {
 
 /// The retry delay after two consecutive failures, in milliseconds. It doubles with each failure.
 const PAUSE_MS: i64 = 1_000;
-/// The maximum retry delay, in milliseconds.
 const PAUSE_MS_MAX: i64 = 30_000;
 /// A failure is forgotten this many milliseconds after its retry was due, as its step is obsolete.
 const FORGOTTEN_MS: i64 = 300_000;

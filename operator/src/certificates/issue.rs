@@ -120,22 +120,26 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, IssueError> {
-        self.issue_with(names, (holder, &[]), now_s, life_s)
+        self.issue_with(names, holder, &[], now_s, life_s)
     }
 
     /// Signs a certificate that, for the client port, also has the `extra` names.
     pub(crate) fn issue_with(
         &self,
         names: &ClusterNames,
-        (holder, extra): (Holder, &[String]),
+        holder: Holder,
+        extra: &[String],
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, IssueError> {
-        let subject = (
+        let alternatives = names.alternatives_with(holder, extra);
+        self.sign(
             names.common_name(holder),
-            names.alternatives_with(holder, extra),
-        );
-        self.sign(subject, holder, now_s, life_s)
+            alternatives,
+            holder,
+            now_s,
+            life_s,
+        )
     }
 
     /// Signs a client certificate with this common name.
@@ -145,12 +149,13 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, IssueError> {
-        self.sign((common_name, Vec::new()), Holder::Client, now_s, life_s)
+        self.sign(common_name, Vec::new(), Holder::Client, now_s, life_s)
     }
 
     fn sign(
         &self,
-        (common_name, alternatives): (String, Vec<String>),
+        common_name: String,
+        alternatives: Vec<String>,
         holder: Holder,
         now_s: i64,
         life_s: i64,

@@ -185,7 +185,9 @@ pub fn next(facts: &Facts) -> Step {
         (Phase::TrustBoth | Phase::NewLeaves | Phase::TrustNew, None) => Step::Enter(Phase::Stable),
         (Phase::TrustBoth, Some(_)) => settle(
             facts,
-            (Trust::Both, Signer::Current, current),
+            Trust::Both,
+            Signer::Current,
+            current,
             if facts.now_s > current.not_after_s {
                 Awaited::Nothing
             } else {
@@ -195,13 +197,17 @@ pub fn next(facts: &Facts) -> Step {
         ),
         (Phase::NewLeaves, Some(next)) => settle(
             facts,
-            (Trust::Both, Signer::Next, next),
+            Trust::Both,
+            Signer::Next,
+            next,
             Awaited::Leaf,
             Step::Enter(Phase::TrustNew),
         ),
         (Phase::TrustNew, Some(next)) => settle(
             facts,
-            (Trust::Next, Signer::Next, next),
+            Trust::Next,
+            Signer::Next,
+            next,
             Awaited::Bundle,
             Step::Finish,
         ),
@@ -220,7 +226,9 @@ fn stable(facts: &Facts, current: &AuthorityFacts) -> Step {
     });
     settle(
         facts,
-        (Trust::Current, Signer::Current, current),
+        Trust::Current,
+        Signer::Current,
+        current,
         Awaited::Both,
         Step::Rest {
             until_s: leaf_due_s.min(due_s),
@@ -242,7 +250,9 @@ enum Awaited {
 /// The bundle is written first, because a leaf must never be distributed before its CA.
 fn settle(
     facts: &Facts,
-    (trust, signer, authority): (Trust, Signer, &AuthorityFacts),
+    trust: Trust,
+    signer: Signer,
+    authority: &AuthorityFacts,
     awaited: Awaited,
     then: Step,
 ) -> Step {

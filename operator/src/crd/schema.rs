@@ -76,7 +76,6 @@ pub fn crd() -> Result<Value, serde_json::Error> {
     Ok(crd)
 }
 
-/// The CustomResourceDefinition of `KvKeyspace`, as JSON.
 fn keyspace_crd() -> Result<Value, serde_json::Error> {
     let mut crd = serde_json::to_value(KvKeyspace::crd())?;
     if let Some(schema) = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema") {

@@ -116,7 +116,7 @@ pub fn next(
     is_caught_up: bool,
 ) -> Next {
     let (from, to) = (source.keyspaces.first(), target.keyspaces.first());
-    let serves = |it: &&pb::Keyspace| matches!(it.stage(), Stage::Active | Stage::Frozen);
+    let serves = |copy: &&pb::Keyspace| matches!(copy.stage(), Stage::Active | Stage::Frozen);
     let has_moved = to.is_some_and(|to| has_arrived(to, order.id));
     let is_twin = |(from, to): (&pb::Keyspace, &pb::Keyspace)| {
         from.identity == to.identity && to.identity != 0
@@ -141,7 +141,7 @@ pub fn next(
             ),
         };
     };
-    let is_ours = |it: &pb::Keyspace| it.move_id == order.id;
+    let is_ours = |copy: &pb::Keyspace| copy.move_id == order.id;
     let (filling, is_wanted) = (to.filter(|it| is_ours(it)), order.is_wanted);
     match (from.stage(), filling) {
         (Stage::Frozen, _) if !is_ours(from) => waiting("another move has frozen the keyspace"),
@@ -163,7 +163,7 @@ pub fn next(
              Choose another cluster",
         ),
         (_, None) => Next::Target(prepare(source, from, target)),
-        (_, Some(to)) => fill(order, (source, from), (target, to), is_caught_up),
+        (_, Some(to)) => fill(order, source, from, target, to, is_caught_up),
     }
 }
 
@@ -184,8 +184,10 @@ pub fn prepare(source: &pb::ListResponse, from: &pb::Keyspace, target: &pb::List
 
 fn fill(
     order: &Order,
-    (source, from): (&pb::ListResponse, &pb::Keyspace),
-    (target, to): (&pb::ListResponse, &pb::Keyspace),
+    source: &pb::ListResponse,
+    from: &pb::Keyspace,
+    target: &pb::ListResponse,
+    to: &pb::Keyspace,
     is_caught_up: bool,
 ) -> Next {
     let (progress, stage) = (to.progress.clone().unwrap_or_default(), from.stage());
@@ -226,7 +228,7 @@ fn fill(
         return Next::Verify(progress);
     }
     let is_quiet = progress.pages <= QUIET_PAGES_MAX || progress.rounds >= ROUNDS_MAX;
-    let totals = |it: &pb::Keyspace| (it.keys, it.leases, it.used_bytes);
+    let totals = |copy: &pb::Keyspace| (copy.keys, copy.leases, copy.used_bytes);
     match stage {
         Stage::Active if from.next_routes.is_some() => {
             waiting("the routes of the keyspace are changing")

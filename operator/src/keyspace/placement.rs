@@ -19,11 +19,12 @@ const FORMER_CLUSTERS_MAX: usize = 16;
 pub fn clusters_named(keyspace: &KvKeyspace) -> BTreeSet<String> {
     let wanted = keyspace.spec.partitions.iter().map(|it| &it.cluster);
     let recorded = keyspace.status.iter().flat_map(|it| &it.partitions);
-    let recorded = recorded.flat_map(|it| {
-        it.former_clusters
+    let recorded = recorded.flat_map(|place| {
+        place
+            .former_clusters
             .iter()
-            .chain(&it.moving_to)
-            .chain([&it.cluster])
+            .chain(&place.moving_to)
+            .chain([&place.cluster])
     });
     wanted.chain(recorded).cloned().collect()
 }
@@ -55,8 +56,8 @@ pub(super) fn occupant<'a>(
     places: &'a [PartitionStatus],
     cluster: &str,
 ) -> Option<&'a PartitionStatus> {
-    let is_in = |it: &&PartitionStatus| {
-        it.created && it.cluster == cluster || it.moving_to.as_deref() == Some(cluster)
+    let is_in = |place: &&PartitionStatus| {
+        place.created && place.cluster == cluster || place.moving_to.as_deref() == Some(cluster)
     };
     places.iter().find(is_in)
 }
@@ -85,10 +86,10 @@ pub fn placed(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus
         let source = observed.owned(keyspace, &place.cluster);
         let source = source.filter(|it| may_move && it.stage() == Stage::Active);
         if let Some(id) =
-            source.and_then(|it| id_between(observed, (&place.cluster, it), &spec.cluster))
+            source.and_then(|it| id_between(observed, &place.cluster, it, &spec.cluster))
             && observed
                 .stored(&spec.cluster)
-                .is_ok_and(|it| it.is_none_or(|it| it.move_id == id))
+                .is_ok_and(|stored| stored.is_none_or(|copy| copy.move_id == id))
         {
             start_move(&mut places[index], &spec.cluster, id);
         }
@@ -100,7 +101,7 @@ fn start_move(place: &mut PartitionStatus, target: &str, id: u64) {
     (place.moving_to, place.move_id) = (Some(target.to_owned()), Some(format!("{id:x}")));
 }
 
-fn id_between(observed: &Observed, (from, source): (&str, &pb::Keyspace), to: &str) -> Option<u64> {
+fn id_between(observed: &Observed, from: &str, source: &pb::Keyspace, to: &str) -> Option<u64> {
     let id = |name| Some(observed.cluster(name)?.listed.known()?.cluster_id);
     Some(move_id(id(from)?, source, id(to)?))
 }
@@ -113,7 +114,7 @@ fn located(keyspace: &KvKeyspace, spec: &PartitionSpec, observed: &Observed) -> 
             cluster: spec.cluster.clone(),
             ..PartitionStatus::default()
         });
-    let is_own = |it: &&pb::Keyspace| name_of(it) == Some(&spec.name);
+    let is_own = |copy: &&pb::Keyspace| name_of(copy) == Some(&spec.name);
     let is_empty = observed.is_missing(&place.cluster)
         || observed
             .cluster(&place.cluster)
@@ -203,7 +204,7 @@ fn follow_move(
             matches!(observed.stored(&place.cluster), Ok(Some(it)) if it.stage() == Stage::Active);
         let has_no_copy = observed.is_missing(&to)
             || observed.cluster(&to).is_some_and(|it| it.is_deleting)
-            || target.is_ok_and(|it| it.is_none_or(|it| it.move_id != id));
+            || target.is_ok_and(|stored| stored.is_none_or(|copy| copy.move_id != id));
         if is_wanted || !is_served || !has_no_copy {
             return;
         }
@@ -236,7 +237,7 @@ pub fn rediscovered(observed: &Observed) -> Vec<PartitionStatus> {
             ..PartitionStatus::default()
         };
         for (cluster, row) in rows.iter().filter(|(_, row)| row.stage() == Stage::Filling) {
-            if id_between(observed, (home, source), cluster) == Some(row.move_id) {
+            if id_between(observed, home, source, cluster) == Some(row.move_id) {
                 start_move(&mut place, cluster, row.move_id);
             }
         }

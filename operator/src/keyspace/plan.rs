@@ -193,7 +193,9 @@ fn maintain(
             plan.steps.push(Step::EnsureObject(id.clone()));
         }
     }
-    let endpoints = |it: &Partition<'_>| observed.endpoints(keyspace, it.spec, &it.place.cluster);
+    let endpoints = |partition: &Partition<'_>| {
+        observed.endpoints(keyspace, partition.spec, &partition.place.cluster)
+    };
     let table = Vec::from_iter(partitions.iter().map(|it| routed(it.spec, endpoints(it))));
     let stored = Vec::from_iter(partitions.iter().map(Partition::served));
     for (index, (partition, settings)) in partitions.iter().zip(settings).enumerate() {

@@ -32,8 +32,8 @@ pub fn route_change(
         Some(next) if *next != routes => false,
         Some(_) => {
             let is_prepared = |stored: &Option<&pb::Keyspace>| {
-                stored.is_some_and(|it| {
-                    is_like_wanted(it.next_routes.as_ref().or(it.routes.as_ref()))
+                stored.is_some_and(|copy| {
+                    is_like_wanted(copy.next_routes.as_ref().or(copy.routes.as_ref()))
                 })
             };
             stored.iter().all(is_prepared).then_some(true)?

@@ -15,12 +15,13 @@ const MESSAGE_BYTES_MAX: usize = 2_048;
 /// Returns the status, and the reason of its condition `Ready`.
 pub fn status(
     keyspace: &KvKeyspace,
-    (observed, plan): (&Observed, &Plan),
+    observed: &Observed,
+    plan: &Plan,
     now: UnixMs,
 ) -> (KvKeyspaceStatus, Reason) {
     let before = keyspace.status.clone().unwrap_or_default();
     let places = placed(keyspace, observed);
-    let (reason, mut message) = summary(keyspace, plan, (&places, observed));
+    let (reason, mut message) = summary(keyspace, plan, &places, observed);
     message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
     let api_server_flags = api_server_flags(keyspace, &places);
     let partitions = match reason {
@@ -126,23 +127,24 @@ pub fn warnings(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Warning> {
 /// Returns whether the current spec generation has already been applied once.
 fn was_applied(keyspace: &KvKeyspace) -> bool {
     let applied = [Reason::Ready, Reason::Suspended, Reason::Moving].map(|it| Some(it.name()));
-    keyspace.status.as_ref().is_some_and(|it| {
-        it.observed_generation == keyspace.metadata.generation
-            && applied.contains(&it.phase.as_deref())
+    keyspace.status.as_ref().is_some_and(|status| {
+        status.observed_generation == keyspace.metadata.generation
+            && applied.contains(&status.phase.as_deref())
     })
 }
 
 fn summary(
     keyspace: &KvKeyspace,
     plan: &Plan,
-    (places, observed): (&[PartitionStatus], &Observed),
+    places: &[PartitionStatus],
+    observed: &Observed,
 ) -> (Reason, String) {
     // Sort problems by severity, so that a harmless one does not hide one that needs the user.
-    let rank = |it: &&Problem| {
+    let rank = |problem: &&Problem| {
         (
-            !it.reason.is_stalled(),
-            it.reason == Reason::Moving,
-            it.reason.is_at_rest(),
+            !problem.reason.is_stalled(),
+            problem.reason == Reason::Moving,
+            problem.reason.is_at_rest(),
         )
     };
     if let Some(first) = plan.problems.iter().min_by_key(rank) {
@@ -161,15 +163,15 @@ fn summary(
         (Reason::Suspended, message)
     } else {
         let secret = credentials_name(keyspace);
-        let is_deleting = |it: &&PartitionStatus| {
+        let is_deleting = |place: &&PartitionStatus| {
             observed
-                .cluster(&it.cluster)
-                .is_some_and(|it| it.is_deleting)
+                .cluster(&place.cluster)
+                .is_some_and(|home| home.is_deleting)
         };
-        let warning = places.iter().find(is_deleting).map(|it| {
+        let warning = places.iter().find(is_deleting).map(|place| {
             format!(
                 " KvCluster {} is being deleted, so move partition {}.",
-                it.cluster, it.name
+                place.cluster, place.name
             )
         });
         let message = format!(

@@ -46,7 +46,7 @@ fn limit(path: &str, text: Option<&str>) -> Result<u64, String> {
 }
 
 fn check_name(name: &str) -> Result<(), String> {
-    let is_allowed = |it| matches!(it, 'a'..='z' | '0'..='9' | '-');
+    let is_allowed = |character| matches!(character, 'a'..='z' | '0'..='9' | '-');
     let is_valid = name.len() <= 45
         && name.starts_with(|it: char| it.is_ascii_lowercase())
         && name.chars().all(is_allowed)

@@ -13,7 +13,6 @@ use crate::record::{Abort, Backoff, Newcomer, Operation, OperationKind};
 
 /// The backoff after a stuck learner, in milliseconds. It doubles with each consecutive one.
 const BACKOFF_MS: i64 = 30_000;
-/// The maximum backoff, in milliseconds.
 const BACKOFF_MS_MAX: i64 = 1_800_000;
 
 /// The parameters in which scale-up and replacement differ when they add a member.

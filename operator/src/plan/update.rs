@@ -215,7 +215,7 @@ pub(super) fn resume(
     {
         return decision;
     }
-    stop(facts, (operation, update), (*slot, *id, life), verdicts)
+    stop(facts, operation, update, *slot, *id, life, verdicts)
 }
 
 /// Returns whether the update skips a lost or overdue voter beyond `spec.replicas`. It would never
@@ -233,8 +233,11 @@ fn is_late(facts: &Facts, update: &Update) -> bool {
 /// Checks that the quorum survives, records which pod is being restarted, and then stops it.
 fn stop(
     facts: &Facts,
-    (operation, update): (&Operation, &Update),
-    (slot, id, life): (Slot, MemberId, &InstanceView),
+    operation: &Operation,
+    update: &Update,
+    slot: Slot,
+    id: MemberId,
+    life: &InstanceView,
     verdicts: &mut Vec<Verdict>,
 ) -> Decision {
     if let Err(note) = pass(STOP, facts, id, verdicts) {

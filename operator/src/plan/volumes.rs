@@ -43,7 +43,7 @@ pub(super) fn fresh(
             Decision::Act(Step::DeleteVolume { slot, uid })
         }
         Some(volume) if volume.stamp.as_ref() == Some(&wanted) => mounted(facts, slot, volume),
-        Some(volume) => displace(facts, wanted, volume, (condemned, reason)),
+        Some(volume) => displace(facts, wanted, volume, condemned, reason),
     }
 }
 
@@ -96,11 +96,12 @@ fn displace(
     facts: &Facts,
     wanted: Stamp,
     volume: &VolumeView,
-    (condemned, reason): (Option<&VolumeUid>, Reason),
+    condemned: Option<&VolumeUid>,
+    reason: Reason,
 ) -> Decision {
     let (slot, uid) = (wanted.slot, volume.uid.clone());
     let Some(stamp) = &volume.stamp else {
-        return claim_unstamped(facts, wanted, volume, (condemned, reason));
+        return claim_unstamped(facts, wanted, volume, condemned, reason);
     };
     let home = facts
         .volume(stamp.slot)
@@ -136,7 +137,8 @@ fn claim_unstamped(
     facts: &Facts,
     wanted: Stamp,
     volume: &VolumeView,
-    (condemned, reason): (Option<&VolumeUid>, Reason),
+    condemned: Option<&VolumeUid>,
+    reason: Reason,
 ) -> Decision {
     let (slot, uid) = (wanted.slot, volume.uid.clone());
     if condemned == Some(&uid) {

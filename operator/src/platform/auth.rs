@@ -82,11 +82,11 @@ fn password(secret: Option<&Secret>) -> Result<String, &'static str> {
 }
 
 fn role(role: &RoleSpec) -> pb::DeclaredRole {
-    let permission = |it: &PermissionSpec| pb::DeclaredPermission {
-        key: (it.prefix.clone().or(it.key.clone()).unwrap_or_default()).into(),
-        prefix: it.prefix.is_some(),
-        reads: it.access != KeyAccess::Write,
-        writes: it.access != KeyAccess::Read,
+    let permission = |spec: &PermissionSpec| pb::DeclaredPermission {
+        key: (spec.prefix.clone().or(spec.key.clone()).unwrap_or_default()).into(),
+        prefix: spec.prefix.is_some(),
+        reads: spec.access != KeyAccess::Write,
+        writes: spec.access != KeyAccess::Read,
     };
     pb::DeclaredRole {
         name: role.name.clone(),

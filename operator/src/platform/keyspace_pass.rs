@@ -113,7 +113,7 @@ async fn round(
 ) -> Result<bool, Error> {
     let observed = host.observe(keyspace).await?;
     let mut planned = plan(keyspace, &observed);
-    let (intent, _) = status(keyspace, (&observed, &planned), host.now());
+    let (intent, _) = status(keyspace, &observed, &planned, host.now());
     let (is_new, mut recording) = (!is_recorded(keyspace, &intent.partitions), Ok(()));
     if is_new {
         pass.warnings.extend(warnings(keyspace, &observed));
@@ -137,7 +137,7 @@ async fn round(
         planned.problems.extend(problem(&outcome));
         pass.steps.push((step.clone(), outcome));
     }
-    (pass.status, pass.reason) = status(keyspace, (&observed, &planned), host.now());
+    (pass.status, pass.reason) = status(keyspace, &observed, &planned, host.now());
     recording.map(|()| is_moved)
 }
 

@@ -70,14 +70,14 @@ impl<A: Addresses> Side for Contact<A> {
     type Error = Error;
 
     async fn list(&mut self, request: pb::ListRequest) -> Result<pb::ListResponse, Error> {
-        self.ask(CHANGE_TIMEOUT, async |mut it: Client| {
-            it.list_keyspaces(request).await
+        self.ask(CHANGE_TIMEOUT, async |mut client: Client| {
+            client.list_keyspaces(request).await
         })
         .await
     }
 
     async fn set(&mut self, request: pb::SetRequest) -> Result<(), Error> {
-        let set = async |mut it: Client| it.set_keyspace(request).await;
+        let set = async |mut client: Client| client.set_keyspace(request).await;
         self.ask(CHANGE_TIMEOUT, set).await.map(drop)
     }
 
@@ -90,7 +90,7 @@ impl<A: Addresses> Side for Contact<A> {
     }
 
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), Error> {
-        let step = async |mut it: Client| it.move_keyspace(request).await;
+        let step = async |mut client: Client| client.move_keyspace(request).await;
         self.ask(CHANGE_TIMEOUT, step).await.map(drop)
     }
 }
@@ -109,7 +109,7 @@ pub(super) async fn apply<A: Addresses>(
             .await
             .map(|()| Applied::Done),
         Call::Remove(cluster, request) => {
-            let remove = async |mut it: Client| it.remove_keyspace(request.clone()).await;
+            let remove = async |mut client: Client| client.remove_keyspace(request.clone()).await;
             let contact = contacts.get_mut(cluster).ok_or_else(unread)?;
             contact
                 .ask(CHANGE_TIMEOUT, remove)

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::http::on;
 use super::queue::{Ended, Key, Queue};
-use super::watch::{self, Sign};
+use super::watch::{self, Trigger};
 use super::worker::{EVENT_TIMEOUT, PASS_TIMEOUT, Tools, noted};
 use super::{BEAT, Settings, jitter};
 use crate::crd::KvCluster;
@@ -32,7 +32,7 @@ const CLUSTER: &str = "kvcluster/";
 /// Runs until it is dropped, which is safe at any point.
 pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
     let selector = settings.selector.as_deref();
-    let mut signs = watch::keyspace_signs(&tools.client, &settings.namespaces, selector);
+    let mut triggers = watch::keyspace_triggers(&tools.client, &settings.namespaces, selector);
     let mut queue = Queue::new(settings.concurrency);
     let turns = &Turns::default();
     let mut passes = FuturesUnordered::new();
@@ -53,27 +53,27 @@ pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
                     queue.touch(Key { namespace, name }, Instant::now());
                 }
             }
-            Some(sign) = signs.next() => match sign {
-                Sign::Left(key) if selector.is_some() => {
+            Some(trigger) = triggers.next() => match trigger {
+                Trigger::Left(key) if selector.is_some() => {
                     queue.drop_key(&key);
                     forget(&key);
                 }
-                Sign::Changed(key) | Sign::Left(key) => queue.touch(key, Instant::now()),
-                Sign::Part(cluster) => queue.touch_namespace(&cluster.namespace, Instant::now()),
-                Sign::Cluster(Key { namespace, name }) => {
+                Trigger::Changed(key) | Trigger::Left(key) => queue.touch(key, Instant::now()),
+                Trigger::Part(cluster) => queue.touch_namespace(&cluster.namespace, Instant::now()),
+                Trigger::Cluster(Key { namespace, name }) => {
                     queue.touch_namespace(&namespace, Instant::now());
                     let name = format!("{CLUSTER}{name}");
                     queue.touch(Key { namespace, name }, Instant::now());
                 }
-                Sign::Owned(key) if queue.contains(&key) => queue.touch(key, Instant::now()),
-                Sign::Owned(_) => {}
-                Sign::Listed => last_failure.clear(),
+                Trigger::Owned(key) if queue.contains(&key) => queue.touch(key, Instant::now()),
+                Trigger::Owned(_) => {}
+                Trigger::Listed => last_failure.clear(),
                 // An installation without the CRD or its permissions still manages its clusters.
-                Sign::Failed(why) if why != last_failure => {
+                Trigger::Failed(why) if why != last_failure => {
                     tracing::warn!(error = why, "cannot watch keyspaces; retrying");
                     last_failure = why;
                 }
-                Sign::Failed(_) => {}
+                Trigger::Failed(_) => {}
             },
             () = sleep_until(queue.next().unwrap_or(now + BEAT)) => {}
         }

@@ -37,7 +37,7 @@ use self::http::{Board, Shared, on};
 use self::lease::Elector;
 use self::metrics::Metrics;
 use self::queue::{Ended, Key, Queue};
-use self::watch::Sign;
+use self::watch::Trigger;
 use self::worker::{Tools, Worker};
 use crate::platform::kubernetes::{Clock, FIELD_MANAGER, connect};
 use crate::validate::SettingsCheck;
@@ -101,7 +101,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(
     };
     let pages = http::serve(listener, board.clone(), until);
     let work = async {
-        let ended = lead((client, clock), &settings, &board, stop).await;
+        let ended = lead(client, clock, &settings, &board, stop).await;
         let _ = stopped.send(true);
         ended
     };
@@ -112,7 +112,8 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(
 
 /// Acquires the Lease, runs the main loop while holding it, and then releases it.
 async fn lead(
-    (client, clock): (Client, Clock),
+    client: Client,
+    clock: Clock,
     settings: &Settings,
     board: &Board,
     stop: impl Future<Output = ()>,
@@ -124,7 +125,7 @@ async fn lead(
     });
     let Some(mut elector) = elector else {
         let never = std::future::pending::<String>();
-        return work((client, clock), settings, board, stop, never).await;
+        return work(client, clock, settings, board, stop, never).await;
     };
     tokio::select! {
         transitions = elector.acquire() => {
@@ -136,7 +137,7 @@ async fn lead(
     let ended = {
         let mut keeper = elector.clone();
         let lost = async move { keeper.keep().await };
-        work((client, clock), settings, board, stop, lost).await
+        work(client, clock, settings, board, stop, lost).await
     };
     if ended.is_ok() {
         elector.release().await;
@@ -157,7 +158,8 @@ async fn beat(board: &Board) {
 
 /// Runs the main loop, which queues watch events and starts the passes that are due.
 async fn work(
-    (client, clock): (Client, Clock),
+    client: Client,
+    clock: Clock,
     settings: &Settings,
     board: &Board,
     stop: impl Future<Output = ()>,
@@ -176,7 +178,7 @@ async fn work(
         clock,
     };
     let (mut stop, mut lost) = (pin!(stop), pin!(lost));
-    let mut signs = watch::signs(&client, &settings.namespaces, settings.selector.as_deref());
+    let mut triggers = watch::triggers(&client, &settings.namespaces, settings.selector.as_deref());
     let mut keyspaces = Box::pin(keyspaces::work(&tools, settings));
     let mut queue = Queue::new(settings.concurrency);
     let mut idle: BTreeMap<Key, Worker> = BTreeMap::new();
@@ -208,7 +210,7 @@ async fn work(
                     idle.remove(&key);
                 }
             }
-            Some(sign) = signs.next() => take_in(sign, &mut queue, &mut idle, settings, board),
+            Some(trigger) = triggers.next() => take_in(trigger, &mut queue, &mut idle, settings, board),
             never = &mut keyspaces => match never {},
             () = sleep_until(wake) => {}
         }
@@ -225,27 +227,27 @@ async fn one_pass(key: Key, mut worker: Worker, tools: Tools) -> (Key, Worker, E
 }
 
 fn take_in(
-    sign: Sign,
+    trigger: Trigger,
     queue: &mut Queue,
     idle: &mut BTreeMap<Key, Worker>,
     settings: &Settings,
     board: &Board,
 ) {
     let now = Instant::now();
-    match sign {
-        Sign::Changed(key) => queue.touch(key, now),
+    match trigger {
+        Trigger::Changed(key) => queue.touch(key, now),
         // Objects of a cluster that this operator does not manage trigger no pass.
-        Sign::Part(key) if queue.contains(&key) => queue.touch(key, now),
-        Sign::Part(_) | Sign::Owned(_) | Sign::Cluster(_) => {}
+        Trigger::Part(key) if queue.contains(&key) => queue.touch(key, now),
+        Trigger::Part(_) | Trigger::Owned(_) | Trigger::Cluster(_) => {}
         // The cluster may still exist and only no longer match the selector, so run no more passes.
-        Sign::Left(key) if settings.selector.is_some() => {
+        Trigger::Left(key) if settings.selector.is_some() => {
             queue.drop_key(&key);
             idle.remove(&key);
             on(board, |shared| shared.metrics.forget(&key));
         }
-        Sign::Left(key) => queue.touch(key, now),
-        Sign::Listed => on(board, |shared| shared.waiting_for = None),
-        Sign::Failed(why) => {
+        Trigger::Left(key) => queue.touch(key, now),
+        Trigger::Listed => on(board, |shared| shared.waiting_for = None),
+        Trigger::Failed(why) => {
             tracing::warn!(error = why, "a watch failed; restarting it");
             on(board, |shared| shared.metrics.watch_errors.inc());
         }

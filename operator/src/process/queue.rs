@@ -17,7 +17,6 @@ use crate::plan::Requeue;
 const SETTLE: Duration = Duration::from_millis(50);
 /// The first delay after a pass that has to wait. It doubles with each consecutive such pass.
 const SOON: Duration = Duration::from_millis(250);
-/// The upper limit of the `SOON` delay.
 const SOON_MAX: Duration = Duration::from_secs(5);
 /// The delay while a change is being rejected.
 const REFUSED: Duration = Duration::from_secs(15);
@@ -25,7 +24,6 @@ const REFUSED: Duration = Duration::from_secs(15);
 const IDLE: Duration = Duration::from_secs(60);
 /// The first delay after a failed pass. It doubles with each consecutive failure.
 const FAILED: Duration = Duration::from_secs(1);
-/// The upper limit of the `FAILED` delay.
 const FAILED_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -21,7 +21,7 @@ use crate::crd::{KvCluster, KvKeyspace};
 use crate::platform::kubernetes::{LABEL_CLUSTER, LABEL_KEYSPACE};
 
 #[derive(Debug)]
-pub enum Sign {
+pub enum Trigger {
     /// A KvCluster or KvKeyspace was found, or has changed.
     Changed(Key),
     /// A Kubernetes object that belongs to this cluster has changed.
@@ -39,59 +39,63 @@ pub enum Sign {
 }
 
 /// The merged stream of all watches, across the managed namespaces.
-pub type Signs = SelectAll<BoxStream<'static, Sign>>;
+pub type Triggers = SelectAll<BoxStream<'static, Trigger>>;
 
 /// Starts the watches for clusters. `selector` filters only the KvClusters, so the caller must
 /// ignore the objects of other clusters.
-pub fn signs(client: &Client, namespaces: &[String], selector: Option<&str>) -> Signs {
-    let mut signs = SelectAll::new();
+pub fn triggers(client: &Client, namespaces: &[String], selector: Option<&str>) -> Triggers {
+    let mut triggers = SelectAll::new();
     for scope in scopes(namespaces) {
-        signs.push(resources::<KvCluster>(scoped(client, scope), selector));
-        signs.push(parts::<StatefulSet>(
+        triggers.push(resources::<KvCluster>(scoped(client, scope), selector));
+        triggers.push(parts::<StatefulSet>(
             scoped(client, scope),
             LABEL_CLUSTER,
-            Sign::Part,
+            Trigger::Part,
         ));
-        signs.push(parts::<Pod>(
+        triggers.push(parts::<Pod>(
             scoped(client, scope),
             LABEL_CLUSTER,
-            Sign::Part,
+            Trigger::Part,
         ));
-        signs.push(parts::<PersistentVolumeClaim>(
+        triggers.push(parts::<PersistentVolumeClaim>(
             scoped(client, scope),
             LABEL_CLUSTER,
-            Sign::Part,
+            Trigger::Part,
         ));
     }
-    signs
+    triggers
 }
 
 /// The watches for keyspaces. The Services of a cluster change when it is created, recovered or
 /// deleted, and its keyspaces must follow.
-pub fn keyspace_signs(client: &Client, namespaces: &[String], selector: Option<&str>) -> Signs {
-    let mut signs = SelectAll::new();
+pub fn keyspace_triggers(
+    client: &Client,
+    namespaces: &[String],
+    selector: Option<&str>,
+) -> Triggers {
+    let mut triggers = SelectAll::new();
     for scope in scopes(namespaces) {
-        signs.push(resources::<KvKeyspace>(scoped(client, scope), selector));
-        signs.push(parts::<Service>(
+        triggers.push(resources::<KvKeyspace>(scoped(client, scope), selector));
+        triggers.push(parts::<Service>(
             scoped(client, scope),
             LABEL_CLUSTER,
-            Sign::Part,
+            Trigger::Part,
         ));
-        signs.push(parts::<Service>(
+        triggers.push(parts::<Service>(
             scoped(client, scope),
             LABEL_KEYSPACE,
-            Sign::Owned,
+            Trigger::Owned,
         ));
         let clusters = resources::<KvCluster>(scoped(client, scope), selector);
-        let changes = clusters.filter_map(|sign| {
-            std::future::ready(match sign {
-                Sign::Changed(key) => Some(Sign::Cluster(key)),
+        let changes = clusters.filter_map(|trigger| {
+            std::future::ready(match trigger {
+                Trigger::Changed(key) => Some(Trigger::Cluster(key)),
                 _ => None,
             })
         });
-        signs.push(changes.boxed());
+        triggers.push(changes.boxed());
     }
-    signs
+    triggers
 }
 
 /// Returns the namespaces to watch. `None` stands for all namespaces.
@@ -114,7 +118,10 @@ where
 }
 
 /// Any change to a resource triggers a pass, except for a change to only its status.
-fn resources<K>(api: Api<PartialObjectMeta<K>>, selector: Option<&str>) -> BoxStream<'static, Sign>
+fn resources<K>(
+    api: Api<PartialObjectMeta<K>>,
+    selector: Option<&str>,
+) -> BoxStream<'static, Trigger>
 where
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + Send + Sync + DeserializeOwned,
     K: 'static,
@@ -125,30 +132,30 @@ where
     }
     let mut known: BTreeMap<Key, String> = BTreeMap::new();
     let events = watcher(api, config).default_backoff();
-    let signs = events.filter_map(move |event| {
-        let sign = match event {
+    let triggers = events.filter_map(move |event| {
+        let trigger = match event {
             Ok(watcher::Event::Apply(object) | watcher::Event::InitApply(object)) => {
                 let key = key(&object.namespace().unwrap_or_default(), &object.name_any());
                 let print = fingerprint(&object.metadata);
                 let is_new = known.get(&key) != Some(&print);
                 known.insert(key.clone(), print);
-                is_new.then_some(Sign::Changed(key))
+                is_new.then_some(Trigger::Changed(key))
             }
             Ok(watcher::Event::Delete(object)) => {
                 let key = key(&object.namespace().unwrap_or_default(), &object.name_any());
                 known.remove(&key);
-                Some(Sign::Left(key))
+                Some(Trigger::Left(key))
             }
             Ok(watcher::Event::Init) => None,
-            Ok(watcher::Event::InitDone) => Some(Sign::Listed),
-            Err(error) => Some(Sign::Failed(format!(
+            Ok(watcher::Event::InitDone) => Some(Trigger::Listed),
+            Err(error) => Some(Trigger::Failed(format!(
                 "the watch on {}s failed: {error}",
                 K::kind(&())
             ))),
         };
-        std::future::ready(sign)
+        std::future::ready(trigger)
     });
-    signs.boxed()
+    triggers.boxed()
 }
 
 /// Returns a string of the metadata fields whose change triggers a pass.
@@ -168,16 +175,16 @@ fn fingerprint(meta: &ObjectMeta) -> String {
 fn parts<K>(
     api: Api<PartialObjectMeta<K>>,
     label: &'static str,
-    changed: fn(Key) -> Sign,
-) -> BoxStream<'static, Sign>
+    changed: fn(Key) -> Trigger,
+) -> BoxStream<'static, Trigger>
 where
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + Send + Sync + DeserializeOwned,
     K: 'static,
 {
     let config = watcher::Config::default().labels(label);
     let events = watcher(api, config).default_backoff();
-    let signs = events.filter_map(move |event| {
-        let sign = match event {
+    let triggers = events.filter_map(move |event| {
+        let trigger = match event {
             Ok(
                 watcher::Event::Apply(object)
                 | watcher::Event::InitApply(object)
@@ -190,14 +197,14 @@ where
             Ok(watcher::Event::Init | watcher::Event::InitDone) => None,
             Err(error) => {
                 let kind = K::kind(&());
-                Some(Sign::Failed(format!(
+                Some(Trigger::Failed(format!(
                     "the watch on {kind}s failed: {error}"
                 )))
             }
         };
-        std::future::ready(sign)
+        std::future::ready(trigger)
     });
-    signs.boxed()
+    triggers.boxed()
 }
 
 fn key(namespace: &str, name: &str) -> Key {
@@ -239,17 +246,17 @@ mod tests {
 
     #[tokio::test]
     async fn undecodable_object_hides_no_other_from_the_watch() {
-        let mut signs = signs(&client(), &["data".to_owned()], None);
+        let mut triggers = triggers(&client(), &["data".to_owned()], None);
         let mut found = Vec::new();
         while found.len() < 2 {
-            match signs.next().await.unwrap() {
-                Sign::Changed(key) => found.push(key.name),
-                Sign::Failed(why) => panic!("H53: {why}"),
-                Sign::Part(_)
-                | Sign::Owned(_)
-                | Sign::Cluster(_)
-                | Sign::Left(_)
-                | Sign::Listed => {}
+            match triggers.next().await.unwrap() {
+                Trigger::Changed(key) => found.push(key.name),
+                Trigger::Failed(why) => panic!("H53: {why}"),
+                Trigger::Part(_)
+                | Trigger::Owned(_)
+                | Trigger::Cluster(_)
+                | Trigger::Left(_)
+                | Trigger::Listed => {}
             }
         }
         assert_eq!(found, ["broken", "orders"]);

@@ -16,19 +16,17 @@ use super::queue::{Ended, Key};
 use crate::crd::KvCluster;
 use crate::ids::Slot;
 use crate::plan::Step;
-use crate::platform::kubernetes::events::{self, Said};
+use crate::platform::kubernetes::events::{self, Notice};
 use crate::platform::kubernetes::{Clock, Error, Kubernetes};
 use crate::reconcile::{Memory, Pass, reconcile};
 use crate::validate::SettingsCheck;
 
 /// The timeout of a pass. If it expires, the outcome of the step is unknown, as after a crash.
 pub(super) const PASS_TIMEOUT: Duration = Duration::from_secs(60);
-/// The timeout for publishing an event.
 pub(super) const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum length of an event's note, in bytes. The API server rejects a longer one.
 const NOTE_BYTES_MAX: usize = 1_024;
 
-/// What the workers of a process share.
 #[derive(Clone)]
 pub(super) struct Tools {
     pub client: Client,
@@ -162,7 +160,7 @@ impl Worker {
     }
 
     /// Publishes an event. A failure is only logged, because events are informational.
-    async fn say(&mut self, tools: &Tools, cluster: &KvCluster, said: Said) {
+    async fn say(&mut self, tools: &Tools, cluster: &KvCluster, said: Notice) {
         let secondary = said.slot.map(|slot| ObjectReference {
             api_version: Some("v1".to_owned()),
             kind: Some("Pod".to_owned()),

@@ -92,7 +92,6 @@ fn refuse<T>(code: u16, reason: &str) -> Result<T, (u16, String)> {
     Err((code, reason.to_owned()))
 }
 
-/// A parsed request path.
 struct Target {
     collection: String,
     resource: String,

@@ -50,12 +50,12 @@ fn uploads(inputs: &Inputs, url: &str, previous: BackupStatus) -> BackupStatus {
         verification: previous.verification.clone(),
         ..window.clone()
     };
-    let events = |it: &BackupStatus| {
+    let events = |backup: &BackupStatus| {
         (
-            it.health,
-            it.timeline.clone(),
-            it.gap.clone(),
-            it.last_base_time,
+            backup.health,
+            backup.timeline.clone(),
+            backup.gap.clone(),
+            backup.last_base_time,
         )
     };
     let can_wait = events(&current) == events(&previous) && is_fresh(inputs, previous.update_time);

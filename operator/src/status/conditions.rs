@@ -39,7 +39,6 @@ pub(super) fn finding(
     }
 }
 
-/// The conditions after a pass, by type.
 pub(super) fn render(
     facts: &Facts,
     inputs: &Inputs,
@@ -93,7 +92,6 @@ pub(super) fn render_invalid(
     finish(findings.collect(), observed, previous)
 }
 
-/// Adds the times and sorts by type.
 fn finish(
     findings: Vec<Finding>,
     observed: &Observed,

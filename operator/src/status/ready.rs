@@ -16,7 +16,7 @@ use crate::plan::{Facts, Note, is_move};
 use crate::record::OperationKind;
 
 /// The reason and the message of a condition.
-type Said = (Reason, String);
+type Explanation = (Reason, String);
 
 /// Derives `Ready`, which is `True` when all desired members are ready and no work remains.
 pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
@@ -68,7 +68,7 @@ pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
 }
 
 /// Returns the most severe problem that keeps the cluster from being ready.
-fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
+fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     if let Some(said) = refusal(facts, inputs) {
         return Some(said);
     }
@@ -105,7 +105,7 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
         .or_else(|| pending::work(facts, inputs))
 }
 
-fn restoring(facts: &Facts, inputs: &Inputs) -> Said {
+fn restoring(facts: &Facts, inputs: &Inputs) -> Explanation {
     let message = match (&inputs.plan.step, inputs.plan.notes.first()) {
         (Some(step), _) => steps::words(facts, step) + ".",
         (None, Some(note)) => note.message.clone(),
@@ -115,7 +115,7 @@ fn restoring(facts: &Facts, inputs: &Inputs) -> Said {
 }
 
 /// Describes a replacement in progress, a wrong number of voters, or a voter that is not ready.
-fn missing(facts: &Facts, inputs: &Inputs) -> Option<Said> {
+fn missing(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     let (voters, wanted) = (facts.voters.len(), inputs.desired.replicas);
     let counted = format!("The cluster has {voters} voters, and the spec requests {wanted}.");
     if let Some(operation) = &inputs.record.operation
@@ -163,7 +163,7 @@ pub(super) fn unready_voter(facts: &Facts, inputs: &Inputs) -> Option<String> {
 }
 
 /// Describes the work that remains although every member is ready.
-fn unfinished(inputs: &Inputs) -> Option<Said> {
+fn unfinished(inputs: &Inputs) -> Option<Explanation> {
     if let Some(operation) = &inputs.record.operation {
         let words = inputs.plan.notes.first().map(|note| note.message.clone());
         let words = words.unwrap_or_else(|| format!("{} is in progress.", operation.kind.name()));
@@ -198,7 +198,6 @@ pub(super) fn outdated_member(inputs: &Inputs) -> Option<String> {
     ))
 }
 
-/// Returns the condition reason for an operation.
 fn doing(kind: &OperationKind) -> Reason {
     match kind {
         OperationKind::ScaleUp(_) => Reason::ScalingUp,
@@ -212,7 +211,7 @@ fn doing(kind: &OperationKind) -> Reason {
 }
 
 /// Returns a problem that persists until the user acts.
-fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Said> {
+fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     if let Some(invalid) = inputs.invalid {
         let message = format!("{invalid}\nThe last valid spec stays in effect.");
         return Some((Reason::InvalidSpec, message));
@@ -243,7 +242,7 @@ pub(super) fn foreign_member(facts: &Facts) -> Option<String> {
 }
 
 /// Reports the step of this pass if it has failed repeatedly.
-fn failing(inputs: &Inputs) -> Option<Said> {
+fn failing(inputs: &Inputs) -> Option<Explanation> {
     let (why, step) = (inputs.failure?, inputs.plan.step.as_ref()?);
     let mut before = inputs.failed.iter();
     let repeated = before.any(|failed| failed.step == *step);
@@ -273,7 +272,7 @@ pub(super) fn reconciling(facts: &Facts, inputs: &Inputs) -> Finding {
     )
 }
 
-fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
+fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     let is_stuck = inputs.plan.step.is_none() && evidence::needs_user(facts, inputs);
     if failing(inputs).is_some() || is_stuck {
         return None;

@@ -254,7 +254,6 @@ fn every_script_yields_its_recorded_rotation() {
     }
 }
 
-/// One random event in the model.
 #[derive(Clone, Debug)]
 enum Move {
     Step,

@@ -103,7 +103,7 @@ fn calls(plan: &Plan) -> Vec<String> {
 /// Plans one pass, and stores its status.
 fn pass(keyspace: &mut KvKeyspace, observed: &Observed) -> (Vec<String>, Reason) {
     let plan = plan(keyspace, observed);
-    let (status, reason) = status(keyspace, (observed, &plan), UnixMs(0));
+    let (status, reason) = status(keyspace, observed, &plan, UnixMs(0));
     keyspace.status = Some(status);
     (calls(&plan), reason)
 }
@@ -117,7 +117,7 @@ fn the_stored_keyspace_needs_no_step_and_keeps_its_status() {
     let (keyspace, observed) = (stored_with(json!({})), serving());
     let plan = plan(&keyspace, &observed);
     assert_eq!(plan, Plan::default());
-    let (status, _) = status(&keyspace, (&observed, &plan), UnixMs(0));
+    let (status, _) = status(&keyspace, &observed, &plan, UnixMs(0));
     assert_eq!(Some(status), keyspace.status);
 }
 
@@ -128,7 +128,7 @@ fn a_cluster_that_is_down_delays_only_its_own_partition() {
     let plan = plan(&keyspace, &observed);
     assert_eq!(calls(&plan), ["set pool-b"]);
     assert_eq!(reasons(&plan), [Reason::Unreachable]);
-    let (status, _) = status(&keyspace, (&observed, &plan), UnixMs(0));
+    let (status, _) = status(&keyspace, &observed, &plan, UnixMs(0));
     assert_eq!(status.partitions, keyspace.status.unwrap().partitions);
 }
 
@@ -201,7 +201,7 @@ fn an_invalid_spec_names_its_field_and_changes_nothing() {
         assert_eq!(plan.steps, [], "{field}");
         let message = &plan.problems[0].message;
         assert!(message.starts_with(&format!("spec.{field}")), "{message}");
-        let (status, reason) = status(&keyspace, (&observed, &plan), UnixMs(0));
+        let (status, reason) = status(&keyspace, &observed, &plan, UnixMs(0));
         assert_eq!(reason, Reason::InvalidSpec);
         assert_eq!(status.partitions, keyspace.status.unwrap().partitions);
     }
@@ -292,8 +292,8 @@ fn a_move_is_recorded_until_its_target_has_no_copy() {
         pass(&mut keyspace, &observed).0,
         ["move pool-a pool-c false"]
     );
-    change(&mut observed, "pool-c", |it| {
-        it.listed = Seen::Unknown("no quorum".to_owned())
+    change(&mut observed, "pool-c", |cluster| {
+        cluster.listed = Seen::Unknown("no quorum".to_owned())
     });
     assert_eq!(
         pass(&mut keyspace, &observed),
@@ -348,10 +348,11 @@ fn no_partition_commits_routes_before_all_have_prepared_them() {
 
 #[test]
 fn h84_switch_to_restored_copy_waits_until_the_old_cluster_stops() {
-    let unknown = |it: &mut Cluster| it.listed = Seen::Unknown("no member is ready".to_owned());
-    let hibernated = with_first(|it| {
-        unknown(it);
-        it.rest = Some(Reason::Hibernated);
+    let unknown =
+        |cluster: &mut Cluster| cluster.listed = Seen::Unknown("no member is ready".to_owned());
+    let hibernated = with_first(|cluster| {
+        unknown(cluster);
+        cluster.rest = Some(Reason::Hibernated);
     });
     let mut abandoned = serving();
     abandoned.homes.remove("pool-a");
@@ -433,12 +434,12 @@ fn move_waits_until_client_credentials_work_in_the_target() {
 
 #[test]
 fn a_hibernated_cluster_hides_no_fault() {
-    let hibernate = |it: &mut Cluster| {
-        (it.rest, it.listed) = (Some(Reason::Hibernated), Seen::Unknown(String::new()))
+    let hibernate = |cluster: &mut Cluster| {
+        (cluster.rest, cluster.listed) = (Some(Reason::Hibernated), Seen::Unknown(String::new()))
     };
     let mut observed = with_first(hibernate);
-    change(&mut observed, "pool-b", |it| {
-        it.listed = Seen::Unknown("no quorum".to_owned())
+    change(&mut observed, "pool-b", |cluster| {
+        cluster.listed = Seen::Unknown("no quorum".to_owned())
     });
     assert_eq!(
         pass(&mut stored_with(json!({})), &observed).1,

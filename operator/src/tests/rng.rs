@@ -11,7 +11,6 @@ impl Rng {
         (mixed ^ (mixed >> 31)) % limit
     }
 
-    /// Returns a random element.
     pub fn pick<T: Copy>(&mut self, of: &[T]) -> T {
         of[usize::try_from(self.below(of.len() as u64)).expect("small")]
     }

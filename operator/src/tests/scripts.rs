@@ -309,7 +309,6 @@ impl Script {
     }
 }
 
-/// The arguments of a command.
 struct Args<'a> {
     positional: Vec<&'a str>,
     keyed: Vec<(&'a str, &'a str)>,

@@ -40,7 +40,7 @@ impl Clock {
         };
         let before = self.ahead_ms.load(Ordering::Relaxed);
         let dated = UnixMs(dated.as_millisecond());
-        let ahead = corrected(before, dated, (asked, io::now()));
+        let ahead = corrected(before, dated, asked, io::now());
         self.ahead_ms.store(ahead, Ordering::Relaxed);
         if (ahead - before).abs() >= WORTH_SAYING_MS {
             tracing::warn!(
@@ -54,7 +54,7 @@ impl Clock {
 
 /// Returns the offset closest to `ahead_ms` that is consistent with a response. The response was
 /// dated, in whole seconds, at some time between `asked` and `answered`.
-fn corrected(ahead_ms: i64, dated: UnixMs, (asked, answered): (UnixMs, UnixMs)) -> i64 {
+fn corrected(ahead_ms: i64, dated: UnixMs, asked: UnixMs, answered: UnixMs) -> i64 {
     let least = dated.0 - answered.0;
     let most = dated.0 + 999 - asked.0;
     ahead_ms.max(least).min(most)
@@ -104,8 +104,7 @@ mod tests {
             (minutes(-1), 0, (0, minutes(2)), minutes(-1)),
         ];
         for (before, dated, (asked, answered), after) in table {
-            let span = (UnixMs(asked), UnixMs(answered));
-            let found = corrected(before, UnixMs(dated), span);
+            let found = corrected(before, UnixMs(dated), UnixMs(asked), UnixMs(answered));
             assert_eq!(found, after, "{before} {dated} {asked} {answered}");
         }
     }

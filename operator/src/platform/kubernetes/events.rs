@@ -11,7 +11,7 @@ use crate::plan::{Latch, Outcome, RestoreMode, Step};
 use crate::record::{BootstrapRecord, BootstrapState, OperationKind, Recovery};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Said {
+pub struct Notice {
     pub warning: bool,
     pub reason: &'static str,
     pub note: String,
@@ -19,9 +19,9 @@ pub struct Said {
     pub slot: Option<Slot>,
 }
 
-impl Said {
-    fn normal(reason: &'static str, note: impl Into<String>) -> Said {
-        Said {
+impl Notice {
+    fn normal(reason: &'static str, note: impl Into<String>) -> Notice {
+        Notice {
             warning: false,
             reason,
             note: note.into(),
@@ -30,15 +30,15 @@ impl Said {
         }
     }
 
-    fn warning(reason: &'static str, note: impl Into<String>) -> Said {
-        Said {
+    fn warning(reason: &'static str, note: impl Into<String>) -> Notice {
+        Notice {
             warning: true,
-            ..Said::normal(reason, note)
+            ..Notice::normal(reason, note)
         }
     }
 
-    fn about(self, slot: Slot) -> Said {
-        Said {
+    fn about(self, slot: Slot) -> Notice {
+        Notice {
             slot: Some(slot),
             ..self
         }
@@ -54,10 +54,10 @@ impl Said {
     }
 
     /// Associates the event with the member's pod, according to the last published status.
-    fn of(self, member: MemberId, before: &KvClusterStatus) -> Said {
+    fn of(self, member: MemberId, before: &KvClusterStatus) -> Notice {
         let mut rows = before.members.iter();
         let row = rows.find(|row| row.member_id == Some(member));
-        Said {
+        Notice {
             slot: row.map(|row| row.ordinal),
             ..self
         }
@@ -65,11 +65,11 @@ impl Said {
 }
 
 /// Returns the event for an applied step, if it has one. `before` is the status before the pass.
-pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
+pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Notice> {
     let said = match step {
         Step::Latch(latch) => of_latch(latch, before)?,
         Step::WriteRecovery(recovery) => of_recovery(recovery),
-        Step::ClearRecovery { .. } => Said::warning(
+        Step::ClearRecovery { .. } => Notice::warning(
             "RecoveryCancelled",
             "The recovery was canceled and caused no data loss.",
         ),
@@ -77,32 +77,32 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
         Step::ClearIntent { outcome, .. } => of_end(*outcome, before)?,
         Step::MemberAdd { slot, member, .. } => {
             let note = format!("Member {member} was added as a learner.");
-            Said::normal("MemberAdded", note).about(*slot)
+            Notice::normal("MemberAdded", note).about(*slot)
         }
         Step::Promote { member, .. } => {
             let note = format!("Member {member} was promoted to voter.");
-            Said::normal("MemberPromoted", note).of(*member, before)
+            Notice::normal("MemberPromoted", note).of(*member, before)
         }
         Step::MemberRemove { member, .. } => {
             let note = format!("Member {member} was removed.");
-            Said::normal("MemberRemoved", note).of(*member, before)
+            Notice::normal("MemberRemoved", note).of(*member, before)
         }
         Step::TransferLeader { from, to } => {
             let note = format!("Transferring leadership from member {from} to member {to}.");
-            Said::normal("LeaderTransferred", note).of(*to, before)
+            Notice::normal("LeaderTransferred", note).of(*to, before)
         }
         Step::DeclareAuth { changes } => {
             let note = format!("Changed to match spec.auth: {}.", changes.join("; "));
-            Said::normal("AuthChanged", note)
+            Notice::normal("AuthChanged", note)
         }
         Step::StopSlot { slot, asking, .. } => of_stop(*slot, asking.is_some(), before),
-        Step::SetSlots { was: None, .. } if is_bootstrapped(before) => Said::normal(
+        Step::SetSlots { was: None, .. } if is_bootstrapped(before) => Notice::normal(
             "StatefulSetRecreated",
             "The StatefulSet was recreated; the pods kept running.",
         ),
         Step::Restore { slot, mode, .. } => of_restore(*mode, before).about(*slot),
         Step::Certify { of, step } => of_certificates(*of, step, before)?,
-        Step::DropFinalizer => Said::normal(
+        Step::DropFinalizer => Notice::normal(
             "ClusterDeleted",
             "The operator no longer manages the cluster.",
         ),
@@ -124,13 +124,13 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
         | Step::Bootstrap { .. }
         | Step::Join { .. } => return None,
     };
-    Some(Said {
+    Some(Notice {
         action: step.name(),
         ..said
     })
 }
 
-fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
+fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Notice> {
     match latch {
         Latch::Identity { .. } | Latch::Adopting { .. } | Latch::Issued(_) => None,
         Latch::Done { cluster_uuid, .. } => {
@@ -155,8 +155,8 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
                 .as_ref()
                 .and_then(|it| it.restored.as_ref());
             Some(match restored.and_then(|it| it.warning.as_ref()) {
-                Some(why) => Said::warning(reason, format!("{note} Changes are missing: {why}.")),
-                None => Said::normal(reason, note),
+                Some(why) => Notice::warning(reason, format!("{note} Changes are missing: {why}.")),
+                None => Notice::normal(reason, note),
             })
         }
         Latch::Recovered { epoch, .. } => {
@@ -166,67 +166,69 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
                  entry {} of its log are lost.",
                 recovery.member, recovery.last_index
             );
-            Some(Said::warning("QuorumRecovered", note))
+            Some(Notice::warning("QuorumRecovered", note))
         }
     }
 }
 
-fn of_restore(mode: RestoreMode, before: &KvClusterStatus) -> Said {
+fn of_restore(mode: RestoreMode, before: &KvClusterStatus) -> Notice {
     let state = before.restore.as_ref().map(|it| it.state);
     match mode {
-        RestoreMode::Force => Said::warning(
+        RestoreMode::Force => Notice::warning(
             "PromotionForced",
             "Promoting the standby without reading the archive. Changes that it lacks are lost.",
         ),
-        RestoreMode::Finish if state == Some(RestoreState::Following) => Said::normal(
+        RestoreMode::Finish if state == Some(RestoreState::Following) => Notice::normal(
             "PromotionStarted",
             "Promoting the standby after it has applied the rest of the archive.",
         ),
-        RestoreMode::Finish => Said::normal("RestoreStarted", "Restoring the backup."),
-        RestoreMode::Follow => Said::normal("RestoreStarted", "Restoring the backup as a standby."),
+        RestoreMode::Finish => Notice::normal("RestoreStarted", "Restoring the backup."),
+        RestoreMode::Follow => {
+            Notice::normal("RestoreStarted", "Restoring the backup as a standby.")
+        }
     }
 }
 
 /// Warns about a gap in the backup archive, or about a new timeline that lacks a full backup.
-fn of_timeline(before: &KvClusterStatus, after: &KvClusterStatus) -> Option<Said> {
+fn of_timeline(before: &KvClusterStatus, after: &KvClusterStatus) -> Option<Notice> {
     let (before, after) = (before.backup.as_ref()?, after.backup.as_ref()?);
     let is_new = before.gap.is_none() || before.timeline != after.timeline;
     if let Some(gap) = after.gap.as_ref().filter(|_| is_new) {
         let note = format!("The archive has a gap, and a new timeline has started: {gap}.");
-        return Some(Said::warning("BackupGap", note));
+        return Some(Notice::warning("BackupGap", note));
     }
     let health = (before.health, after.health);
     let lost_base = health == (Some(BackupHealth::Ready), Some(BackupHealth::NoBase));
     let note = "A new timeline has started. It cannot be restored until its base is complete.";
-    (lost_base && before.url == after.url).then(|| Said::warning("BackupFailed", note))
+    (lost_base && before.url == after.url).then(|| Notice::warning("BackupFailed", note))
 }
 
-fn of_recovery(recovery: &Recovery) -> Said {
+fn of_recovery(recovery: &Recovery) -> Notice {
     let note = format!(
         "Recovering into epoch {} from member {} alone, whose log ends at entry {}. The recovery \
          is canceled if the old quorum returns first.",
         recovery.new_epoch, recovery.member, recovery.last_index
     );
-    Said::warning("RecoveryStarted", note).about(recovery.slot)
+    Notice::warning("RecoveryStarted", note).about(recovery.slot)
 }
 
 /// Returns the event for a recorded operation. A rolling update gets one only when it starts.
-fn of_intent(kind: &OperationKind, before: &KvClusterStatus) -> Option<Said> {
+fn of_intent(kind: &OperationKind, before: &KvClusterStatus) -> Option<Notice> {
     match kind {
         OperationKind::Update(update) if before.operation.is_none() => {
             let note = format!("Restarting all pods with revision {}.", update.revision);
-            Some(Said::normal("UpdateStarted", note))
+            Some(Notice::normal("UpdateStarted", note))
         }
         _ => None,
     }
 }
 
-fn of_end(outcome: Outcome, before: &KvClusterStatus) -> Option<Said> {
+fn of_end(outcome: Outcome, before: &KvClusterStatus) -> Option<Notice> {
     let kind = &before.operation.as_ref()?.operation.kind;
     let (reason, note) = match (kind, outcome) {
         (OperationKind::Replace(replace), Outcome::Done) => {
             let note = format!("The member was replaced, because {}.", replace.evidence);
-            return Some(Said::normal("MemberReplaced", note).about(replace.newcomer.slot));
+            return Some(Notice::normal("MemberReplaced", note).about(replace.newcomer.slot));
         }
         (OperationKind::Replace(_), Outcome::Aborted) => {
             ("RepairCancelled", "The replacement was aborted.")
@@ -241,19 +243,19 @@ fn of_end(outcome: Outcome, before: &KvClusterStatus) -> Option<Said> {
         (_, Outcome::Aborted) => ("OperationAborted", "The operation was aborted."),
         (_, Outcome::Done) => return None,
     };
-    Some(Said::normal(reason, note))
+    Some(Notice::normal(reason, note))
 }
 
 /// Reports a pod restart. It is a warning if an update makes one or two voters unavailable.
-fn of_stop(slot: Slot, is_asked: bool, before: &KvClusterStatus) -> Said {
+fn of_stop(slot: Slot, is_asked: bool, before: &KvClusterStatus) -> Notice {
     let operation = before.operation.as_ref();
     let kind = operation.map(|status| &status.operation.kind);
     let updates = matches!(kind, Some(OperationKind::Update(_)));
     if updates && !is_asked && before.replicas.is_some_and(|size| size <= 2) {
         let note = "Restarting the pod. The cluster is unavailable until it is ready again.";
-        return Said::warning("UpdateWithoutRedundancy", note).about(slot);
+        return Notice::warning("UpdateWithoutRedundancy", note).about(slot);
     }
-    Said::normal("PodRestarting", "Restarting the pod.").about(slot)
+    Notice::normal("PodRestarting", "Restarting the pod.").about(slot)
 }
 
 fn is_bootstrapped(before: &KvClusterStatus) -> bool {
@@ -262,17 +264,17 @@ fn is_bootstrapped(before: &KvClusterStatus) -> bool {
 }
 
 /// Returns the event for a certificate step. Creating the first CA or a bundle has none.
-fn of_certificates(of: Use, step: &certificates::Step, before: &KvClusterStatus) -> Option<Said> {
+fn of_certificates(of: Use, step: &certificates::Step, before: &KvClusterStatus) -> Option<Notice> {
     let label = of.label();
-    let phase = |note: String| Some(Said::normal("CARotationPhase", note));
+    let phase = |note: String| Some(Notice::normal("CARotationPhase", note));
     match step {
         certificates::Step::IssueLeaf(_) if !is_bootstrapped(before) => {
             let note = format!("The first {label} certificate was issued.");
-            Some(Said::normal("CertificateIssued", note))
+            Some(Notice::normal("CertificateIssued", note))
         }
         certificates::Step::IssueLeaf(_) => {
             let note = format!("A new {label} certificate was issued.");
-            Some(Said::normal("CertificateRotated", note))
+            Some(Notice::normal("CertificateRotated", note))
         }
         certificates::Step::CreateNext => phase(format!("The {label} CA is being rotated.")),
         certificates::Step::Enter(next) => phase(format!(
@@ -335,16 +337,16 @@ const CONDITIONS: &[(Type, Truth, Reason, bool, &str)] = &[
 ];
 
 /// Returns the events for conditions that have changed since `before`.
-pub fn of_conditions(before: &KvClusterStatus, after: &KvClusterStatus) -> Vec<Said> {
+pub fn of_conditions(before: &KvClusterStatus, after: &KvClusterStatus) -> Vec<Notice> {
     let mut said = Vec::from_iter(of_timeline(before, after));
     for (type_, status, reason, warning, event) in CONDITIONS {
-        let holds = |it: &&ConditionStatus| it.status == *status && it.reason == *reason;
+        let holds = |found: &&ConditionStatus| found.status == *status && found.reason == *reason;
         if let Some(now) = after.condition(*type_).filter(holds)
             && before.condition(*type_).filter(holds).is_none()
         {
-            said.push(Said {
+            said.push(Notice {
                 warning: *warning,
-                ..Said::normal(event, now.message.clone())
+                ..Notice::normal(event, now.message.clone())
             });
         }
     }
@@ -354,7 +356,7 @@ pub fn of_conditions(before: &KvClusterStatus, after: &KvClusterStatus) -> Vec<S
     };
     if paused(before) && !paused(after) {
         let note = "The cluster is managed again.";
-        said.push(Said::normal("Resumed", note));
+        said.push(Notice::normal("Resumed", note));
     }
     said
 }

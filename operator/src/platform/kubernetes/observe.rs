@@ -59,7 +59,7 @@ impl Kubernetes {
         .await;
         let left = set.known().and_then(Option::as_ref);
         let left = left.is_some_and(|set| is_left(set, &names));
-        let mut slots = slots::view((&set, &pods, &claims), &names, &cluster.spec.storage, now);
+        let mut slots = slots::view(&set, &pods, &claims, &names, &cluster.spec.storage, now);
         if let Seen::Known(slots) = &mut slots {
             self.apply_history(slots, &pods, now);
             slots.left = left;
@@ -71,7 +71,7 @@ impl Kubernetes {
         let begun = secure && (left || record.is_bootstrapped());
         let there = (set.known().filter(|_| begun), &pods, &nodes);
         let tls = self
-            .tls_in_force((&names, &cluster.spec.tls), &mut secrets, there, now_s)
+            .tls_in_force(&names, &cluster.spec.tls, &mut secrets, there, now_s)
             .await;
         let secrets = self.hold_rotation(&cluster, secrets, now_s).await;
         let lives = (&slots, &pods, &nodes);
@@ -356,7 +356,7 @@ impl Kubernetes {
             if unused.as_ref().is_some_and(Vec::is_empty) && *tls == cluster.spec.tls {
                 self.certificates_checked = cluster.metadata.generation;
             }
-            let is_new = |it: &Object| rendered.iter().all(|wanted| wanted.id != it.id);
+            let is_new = |object: &Object| rendered.iter().all(|wanted| wanted.id != object.id);
             let unused: Vec<Object> = unused.into_iter().flatten().filter(is_new).collect();
             rendered.extend(unused);
         }

@@ -15,7 +15,9 @@ use crate::quantity;
 type Claims = Seen<std::collections::BTreeMap<Slot, PersistentVolumeClaim>>;
 
 pub(super) fn view(
-    (set, pods, claims): (&Seen<Option<Value>>, &Pods, &Claims),
+    set: &Seen<Option<Value>>,
+    pods: &Pods,
+    claims: &Claims,
     names: &Names,
     storage: &StorageSpec,
     now: UnixMs,

@@ -105,8 +105,8 @@ impl Kubernetes {
         let created = |pod: &Pod| pod.metadata.creation_timestamp.clone();
         let status = pods.ok()?.into_iter().max_by_key(created)?.status?;
         let mut containers = status.container_statuses?.into_iter();
-        let ended =
-            containers.find_map(|it| it.state?.terminated.filter(|it| it.exit_code != 0))?;
+        let ended = containers
+            .find_map(|status| status.state?.terminated.filter(|exit| exit.exit_code != 0))?;
         let lines = ended.message.iter().flat_map(|it| it.trim_end().lines());
         let mut tail = Vec::from_iter(lines.rev().take(3));
         tail.reverse();

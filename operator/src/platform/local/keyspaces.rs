@@ -27,15 +27,15 @@ const IDLE: Duration = Duration::from_millis(500);
 
 /// The ports and the latest reported status of a local cluster.
 #[derive(Clone)]
-pub(super) struct Sighting {
+pub(super) struct ClusterReport {
     ports: Ports,
     pub status: KvClusterStatus,
     pub is_converged: bool,
 }
 
-impl Sighting {
-    pub fn new(ports: Ports) -> Sighting {
-        Sighting {
+impl ClusterReport {
+    pub fn new(ports: Ports) -> ClusterReport {
+        ClusterReport {
             ports,
             status: KvClusterStatus::default(),
             is_converged: false,
@@ -96,8 +96,9 @@ fn check(keyspace: &KvKeyspace, manifest: &Manifest, clusters: &[String]) -> Res
 
 /// Reconciles the keyspaces until a condition of `until` is met.
 pub(super) async fn run(
-    (manifest, names): (&mut Manifest, &[String]),
-    sightings: &RefCell<BTreeMap<String, Sighting>>,
+    manifest: &mut Manifest,
+    names: &[String],
+    latest: &RefCell<BTreeMap<String, ClusterReport>>,
     until: Until,
     mut report: impl FnMut(KeyspaceProgress<'_>),
 ) -> Ended {
@@ -107,7 +108,7 @@ pub(super) async fn run(
         if manifest.refresh() {
             keyspaces = read(manifest, names);
         }
-        let clusters = sightings.borrow().clone();
+        let clusters = latest.borrow().clone();
         let behind = clusters.iter().find(|(_, it)| !it.is_converged);
         let mut waiting_for = behind.map(|(name, _)| format!("cluster {name}"));
         has_started |= waiting_for.is_none();
@@ -136,7 +137,7 @@ pub(super) async fn run(
 /// Returns what the keyspace waits for, if anything.
 async fn pass(
     keyspace: &KvKeyspace,
-    clusters: &BTreeMap<String, Sighting>,
+    clusters: &BTreeMap<String, ClusterReport>,
     report: &mut impl FnMut(KeyspaceProgress<'_>),
 ) -> Option<String> {
     let contacts = BTreeMap::new();
@@ -163,7 +164,7 @@ fn unsettled(status: &KvKeyspaceStatus) -> Option<&str> {
 }
 
 struct LocalHost<'a, R> {
-    clusters: &'a BTreeMap<String, Sighting>,
+    clusters: &'a BTreeMap<String, ClusterReport>,
     contacts: BTreeMap<String, Contact<Ports>>,
     report: &'a mut R,
 }
@@ -175,8 +176,8 @@ impl<R: FnMut(KeyspaceProgress<'_>)> Host for LocalHost<'_, R> {
             now_ms: now().0,
             ..Observed::default()
         };
-        for (cluster, sighting) in self.clusters {
-            let (home, contact) = observe(cluster, sighting, &keyspace.name_any()).await;
+        for (cluster, last_report) in self.clusters {
+            let (home, contact) = observe(cluster, last_report, &keyspace.name_any()).await;
             observed.homes.insert(cluster.clone(), home);
             self.contacts.insert(cluster.clone(), contact);
         }
@@ -208,8 +209,12 @@ impl<R: FnMut(KeyspaceProgress<'_>)> Host for LocalHost<'_, R> {
     }
 }
 
-async fn observe(name: &str, sighting: &Sighting, keyspace: &str) -> (Home, Contact<Ports>) {
-    let Sighting { ports, status, .. } = sighting;
+async fn observe(
+    name: &str,
+    last_report: &ClusterReport,
+    keyspace: &str,
+) -> (Home, Contact<Ports>) {
+    let ClusterReport { ports, status, .. } = last_report;
     let mut contact = Contact {
         cluster: name.to_owned(),
         members: Members::new(*ports),

@@ -133,9 +133,8 @@ impl Keeper {
         // The last operator may have been killed after it started a process but before it saved it.
         if let (Some(process), Some(volume)) = (of_data_dir(data_dir), volume) {
             let failures_before = keeper.life.as_ref().map_or(0, |life| life.failures_before);
-            // The epoch that the process was started with is unknown.
-            let volume = (volume, 0);
-            keeper.note(Life::begun(process, volume, failures_before, now));
+            // Use epoch 0, because the one that the process was started with is unknown.
+            keeper.note(Life::begun(process, volume, 0, failures_before, now));
         }
         Ok(keeper)
     }
@@ -165,10 +164,10 @@ impl Keeper {
                 let _ = child.wait();
             })
             .map_err(|error| Error::io("cannot inspect", &program.executable, error))?;
-        let told = (program.volume.clone(), program.epoch);
+        let volume = program.volume.clone();
         self.note(Life {
             revision: program.revision.clone(),
-            ..Life::begun(process, told, failures_before, now)
+            ..Life::begun(process, volume, program.epoch, failures_before, now)
         });
         self.child = Some(child);
         Ok(())
@@ -314,7 +313,8 @@ impl Keeper {
 impl Life {
     fn begun(
         process: Process,
-        (volume, epoch): (VolumeUid, u64),
+        volume: VolumeUid,
+        epoch: u64,
         failures_before: u32,
         now: UnixMs,
     ) -> Life {

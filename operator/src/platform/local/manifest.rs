@@ -98,8 +98,9 @@ pub(super) fn parse(path: &Path, text: &str, name: Option<&str>) -> Result<KvClu
     let parsed = crate::manifest::parse_named(&path.display().to_string(), text, name);
     let mut cluster = parsed.map_err(|error| error.to_string())?;
     // Local members always run this binary, so raise an older `spec.version` to its version.
-    let numbers = |it: &str| {
-        it.split('.')
+    let numbers = |version: &str| {
+        version
+            .split('.')
             .map(str::parse)
             .collect::<Result<Vec<u64>, _>>()
             .ok()

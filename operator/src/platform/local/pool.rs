@@ -11,7 +11,7 @@ use futures_util::future::{join, join_all};
 use tokio::sync::watch;
 
 use super::cluster::BASE_PORT_DEFAULT;
-use super::keyspaces::{self, KeyspaceProgress, Sighting};
+use super::keyspaces::{self, ClusterReport, KeyspaceProgress};
 use super::manifest::Manifest;
 use super::state::StateFile;
 use super::{Ended, Error, Local, Options, Progress, Report, Until, run};
@@ -93,8 +93,8 @@ impl Pool {
         stop: impl Future<Output = ()>,
     ) -> Ended {
         let names = Vec::from_iter(self.clusters.iter().map(|it| it.name().to_owned()));
-        let unseen = |it: &Local| (it.name().to_owned(), Sighting::new(it.ports));
-        let sightings = RefCell::new(BTreeMap::from_iter(self.clusters.iter().map(unseen)));
+        let unseen = |local: &Local| (local.name().to_owned(), ClusterReport::new(local.ports));
+        let latest = RefCell::new(BTreeMap::from_iter(self.clusters.iter().map(unseen)));
         let (end, ended) = watch::channel(false);
         let forever = Until {
             converged: false,
@@ -105,18 +105,13 @@ impl Pool {
             .iter_mut()
             .zip(reports)
             .map(|(local, report)| {
-                let (mut ended, sightings) = (ended.clone(), &sightings);
+                let (mut ended, latest) = (ended.clone(), &latest);
                 async move {
                     let stop = async move { drop(ended.wait_for(|it| *it).await) };
-                    run(local, forever, &mut Tap { report, sightings }, stop).await
+                    run(local, forever, &mut Tap { report, latest }, stop).await
                 }
             });
-        let keyspaces = keyspaces::run(
-            (&mut self.manifest, &names),
-            &sightings,
-            until,
-            keyspace_report,
-        );
+        let keyspaces = keyspaces::run(&mut self.manifest, &names, &latest, until, keyspace_report);
         let supervise = async {
             let ended = tokio::select! {
                 ended = keyspaces => ended,
@@ -164,13 +159,13 @@ fn base_ports(stored: &[Option<u16>], wanted: Option<u16>) -> Vec<u16> {
 /// Forwards progress reports, and keeps each cluster's latest one for the keyspace reconciler.
 struct Tap<'a, R> {
     report: &'a mut R,
-    sightings: &'a RefCell<BTreeMap<String, Sighting>>,
+    latest: &'a RefCell<BTreeMap<String, ClusterReport>>,
 }
 
 impl<R: Report> Report for Tap<'_, R> {
     fn progress(&mut self, progress: &Progress<'_>) {
-        if let Some(sighting) = self.sightings.borrow_mut().get_mut(progress.name) {
-            (sighting.status, sighting.is_converged) =
+        if let Some(last_report) = self.latest.borrow_mut().get_mut(progress.name) {
+            (last_report.status, last_report.is_converged) =
                 (progress.status.clone(), progress.converged);
         }
         self.report.progress(progress);

@@ -26,17 +26,14 @@ impl Ports {
         (base > 0 && last <= u32::from(u16::MAX)).then_some(Ports { base })
     }
 
-    /// Returns the client address of the member with this ordinal.
     pub fn client(self, slot: Slot) -> SocketAddr {
         self.at(slot, 0)
     }
 
-    /// Returns the peer address of the member with this ordinal.
     pub fn peer(self, slot: Slot) -> SocketAddr {
         self.at(slot, 1)
     }
 
-    /// Returns the admin address of the member with this ordinal.
     pub fn admin(self, slot: Slot) -> SocketAddr {
         self.at(slot, 2)
     }

@@ -22,7 +22,6 @@ fn peers_only() -> Value {
     json!({"peer": {"mode": "OperatorManaged"}, "client": {"mode": "Disabled"}})
 }
 
-/// One entry of a Secret.
 pub(super) fn entry(store: &Store, secret: &str, key: &str) -> Vec<u8> {
     let secrets = store.all("secrets");
     let value = secrets[secret]["data"][key].clone();

@@ -16,8 +16,7 @@ use super::sets::{Around, CALL_FAULTS, apply_cluster, edit};
 use super::storage::{add_class, request_class};
 use crate::tests::rng::Rng;
 
-/// The result of a run, with a message if it failed.
-type Told = Result<(), String>;
+type RunResult = Result<(), String>;
 
 struct History {
     around: Arc<Around>,
@@ -168,7 +167,7 @@ impl History {
         }
     }
 
-    async fn quiet(&mut self) -> Told {
+    async fn quiet(&mut self) -> RunResult {
         {
             let mut store = self.around.api.store();
             (store.lag, store.fault) = (0, None);

@@ -78,7 +78,8 @@ async fn settle(around: &Around) -> Option<Reason> {
 }
 
 fn collect_garbage(around: &Around) -> Option<Reason> {
-    let is_owned = |it: &Value| it["metadata"]["ownerReferences"][0]["kind"] == "KvKeyspace";
+    let is_owned =
+        |object: &Value| object["metadata"]["ownerReferences"][0]["kind"] == "KvKeyspace";
     around.api.store().objects.retain(|_, it| !is_owned(it));
     None
 }
@@ -124,7 +125,7 @@ async fn keyspace_gets_partition_service_and_certificate_then_stays_idle() {
     let settings = around.group().keyspaces["shop"].settings.clone();
     assert!(settings.unwrap().suspended);
     for (verb, resource) in &around.api.store().calls {
-        let is_allowed = |it: &(&str, &[&str])| it.0 == resource && it.1.contains(&&**verb);
+        let is_allowed = |rule: &(&str, &[&str])| rule.0 == resource && rule.1.contains(&&**verb);
         assert!(ALLOWED.iter().any(is_allowed), "{verb} {resource}");
     }
 }

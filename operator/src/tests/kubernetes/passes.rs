@@ -43,7 +43,6 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Returns the same operator with this clock.
     pub(super) fn by_clock(mut self, clock: Clock) -> Self {
         self.platform = self.platform.with_clock(clock);
         self
@@ -152,7 +151,6 @@ fn row(around: &Around, type_: &str) -> ConditionStatus {
         .expect("the condition is there")
 }
 
-/// Status and reason of a condition.
 pub(super) fn condition(around: &Around, type_: &str) -> (String, String) {
     let row = row(around, type_);
     (row.status, row.reason)

@@ -242,7 +242,6 @@ fn refused(reason: pb::Refusal) -> Outcome {
     })
 }
 
-/// One node's admin service.
 struct Node {
     slot: u8,
     group: Arc<Mutex<Group>>,
@@ -446,7 +445,7 @@ impl Admin for Node {
     ) -> Answer<pb::BootstrapResponse> {
         let request = request.into_inner();
         let progress = self.group()?.restore_progress(self.slot);
-        let is_ready = |it: &pb::RestoreProgress| it.state() == pb::RestoreState::Ready;
+        let is_ready = |restore: &pb::RestoreProgress| restore.state() == pb::RestoreState::Ready;
         let Some(progress) = progress.filter(|it| is_ready(it) && it.position == request.position)
         else {
             return Err(Status::failed_precondition("the directory has other data"));
@@ -922,7 +921,6 @@ impl Around {
     }
 }
 
-/// Returns the current Unix time in seconds.
 pub fn now_s() -> i64 {
     k8s_openapi::jiff::Timestamp::now().as_second()
 }

@@ -24,7 +24,6 @@ pub struct Proof {
     pub bug: Option<&'static str>,
 }
 
-/// Where a test is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Test {
     /// A script under `operator/tests/scripts`.
@@ -42,7 +41,6 @@ pub enum Seed {
     Pass(u64),
 }
 
-/// Kinds of faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
     CrashAtEffect,

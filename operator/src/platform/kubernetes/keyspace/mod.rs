@@ -169,12 +169,12 @@ impl Keyspaces {
         let api: Api<KvCluster> = Api::namespaced(self.client.clone(), &self.namespace);
         let params = ListParams::default();
         let all = call("the KvClusters cannot be listed", api.list(&params)).await?;
-        let pool_of = |it: &KvCluster| it.spec.tls.client.authority_secret_name.clone();
+        let pool_of = |cluster: &KvCluster| cluster.spec.tls.client.authority_secret_name.clone();
         let named = all.iter().filter(|it| names.contains(&it.name_any()));
         let pools = BTreeSet::from_iter(named.filter_map(pool_of));
         let in_pool = all
             .iter()
-            .filter(|it| pool_of(it).is_some_and(|it| pools.contains(&it)));
+            .filter(|cluster| pool_of(cluster).is_some_and(|pool| pools.contains(&pool)));
         names.extend(in_pool.map(KvCluster::name_any));
         Ok(names)
     }

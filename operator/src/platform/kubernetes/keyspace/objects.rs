@@ -100,8 +100,8 @@ impl Keyspaces {
         let is_unreadable = |name| matches!(observed.homes.get(name), Some(Home::Unreadable(_)));
         if !pool.is_empty() && !{ used }.any(is_unreadable) {
             let stored = stored.filter(|it| render::owns(keyspace, &it.metadata));
-            let holder = (&*client_name(keyspace), stored.as_ref());
-            let wanted = TenantCredentials::wanted(&pool, holder, self.clock.now().0 / 1000);
+            let (holder, now_s) = (client_name(keyspace), self.clock.now().0 / 1000);
+            let wanted = TenantCredentials::wanted(&pool, &holder, stored.as_ref(), now_s);
             match wanted.map_err(|error| Error::Refused(error.to_string()))? {
                 Some(wanted) => {
                     let secrets = self.secrets(keyspace, &wanted, stored.as_ref()).await?;

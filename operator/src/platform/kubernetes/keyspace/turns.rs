@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn moves_are_admitted_in_order_and_requeued_after_the_time_limit() {
         let (turns, name) = (Turns::default(), |it: &str| (String::new(), it.to_owned()));
-        let take = |it, ms| turns.take(&name(it), UnixMs(ms));
+        let take = |keyspace, ms| turns.take(&name(keyspace), UnixMs(ms));
         assert_eq!(
             ["a", "b", "c", "d", "a"].map(|it| take(it, 0)),
             [true, true, false, false, true]

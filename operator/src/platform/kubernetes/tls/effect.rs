@@ -82,7 +82,7 @@ impl Kubernetes {
         };
         match step {
             Step::CreateAuthority | Step::CreateNext => {
-                let made = self.new_authority(observation, (of, kept), life_s).await?;
+                let made = self.new_authority(observation, of, kept, life_s).await?;
                 let change = match step {
                     Step::CreateNext => Change::default().pair(NEXT, &made),
                     _ => {
@@ -135,7 +135,8 @@ impl Kubernetes {
     async fn new_authority(
         &self,
         observation: &Observation,
-        (of, kept): (Use, &Managed),
+        of: Use,
+        kept: &Managed,
         leaf_life_s: i64,
     ) -> Result<Issued, Error> {
         let (names, now_s) = (&observation.live.names, observation.live.now_s);
@@ -146,8 +147,10 @@ impl Kubernetes {
                 let why = "The shared CA is not trusted until spec.auth has its passwords";
                 return Err(Error::Refused(why.to_owned()));
             }
-            let both = (shared, kept.current.as_ref());
-            return self.take_shared(names, both, now_s, life_s).await;
+            let current = kept.current.as_ref();
+            return self
+                .take_shared(names, shared, current, now_s, life_s)
+                .await;
         }
         let made = Authority::create(&cluster_names(names), of, now_s, life_s);
         Ok(made.map_err(refused)?.kept().clone())
@@ -183,7 +186,7 @@ impl Kubernetes {
         asked: Option<&Asked>,
     ) -> Result<(), Error> {
         let issue = |holder: Holder| {
-            let issued = signer.issue_with(&cluster_names(names), (holder, extra), now_s, life_s);
+            let issued = signer.issue_with(&cluster_names(names), holder, extra, now_s, life_s);
             let issued = issued.map_err(refused)?;
             Ok::<Change, Error>(Change::default().pair((LEAF, KEY), &issued))
         };

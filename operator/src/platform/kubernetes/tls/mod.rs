@@ -45,7 +45,6 @@ pub(super) const LEAF: &str = "tls.crt";
 /// Secret key: the private key of the leaf certificate.
 pub(super) const KEY: &str = "tls.key";
 
-/// Returns the TLS mode for peer or client certificates.
 pub(super) fn mode(spec: &TlsSpec, of: Use) -> TlsMode {
     match of {
         Use::Peer => spec.peer.mode,

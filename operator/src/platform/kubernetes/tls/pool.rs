@@ -91,7 +91,8 @@ impl Kubernetes {
     pub(super) async fn take_shared(
         &self,
         names: &Names,
-        (shared, current): (&Shared, Option<&Authority>),
+        shared: &Shared,
+        current: Option<&Authority>,
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, Error> {

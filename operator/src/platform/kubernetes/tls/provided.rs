@@ -18,12 +18,13 @@ use crate::platform::kubernetes::names::Names;
 pub(super) fn check(
     delivered: &Delivered,
     of: Use,
-    (names, spec): (&Names, &TlsSpec),
+    names: &Names,
+    spec: &TlsSpec,
     now_s: i64,
     members: Vec<MemberFacts>,
 ) -> Provided {
     let source = format!("Secret {}", delivered.name);
-    let (leaf, problem) = match read(delivered, of, (names, spec), now_s) {
+    let (leaf, problem) = match read(delivered, of, names, spec, now_s) {
         Ok(leaf) => (Some(leaf), None),
         Err((leaf, problem)) => (leaf, Some(problem)),
     };
@@ -38,7 +39,7 @@ pub(super) fn check(
 /// The leaf certificate, or a problem along with the leaf if it could be parsed.
 type Found = Result<ProvidedLeaf, (Option<ProvidedLeaf>, Problem)>;
 
-fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s: i64) -> Found {
+fn read(delivered: &Delivered, of: Use, names: &Names, spec: &TlsSpec, now_s: i64) -> Found {
     let name = &delivered.name;
     let unusable = |why: String| (None, Problem::Unusable(format!("Secret {name}: {why}.")));
     let Some(secret) = &delivered.secret else {

@@ -115,7 +115,8 @@ impl Kubernetes {
     /// `wanted`. If they must keep their current peer Secret, it replaces the one in `secrets`.
     pub(in super::super) async fn tls_in_force(
         &self,
-        (names, wanted): (&Names, &TlsSpec),
+        names: &Names,
+        wanted: &TlsSpec,
         secrets: &mut Result<Secrets, Error>,
         there: There<'_>,
         now_s: i64,
@@ -162,7 +163,7 @@ impl Kubernetes {
         }
         let mut others = sources.iter().filter(|(_, source)| **source != wanted);
         let (_, old) = others.clone().next()?;
-        let why = match self.difference(names, spec, (old, &wanted), now_s).await {
+        let why = match self.difference(names, spec, old, &wanted, now_s).await {
             Err(why) => why,
             // The switch has already started, and restarting members must not reverse it.
             Ok(_) if template.as_ref() == Some(&wanted) => return None,
@@ -195,7 +196,8 @@ impl Kubernetes {
         &self,
         names: &Names,
         spec: &TlsSpec,
-        (old, new): (&Source, &Source),
+        old: &Source,
+        new: &Source,
         now_s: i64,
     ) -> Result<String, Problem> {
         let refused = format!(

@@ -54,7 +54,8 @@ impl TenantCredentials {
     /// stored certificate is kept until it is due for renewal or the signer changes.
     pub fn wanted(
         clusters: &[(&Secrets, &TlsSpec)],
-        (common_name, stored): (&str, Option<&Secret>),
+        common_name: &str,
+        stored: Option<&Secret>,
         now_s: i64,
     ) -> Result<Option<Self>, IssueError> {
         let pool = Vec::from_iter(clusters.iter().map(|(secrets, _)| authorities(secrets)));
@@ -115,8 +116,8 @@ impl Secrets {
     /// Returns whether the members of a pool's cluster trust two client CAs.
     pub(in super::super) fn is_rotating_in_pool(&self) -> bool {
         let kept = self.managed.get(&Use::Client);
-        kept.is_some_and(|it| {
-            it.shared.is_some() && matches!(it.phase, Phase::TrustBoth | Phase::NewLeaves)
+        kept.is_some_and(|managed| {
+            managed.shared.is_some() && matches!(managed.phase, Phase::TrustBoth | Phase::NewLeaves)
         })
     }
 
@@ -136,9 +137,9 @@ impl Secrets {
         let Some(kept) = self.managed.get_mut(&Use::Client) else {
             return;
         };
-        let unexpired = kept.current.as_ref().filter(|it| {
-            now_s < it.facts.not_after_s
-                && given_up.is_none_or(|mark| mark != last_word(&it.facts.subject))
+        let unexpired = kept.current.as_ref().filter(|ca| {
+            now_s < ca.facts.not_after_s
+                && given_up.is_none_or(|mark| mark != last_word(&ca.facts.subject))
         });
         let Some((old, new)) = unexpired.zip(kept.next.as_ref()) else {
             return;

@@ -55,9 +55,9 @@ pub(in super::super) fn view(secrets: &Secrets, around: &Around) -> BTreeMap<Use
         seen.managed = Some(facts);
     }
     for (of, delivered) in &secrets.provided {
-        let members = reports(&[of.label()], (*of, ""), around);
-        let scene = (around.names, around.spec);
-        let provided = provided::check(delivered, *of, scene, around.now_s, members);
+        let members = reports(&[of.label()], *of, "", around);
+        let (names, spec) = (around.names, around.spec);
+        let provided = provided::check(delivered, *of, names, spec, around.now_s, members);
         uses.entry(*of).or_default().provided = Some(provided);
     }
     let silent = around.nodes.iter().find_map(|(slot, node)| match node {
@@ -131,7 +131,7 @@ fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
             hash(&kept.next),
         ],
         leaf,
-        members: reports(ports, (of, &bundle), around),
+        members: reports(ports, of, &bundle, around),
         bundle,
         request: request(kept, around.asked),
         held_until_s: number(kept, SINCE)
@@ -220,7 +220,7 @@ pub(super) fn parse(secret: Option<&k8s_openapi::api::core::v1::Secret>) -> Opti
 
 /// Returns the certificates that members report for these ports. A port without client
 /// authentication reports no CA bundle, so `bundle` is assumed for it.
-fn reports(ports: &[&str], (of, bundle): (Use, &str), around: &Around) -> Vec<MemberFacts> {
+fn reports(ports: &[&str], of: Use, bundle: &str, around: &Around) -> Vec<MemberFacts> {
     let blind = of == Use::Client && around.spec.client.client_auth == ClientAuth::None;
     let report = |slot: &Slot| {
         let node = around.nodes.get(slot)?.known()?;
