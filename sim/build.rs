@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::{env, fs, io};
 
-/// The sources that have marks.
+/// The source directories that are searched for `mark!` coverage probes.
 const FOLDERS: [&str; 6] = [
     "../raft/src",
     "../node/storage/src",

@@ -30,7 +30,7 @@ pub fn build() -> Result<PathBuf> {
             missing.len()
         );
         eprintln!("{what}");
-        // Write to a temporary name first, because a run may be starting the existing binary.
+        // Write to a temporary name first: a test cluster may be starting the existing binary.
         let fresh = bin.join(name).with_extension("fresh");
         std::fs::create_dir_all(source_folder(&cache, program))?;
         if !take_packaged(program, &fresh)? {
@@ -43,7 +43,7 @@ pub fn build() -> Result<PathBuf> {
     Ok(bin)
 }
 
-/// Returns a directory per module and version, so that a new version never finds an old stamp.
+/// Returns the build directory for a module and version. A new version never reuses old files.
 fn source_folder(cache: &Path, program: &Program) -> PathBuf {
     let module = match program.source {
         Source::Kubernetes { .. } => "kubernetes",

@@ -1,5 +1,5 @@
-//! Creates a control group for the run in every hierarchy. Without it, two kubelets on one machine
-//! would clean up each other's pods.
+//! Creates a cgroup for the test cluster in every hierarchy. Without it, two kubelets on one
+//! machine would clean up each other's pods.
 //!
 //! Supports both one tree per controller (v1 and hybrid) and the unified tree (v2).
 

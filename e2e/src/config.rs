@@ -1,4 +1,4 @@
-//! Generates the run's configuration files from the templates in `assets/`.
+//! Generates the test cluster's configuration files from the templates in `assets/`.
 
 use crate::packages::CNI_FOLDER;
 use crate::run::Run;
@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 
-/// The path in the run's directory and the template of each shared file.
+/// Each cluster-wide file: its path in the test cluster's directory, and its template.
 const FILES: &[(&str, &str)] = &[
     ("kubeconfig", include_str!("assets/kubeconfig.yaml")),
     ("coredns/Corefile", include_str!("assets/Corefile")),
@@ -58,8 +58,7 @@ pub fn write(run: &Run, topology: Topology) -> Result<()> {
     )?;
     let key = run.join("certs/service-accounts.key");
     let key = key.to_string_lossy();
-    // This writes the older of the two PEM formats. The API server cannot read this key type in the
-    // newer one.
+    // `openssl ecparam` writes SEC1 PEM. The API server cannot read this key type as PKCS #8.
     let args = [
         "ecparam",
         "-name",

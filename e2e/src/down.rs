@@ -1,5 +1,5 @@
-//! `cargo xtask kube down`: stops runs, including those that failed to start or whose holder died.
-//! It is idempotent.
+//! `cargo xtask kube down`: stops test clusters (runs), including those that failed to start or
+//! whose holder process died. It is idempotent.
 
 use crate::holder;
 use crate::run::Run;
@@ -8,10 +8,10 @@ use quorate_support::wait;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// How long a holder may take to remove its run.
+/// How long the holder process may take to remove the test cluster that it owns.
 const DOWN_MAX: Duration = Duration::from_secs(60);
 
-/// Stops one run, or all runs. A failure to remove one run does not keep the others running.
+/// Stops the named test cluster, or all of them. It continues after a failure to remove one.
 pub fn down(name: Option<&str>) -> Result<()> {
     let runs = match name {
         Some(name) => vec![Run::named(name)?],
@@ -30,9 +30,9 @@ pub fn down(name: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// Stops one run through its holder, or directly if the holder is dead or does not respond.
+/// Stops a test cluster through the process that owns it, or directly if that is dead or hangs.
 pub fn end(run: &Run) -> Result<()> {
-    // Connecting is the shutdown request. The holder closes the connection when it exits.
+    // Connecting requests the shutdown. The holder process closes the connection when it exits.
     let connection = UnixStream::connect(run.control());
     if connection.is_ok() {
         let gone = wait::until("the run is gone", DOWN_MAX, || !run.exists());

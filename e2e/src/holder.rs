@@ -16,9 +16,9 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-/// The byte that the starting process sends to the holder if the run must outlive that process.
+/// The byte that `kube up` sends to the holder process if the test cluster must outlive `kube up`.
 pub const STAY: u8 = b'+';
-/// How long the first process may take to exit before it is killed.
+/// How long the test cluster's PID 1 may take to exit before it is killed.
 const END_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -28,9 +28,9 @@ enum Reason {
     FirstProcessEnded,
 }
 
-/// Keeps a run alive until it must shut down, and then cleans up after it.
+/// Keeps a test cluster alive until it must shut down, and then cleans up after it.
 pub fn hold(run: &Run) -> Result<()> {
-    // Detach from the terminal. Ctrl-C must reach only the starter, whose exit the holder detects.
+    // Detach from the terminal. Ctrl-C must reach only our parent, whose exit we detect.
     let _ = rustix::process::setsid();
     let held = hold_until_end(run);
     if let Err(error) = &held {
@@ -45,7 +45,7 @@ fn hold_until_end(run: &Run) -> Result<()> {
         Ok(prepared) => prepared,
         Err(error) => {
             fail(run, &format!("{error:#}"));
-            // Wait until the starter has read the error and the logs, and closes the pipe.
+            // Wait until our parent has read the error and the logs, and closes the pipe.
             let _ = std::io::stdin().read_to_end(&mut Vec::new());
             return Err(error);
         }
@@ -74,7 +74,7 @@ fn prepare(run: &Run) -> Result<(UnixListener, Child)> {
     Ok((listener, start_first_process(run)?))
 }
 
-/// Tells the starter that the run will not be ready.
+/// Notifies the parent process that the test cluster has failed to start.
 fn fail(run: &Run, why: &str) {
     let _ = std::fs::write(run.join("failed"), why);
 }
@@ -108,7 +108,7 @@ fn watch_control(listener: UnixListener, reasons: SyncSender<Reason>) {
     });
 }
 
-/// Reports the exit of the first process on both `reasons` and the returned channel.
+/// Reports the exit of the test cluster's PID 1 on both `reasons` and the returned channel.
 fn watch_first_process(
     mut first: Child,
     reasons: SyncSender<Reason>,
@@ -122,7 +122,7 @@ fn watch_first_process(
     waiter
 }
 
-/// Closes the first process's stdin and waits until it exits, which kills the rest of the run.
+/// Closes the stdin of the test cluster's PID 1 and waits for its exit, which kills the rest.
 fn end(run: &Run, lifeline: ChildStdin, ended: &std::sync::mpsc::Receiver<()>) -> Result<()> {
     drop(lifeline);
     if ended.recv_timeout(END_MAX).is_ok() {
@@ -135,7 +135,7 @@ fn end(run: &Run, lifeline: ChildStdin, ended: &std::sync::mpsc::Receiver<()>) -
     Ok(())
 }
 
-/// Kills the recorded first process, unless its PID was reused. The kernel kills the rest.
+/// Kills the test cluster's PID 1, unless its host PID was reused. The kernel kills the rest.
 pub fn kill_first_process(run: &Run) -> Result<()> {
     let Some(first) = run.first_process().filter(|first| first.is_alive()) else {
         return Ok(());
@@ -146,7 +146,7 @@ pub fn kill_first_process(run: &Run) -> Result<()> {
         .context("cannot kill the first process")
 }
 
-/// Removes the run's control groups and directory. All of its processes must have exited.
+/// Removes a test cluster's cgroups and directory. All of its processes must have exited.
 pub fn clean(run: &Run) -> Result<()> {
     cgroups::remove(&run.cgroup())?;
     // The mounts disappeared with the last process and were never visible on the host.
@@ -162,7 +162,7 @@ pub fn clean(run: &Run) -> Result<()> {
         crate::poll();
     }
     last.with_context(|| format!("cannot remove {}", run.shown()))?;
-    // This fails, as intended, while other runs exist.
+    // Removing the shared parent directory fails, as intended, while other test clusters exist.
     let _ = std::fs::remove_dir(Run::base());
     Ok(())
 }

@@ -31,8 +31,8 @@ pub const KERNEL_SETTINGS: &[(&str, &str)] = &[
     ("vm/panic_on_oom", "0"),
 ];
 
-/// Runs as PID 1: sets up the mounts, starts the supervisor, and reaps orphans. Exits when the
-/// holder closes its standard input.
+/// Runs as the test cluster's PID 1: sets up the mounts, starts the supervisor, and reaps orphans.
+/// Exits when the parent process closes its standard input.
 pub fn first_process(run: &Run) -> Result<()> {
     // `/proc` is still the host's, so this link gives our PID in the host's namespace.
     let pid = std::fs::read_link("/proc/self")?
@@ -55,7 +55,7 @@ pub fn first_process(run: &Run) -> Result<()> {
         std::process::exit(0);
     });
     loop {
-        // Fails only while there is no child at all.
+        // `wait` fails only while this process has no children.
         if wait(WaitOptions::empty()).is_err() {
             poll();
         }
@@ -84,7 +84,7 @@ fn take_over_mounts() -> Result<()> {
     Ok(())
 }
 
-/// Starts all components, records the startup time, and keeps them running until the run stops.
+/// Starts all Kubernetes components, records the startup time, and restarts any that exit.
 pub fn supervise(run: &Run) -> Result<()> {
     #[expect(clippy::disallowed_methods, reason = "a measurement for people")]
     let start = Instant::now();
@@ -145,7 +145,7 @@ fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
             kubectl(&["apply", "-f", &policies.to_string_lossy()])
         })?;
     }
-    // One at a time, because all kubelets recreate the same socket for device plugins.
+    // Start the kubelets one at a time, because they all recreate the same device plugin socket.
     for node in options.topology.nodes() {
         processes.start_node(&options, node)?;
         let node = format!("node/{}", node.name());
@@ -159,7 +159,7 @@ fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
             ]))
         })?;
     }
-    // Every pod is given this account's token.
+    // Pods cannot be created until the default service account exists.
     wait::until("the default service account exists", READY_MAX, || {
         kubectl(&["get", "serviceaccount", "default"])
     })

@@ -23,7 +23,7 @@ pub struct Kube {
 }
 
 impl Kube {
-    /// Connects to a run whose processes are alive.
+    /// Connects to a running test cluster.
     pub fn attach(run: &Run) -> Result<Self> {
         let first = run.first_process().filter(FirstProcess::is_alive);
         let first = first.with_context(|| format!("{} is not running", run.name()))?;
@@ -63,14 +63,14 @@ impl Kube {
         self.local().1.pid
     }
 
-    /// Returns a host path to a file as the run's processes see it, including their mounts.
+    /// Returns a host path to a file as the test cluster's processes see it, with their mounts.
     pub fn inside(&self, path: &Path) -> PathBuf {
         let mut inside = PathBuf::from(format!("/proc/{}/root", self.pid()));
         inside.extend(path.components().skip(1));
         inside
     }
 
-    /// Returns the commands for using the run from another shell.
+    /// Returns the commands for using the test cluster from another shell.
     pub fn how_to_enter(&self) -> String {
         format!(
             "  export KUBECONFIG={}\n  nsenter --net=/proc/{}/ns/net kubectl get nodes\n  \
@@ -81,8 +81,8 @@ impl Kube {
         )
     }
 
-    /// Returns a command in the run's network, with the run's credentials and its tools first on
-    /// the `PATH`. The command sees the host's files and processes.
+    /// Returns a command in the test cluster's network namespace, with its credentials and its
+    /// tools first on the `PATH`. The command sees the host's files and processes.
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(if self.local.is_some() {
             "nsenter"
@@ -98,7 +98,7 @@ impl Kube {
         command
             .arg(format!("--net=/proc/{}/ns/net", first.pid))
             .args(["--", program]);
-        // Keep the tools' caches and settings in the run's directory, so that they are removed too.
+        // Keep the tools' caches and settings in the cluster's directory, which is removed later.
         for variable in [
             "KUBECACHEDIR",
             "HELM_CACHE_HOME",
@@ -110,7 +110,7 @@ impl Kube {
         command
     }
 
-    /// Starts a thread whose sockets are in the run's network.
+    /// Starts a thread whose sockets are in the test cluster's network namespace.
     pub fn in_network<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
@@ -118,7 +118,7 @@ impl Kube {
         let network = File::open(format!("/proc/{}/ns/net", self.pid()));
         let network = network.context("the run's network no longer exists")?;
         Ok(std::thread::spawn(move || {
-            // This moves only the current thread, which stays in the namespace until it exits.
+            // Entering a namespace moves only the current thread, which stays there until it exits.
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
                 .context("cannot enter the run's network")?;
             work()

@@ -177,7 +177,7 @@ fn run(command: KubeCommand) -> Result<()> {
     }
 }
 
-/// Runs a command in a run's network with its output shown, and fails when it fails.
+/// Runs a command in the test cluster's network with its output shown. Fails if it fails.
 fn execute(kube: &Kube, command: &[String]) -> Result<()> {
     let (program, args) = command.split_first().context("a command")?;
     let status = kube.command(program).args(args).status();
@@ -188,7 +188,7 @@ fn execute(kube: &Kube, command: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Returns the named run, or the only run if no name is given.
+/// Returns the named test cluster, or the only one if no name is given.
 fn chosen(name: Option<String>) -> Result<Run> {
     if let Some(name) = name {
         return Run::named(&name);
@@ -218,7 +218,6 @@ fn shell_in(program: &str, args: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Sleeps for one polling interval.
 fn poll() {
     std::thread::sleep(Duration::from_millis(50));
 }

@@ -8,7 +8,7 @@ use crate::{cgroups, packages};
 use anyhow::{Context, Result, bail};
 use std::process::{Command, Stdio};
 
-/// Each feature that a run needs in its namespaces, and a shell command that tests it.
+/// Each kernel feature that the test cluster needs, and a shell command that tests it.
 const TRIALS: &[(&str, &str)] = &[
     ("a separate PID namespace", "mount -t proc proc /proc"),
     (
@@ -30,7 +30,7 @@ const TRIALS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Tries everything that a run needs from the machine.
+/// Tests every feature that the test cluster needs from this machine.
 pub fn check() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         bail!("the test cluster needs root: it creates namespaces, mounts and control groups");

@@ -1,4 +1,4 @@
-//! The processes of the run, inside its namespaces: their command lines, starting, restarting.
+//! Builds the command lines of the test cluster's processes, and starts and restarts them.
 
 use crate::run::{Options, Run};
 use crate::topology::{Family, Node};
@@ -14,7 +14,7 @@ pub const MEMBERS: [(&str, u16); 3] = [("store-0", 2379), ("store-1", 2389), ("s
 
 struct Spec {
     name: String,
-    /// The node that it belongs to, or `None` for the control plane.
+    /// The Kubernetes node that the process belongs to, or `None` for the control plane.
     node: Option<Node>,
     program: PathBuf,
     args: Vec<String>,
@@ -167,11 +167,11 @@ fn quorate(run: &Run, (name, port): (&'static str, u16)) -> Spec {
             port + 1
         ),
         format!("--initial-cluster={}", all.join(",")),
-        // kubeadm sets this too. Without it, the caches of idle resources fall behind compaction.
+        // Without progress notifications, watch caches of idle resources fall behind compaction.
         "--watch-progress-notify-interval=5s".to_owned(),
     ];
     Spec {
-        // A member that has lost its data directory rejoins as the replacement that was added.
+        // After losing its data directory, a member must join the cluster instead of bootstrapping.
         again: Some("--initial-cluster-state=existing"),
         ..spec(name, run.join("quorate"), &args)
     }
@@ -207,9 +207,8 @@ fn api_server(run: &Run, options: &Options) -> Spec {
         format!("--token-auth-file={folder}/certs/tokens.csv"),
         "--authorization-mode=RBAC".to_owned(),
         "--allow-privileged=true".to_owned(),
-        // Otherwise logs and exec look for the node's name in the host's DNS.
+        // Without this, `kubectl logs` and `exec` look up the node's name in the host's DNS.
         "--kubelet-preferred-address-types=InternalIP".to_owned(),
-        // Do not delay the shutdown of a run.
         "--shutdown-delay-duration=0s".to_owned(),
     ];
     if topology.assign_user_ids {

@@ -1,18 +1,16 @@
-//! One run of the test cluster: the directory that holds its state, and the paths inside it.
+//! A run is one instance of the test cluster. This module defines its state directory.
 //!
 //! The directory is named after the run. Runs can coexist, and the process that creates a directory
-//! owns it.
-//!
-//! Must not know: which processes run.
+//! owns it. This module must not know which processes are started.
 
 use crate::topology::{Node, Topology};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
-/// Longest name of a run: it becomes part of socket paths, which Linux keeps under 108 bytes.
+/// Maximum length of a test cluster's name. It is part of socket paths, which must fit 108 bytes.
 const NAME_MAX: usize = 24;
-/// The free disk space in bytes that a run needs for its images and volumes, with a margin.
+/// The free disk space in bytes that a test cluster needs for images and volumes, with a margin.
 const SPACE: u64 = 6 << 30;
 
 #[derive(Clone, Debug)]
@@ -20,19 +18,19 @@ pub struct Run {
     path: PathBuf,
 }
 
-/// The configuration of a run. It is written once, before any process starts.
+/// The configuration of a test cluster. It is written once, before any process starts.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Options {
-    /// Client URLs of the API server's store. If empty, the run starts a dedicated etcd.
+    /// Client URLs of the API server's store. If empty, a dedicated etcd is started.
     pub etcd_servers: String,
-    /// Whether the store is three members of the `quorate` binary in the run's directory.
+    /// Whether the API server stores its data in three Quorate members instead of etcd.
     pub on_quorate: bool,
     pub images: Vec<PathBuf>,
     pub bin: PathBuf,
     pub topology: Topology,
 }
 
-/// The first process of the run's namespaces, as the host sees it.
+/// The PID 1 of the test cluster's namespaces, as the host sees it.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct FirstProcess {
     pub pid: u32,
@@ -77,7 +75,7 @@ fn check_space(folder: &Path) -> Result<()> {
 }
 
 impl Run {
-    /// Returns the parent directory of all runs: `QUORATE_KUBE_RUN`, or one in the temp directory.
+    /// Returns the parent directory of all test clusters: `QUORATE_KUBE_RUN`, or a temporary one.
     pub fn base() -> PathBuf {
         std::env::var_os("QUORATE_KUBE_RUN")
             .map_or_else(|| std::env::temp_dir().join("quorate-e2e"), PathBuf::from)
@@ -88,7 +86,7 @@ impl Run {
         std::fs::create_dir_all(Self::base())?;
         check_space(&Self::base())?;
         let base = Self::base().canonicalize()?;
-        // The run's processes have a private `/run` and an overlay on `/var`.
+        // The test cluster mounts over `/run` and `/var`, so it cannot share files there.
         if base.starts_with("/run") || base.starts_with("/var") {
             bail!(
                 "{} cannot hold a run: it is below /run or /var; set QUORATE_KUBE_RUN to another \
@@ -103,7 +101,7 @@ impl Run {
         Ok(run)
     }
 
-    /// A run by its name, whether it exists or not.
+    /// Returns a handle for the test cluster with this name, which need not exist.
     pub fn named(name: &str) -> Result<Self> {
         let usable = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(usable) {
@@ -117,7 +115,7 @@ impl Run {
         })
     }
 
-    /// Returns all runs that have a directory, sorted by name.
+    /// Returns all test clusters that have a directory, sorted by name.
     pub fn all() -> Vec<Self> {
         let entries = std::fs::read_dir(Self::base());
         let mut names: Vec<String> = entries
@@ -161,7 +159,7 @@ impl Run {
         self.join("kubeconfig")
     }
 
-    /// Returns the socket on which the holder receives the shutdown request.
+    /// Returns the socket on which the test cluster's owning process receives shutdown requests.
     pub fn control(&self) -> PathBuf {
         self.join("control.sock")
     }
@@ -200,7 +198,7 @@ impl Run {
         format!("{}/{}", self.cgroup(), node.name())
     }
 
-    /// Name of the run's control group in every hierarchy.
+    /// Returns the name of the test cluster's cgroup, which is the same in every hierarchy.
     pub fn cgroup(&self) -> String {
         format!("quorate-e2e-{}", self.name())
     }
@@ -217,7 +215,7 @@ impl Run {
         Ok(serde_json::from_str(&text)?)
     }
 
-    /// Records the identity of the first process. That process calls it.
+    /// Records the host PID and start time of the test cluster's PID 1, which calls this itself.
     pub fn write_first_process(&self, first: FirstProcess) -> Result<()> {
         let whole = self.join("first-process.json");
         let part = self.join("first-process.part");

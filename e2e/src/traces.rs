@@ -28,7 +28,7 @@ const USUAL_FOLDERS: &[&str] = &[
     "/var/run/kubernetes",
 ];
 
-/// The host before a run.
+/// The state of the host before a test cluster starts.
 pub struct Before {
     folders: BTreeSet<&'static str>,
     settings: Vec<String>,
@@ -42,7 +42,7 @@ impl Before {
         }
     }
 
-    /// Fails if the run has left something.
+    /// Fails if the stopped test cluster has left anything on the host.
     pub fn compare(&self, run: &Run) -> Result<()> {
         let mut traces: Vec<String> = usual_folders()
             .difference(&self.folders)
@@ -89,7 +89,7 @@ fn usual_folders() -> BTreeSet<&'static str> {
     USUAL_FOLDERS.iter().filter(there).copied().collect()
 }
 
-/// Processes whose command line or working folder names the run's folder.
+/// Returns the processes whose command line or working directory contains `folder`.
 pub fn processes_of(folder: &str) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc")? {

@@ -1,4 +1,4 @@
-//! `cargo xtask kube up`: starts a run and waits until its node is Ready.
+//! `cargo xtask kube up`: starts a test cluster and waits until its node is Ready.
 
 use crate::holder::STAY;
 use crate::kube::Kube;
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// How long a run may take to become ready.
+/// How long a test cluster may take to become ready.
 const UP_MAX: Duration = Duration::from_secs(180);
 
 /// Options of `up`.
@@ -36,7 +36,7 @@ pub struct Options {
     pub topology: Topology,
 }
 
-/// A started run. It stops when this value is dropped or this process exits.
+/// A running test cluster. It stops when this value is dropped or this process exits.
 pub struct Started {
     pub kube: Kube,
     pub seconds: String,
@@ -50,14 +50,14 @@ impl Started {
         Ok(())
     }
 
-    /// Kills the holder to simulate a crash. The kernel and `down` must clean up the rest.
+    /// Kills the process that owns the test cluster. The kernel and `down` must clean up the rest.
     pub fn kill_holder(mut self) -> Result<()> {
         self.holder.kill()?;
         self.holder.wait()?;
         Ok(())
     }
 
-    /// Ends the run and waits until nothing of it is left.
+    /// Stops the test cluster and waits until it has been removed.
     pub fn end(mut self) -> Result<()> {
         drop(self.holder.stdin.take());
         let status = self.holder.wait()?;
@@ -68,7 +68,7 @@ impl Started {
     }
 }
 
-/// Starts a run that outlives this process, and prints how to use it.
+/// Starts a test cluster that outlives this process, and prints how to use it.
 pub fn stay(options: &Options) -> Result<()> {
     let started = start(options)?;
     println!("kube up: node Ready in {} s", started.seconds);
@@ -77,8 +77,8 @@ pub fn stay(options: &Options) -> Result<()> {
     started.stay()
 }
 
-/// Starts a run, which stops when the returned value is dropped or this process exits. A run that
-/// fails to start is removed.
+/// Starts a test cluster, which stops when the returned value is dropped or this process exits. A
+/// cluster that fails to start is removed.
 pub fn start(options: &Options) -> Result<Started> {
     preflight::check()?;
     let bin = build::build()?;
@@ -115,7 +115,7 @@ fn create(options: &Options) -> Result<Run> {
     }
 }
 
-/// Returns an unused name based on the PID. This process may already have started a run.
+/// Returns an unused test cluster name based on the PID. One process may start several clusters.
 fn free_name(is_taken: impl Fn(&str) -> bool) -> String {
     let first = format!("run-{}", std::process::id());
     let mut name = first.clone();
@@ -127,8 +127,8 @@ fn free_name(is_taken: impl Fn(&str) -> bool) -> String {
     name
 }
 
-/// Writes the run's options and copies this binary into its directory, so that a rebuild does not
-/// affect the processes that the run starts later.
+/// Writes the options and a copy of this binary into the test cluster's directory, so that a
+/// rebuild does not affect the processes that are started later.
 fn prepare(run: &Run, options: &Options, bin: PathBuf) -> Result<()> {
     let mut images = Vec::new();
     for image in &options.images {

@@ -14,7 +14,7 @@ pub const PAUSE: &str = "1";
 pub struct Program {
     /// File name in the cache.
     pub name: &'static str,
-    /// Its release, without `v`.
+    /// The program's version, without a leading `v`.
     pub version: &'static str,
     pub source: Source,
     /// The conda-forge package that has a prebuilt binary.

@@ -209,8 +209,8 @@ fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
     Ok(add_marks(batch.marks, args)? && batch.failed.is_empty())
 }
 
-/// Adds this run's mark counts to the file, and prints the rare marks. Returns whether
-/// `--marks-min` is satisfied.
+/// Adds the coverage probe counts to the `--marks` file, and prints the rarely reached probes.
+/// Returns whether `--marks-min` is satisfied.
 fn add_marks(mut marks: Marks, args: &Args) -> Result<bool, String> {
     let Some(path) = &args.marks else {
         return Ok(true);

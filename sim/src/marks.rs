@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A count for every mark in the sources.
+/// For each `mark!` coverage probe in the sources, the number of runs that reached it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marks(BTreeMap<&'static str, u64>);
 
@@ -15,7 +15,7 @@ impl Default for Marks {
 }
 
 impl Marks {
-    /// Counts the marks that the last run on this thread has reached.
+    /// Counts the coverage probes that the last run on this thread has reached.
     pub fn count_history(&mut self) {
         for name in quorate_raft::marks::take() {
             *self.0.entry(name).or_default() += 1;
@@ -40,14 +40,14 @@ impl Marks {
         Ok(())
     }
 
-    /// Returns the marks that fewer than `count_min` runs have reached.
+    /// Returns the coverage probes that fewer than `count_min` runs have reached.
     pub fn below(&self, count_min: u64) -> Self {
         let mut rare = self.clone();
         rare.0.retain(|_, count| *count < count_min);
         rare
     }
 
-    /// Returns the number of marks.
+    /// Returns the number of coverage probes.
     pub fn count(&self) -> usize {
         self.0.len()
     }

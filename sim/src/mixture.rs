@@ -8,8 +8,8 @@ use crate::violation::Violation;
 use quorate_base::env::sim::Tape;
 use std::fmt;
 
-/// The first seed that makes members falsely suspect their leader. Earlier seeds do not, so that
-/// they keep their recorded runs.
+/// The first seed in which members falsely suspect that their leader is down. Lower seeds do not,
+/// so that the regression seeds among them still replay identically.
 pub const FIRST_FAILOVER_SEED: u64 = 7_000_001;
 
 /// The parameters that one seed selects, and the way to run a simulation with them.
@@ -28,7 +28,7 @@ pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
     /// Returns all fault and workload kinds, coarsest first. The shrinker disables them in this
     /// order.
     fn kinds() -> &'static [Kind<Self>];
-    /// The seed that it was drawn from.
+    /// Returns the seed that selected these parameters.
     fn seed(&self) -> u64;
     /// Returns the sizes that the shrinker can reduce.
     fn size(&mut self) -> Size<'_>;
@@ -71,7 +71,7 @@ pub struct Size<'o> {
 
 /// A kind of fault or workload that can be disabled.
 pub struct Kind<O> {
-    /// Its name on the command line and in reports.
+    /// The name of the fault or workload, on the command line and in reports.
     pub name: &'static str,
     pub(crate) take_away: fn(&mut O),
     pub(crate) is_there: fn(&O) -> bool,
@@ -106,7 +106,7 @@ pub(crate) fn one_of<T: Copy>(tape: &mut Tape, items: &[T]) -> T {
     *tape.pick(items).expect("there is something to choose from")
 }
 
-/// Draws a low, medium or high rate up to `max` in `exists` of 1,000 seeds, and 0 in the others.
+/// Returns a random rate up to `max` with probability `exists` / 1,000, and otherwise 0.
 pub(crate) fn some(tape: &mut Tape, exists: u64, max: u64) -> u64 {
     let max = one_of(tape, &[max.div_ceil(10), max.div_ceil(3), max]);
     let rate = tape.between(1, max);

@@ -72,7 +72,7 @@ pub fn caught<T>(run: impl FnOnce() -> Result<T, Violation>) -> Result<T, Violat
 /// The results of running a batch of seeds.
 #[derive(Debug)]
 pub struct Batch<M: Mixture> {
-    /// Seeds run.
+    /// The number of seeds that were run.
     pub seeds: usize,
     /// The totals of the runs that passed. Its hash covers all of them.
     pub total: M::Summary,
@@ -82,7 +82,7 @@ pub struct Batch<M: Mixture> {
     pub failed: Vec<(M, Violation)>,
 }
 
-/// Runs many seeds, each with its `mixture`, on `jobs` threads. Ends early after a few failures.
+/// Runs many seeds on `jobs` threads, with parameters from `mixture`. Stops after a few failures.
 pub fn batch<M: Mixture>(
     seeds: &[u64],
     mixture: &(impl Fn(u64) -> M + Sync),
@@ -129,7 +129,7 @@ fn on_threads(jobs: NonZeroUsize, work: impl Fn() + Sync) {
     });
 }
 
-/// Runs a seed, and some of them twice.
+/// Runs a seed. A sample of seeds runs twice, to check that the simulation is deterministic.
 fn checked<M: Mixture>(mixture: &M) -> Result<M::Summary, Violation> {
     let first = verdict(mixture, &mut Trace::Off);
     if !mixture.seed().is_multiple_of(SAMPLE) || first == verdict(mixture, &mut Trace::Off) {

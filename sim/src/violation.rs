@@ -7,7 +7,7 @@ use std::fmt;
 pub struct Violation {
     /// Name of the property.
     pub property: &'static str,
-    /// What was seen.
+    /// A description of the observed behavior that violates the property.
     pub what: String,
 }
 

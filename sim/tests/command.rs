@@ -76,7 +76,7 @@ fn invalid_flags_are_rejected_before_any_seed_runs() {
 
 #[test]
 fn shrinker_keeps_only_the_fault_kind_that_causes_the_failure() {
-    // A member rejects a window of 0 at startup, which provides a failure in every build.
+    // A limit of 0 appends in flight is rejected at startup, which makes the run fail reliably.
     let mut options = Options::draw(5);
     options.window = 0;
     options.voters = 3;

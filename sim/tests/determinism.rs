@@ -68,7 +68,7 @@ fn the_number_of_threads_changes_nothing() {
 
 #[test]
 fn lowest_failing_seed_is_reported_first_on_any_thread_count() {
-    // A member rejects a window of 0 at startup, which provides a failure in every build.
+    // A limit of 0 appends in flight is rejected at startup, which makes the run fail reliably.
     let mixture = |seed: u64| {
         let mut options = Options::draw(seed);
         if seed >= 7 {

@@ -21,7 +21,7 @@ impl Machine {
             background: false,
             ..Options::default()
         };
-        // A node also peeks at the members before it opens the store.
+        // Read the membership before opening the store, as a real node does.
         Store::peek_members(disk, "history").unwrap();
         let (store, opened) = Store::open(Arc::new(disk.clone()), "history", options).unwrap();
         let index = opened.mark.applied.index.0;

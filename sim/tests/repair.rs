@@ -105,7 +105,7 @@ impl Cluster {
         member.disk.crash();
     }
 
-    /// Starts a member on what its disk holds; returns the verdict.
+    /// Starts a member from its disk, and returns whether WAL recovery found damage.
     fn start(&mut self, id: MemberId) -> Verdict {
         let member = self.member(id);
         member.incarnation += 1;
@@ -238,8 +238,8 @@ impl Cluster {
     }
 }
 
-/// Syncs all of a member's files, including the proof of its last sync. Losing that proof in a
-/// power failure and then corrupting the data is a double fault, which looks like a torn write.
+/// Syncs all of a member's files, including the record that confirms its last WAL sync. Without
+/// that record, corruption after a power failure would look like a torn write.
 fn write_back(disk: &SimDisk) {
     for name in disk.files() {
         let file = Disk::open(disk, &name, OpenMode::Existing).unwrap();

@@ -9,7 +9,7 @@ use quorate_raft::{
 use quorate_storage::{Error, Verdict, Wal};
 
 const STEPS: usize = 40;
-/// Crash images drawn at each point.
+/// The number of random post-crash disk states that are tested at each crash point.
 const IMAGES: u64 = 3;
 
 /// Runs the workload of a seed until the machine stops after `stop_after` operations.

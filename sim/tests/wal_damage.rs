@@ -23,7 +23,7 @@ fn persist(term: u64, range: std::ops::RangeInclusive<u64>) -> Persist {
     }
 }
 
-/// A small log: three synced entries with their mark, two more that were never synced.
+/// Creates a WAL with three entries that are recorded as synced, and two unsynced entries.
 fn small_log() -> (SimDisk, Vec<Entry>) {
     let disk = SimDisk::new(1);
     let (mut wal, _) = open(&disk, 1).unwrap();
@@ -47,7 +47,7 @@ fn check_small(recovered: &Recovered, entries: &[Entry], context: &str) {
     for entry in &recovered.salvaged {
         assert!(entries.contains(entry), "{context}: {entry:?}");
     }
-    // A marker proves that the first three were synced, so losing them must be reported as damage.
+    // The WAL recorded the first three entries as synced, so losing them must count as damage.
     let whole = recovered.entries.len() >= 3;
     assert!(
         whole || recovered.verdict == Verdict::Corrupt,
@@ -66,7 +66,7 @@ fn check_damaged(disk: &SimDisk, entries: &[Entry], context: &str) {
         Ok((wal, recovered)) => {
             check_small(&recovered, entries, context);
             drop(wal);
-            // Recovery acted on its verdict; the next one must see the same log.
+            // A second recovery must find the same log and the same damage as the first.
             let (_, again) = open(disk, 3).unwrap_or_else(|error| panic!("{context}: {error}"));
             assert_eq!(again.entries, recovered.entries, "{context}");
             let was_corrupt = recovered.verdict == Verdict::Corrupt;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub const LOG_ID: [u8; 16] = *b"the same old log";
 pub const DIR: &str = "wal";
 
-/// Options of a log with tiny segments, so that rolls are common.
+/// Returns WAL options with tiny segments, so that new segments are started often.
 pub fn options(incarnation: u64) -> WalOptions {
     WalOptions {
         segment_bytes: 12 * 1024,
@@ -20,7 +20,7 @@ pub fn options(incarnation: u64) -> WalOptions {
     }
 }
 
-/// Opens the log as start number `incarnation`.
+/// Opens the WAL. `incarnation` counts the member's starts.
 pub fn open(disk: &SimDisk, incarnation: u64) -> Result<(Wal, Recovered), Error> {
     Wal::open(Arc::new(disk.clone()), DIR, options(incarnation))
 }
@@ -37,7 +37,7 @@ impl Moment {
         self.entries.last().map_or(self.base, |entry| entry.id)
     }
 
-    /// Returns whether a recovered log equals this one. Its base may be at or after this one's.
+    /// Returns whether a recovered log equals this one, of which it may have trimmed a prefix.
     fn is(&self, recovered: &Recovered) -> bool {
         let base = recovered
             .base
@@ -60,7 +60,7 @@ pub struct Model {
     pub moments: Vec<Moment>,
     /// The hard states that were written. The first one is that of a new log.
     pub hard_states: Vec<HardState>,
-    /// The indexes of the last moment and the last hard state that are known to be durable.
+    /// The indexes into `moments` and `hard_states` of the last states known to be durable.
     pub durable: (usize, usize),
 }
 
@@ -250,7 +250,7 @@ fn install(wal: &mut Wal, model: &mut Model, rng: &mut Tape) -> Result<(), Error
     Ok(())
 }
 
-/// A generator whose stream depends on both numbers.
+/// Returns a random number generator that is seeded from both `seed` and `stream`.
 pub fn rng(seed: u64, stream: u64) -> Tape {
     let mut rng = Tape::new(seed ^ stream.wrapping_mul(0x1234_5678_9abc_def1));
     rng.next_u64();

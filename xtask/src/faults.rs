@@ -20,7 +20,7 @@ pub struct Options {
     seeds: bool,
 }
 
-/// The document that lists the proofs.
+/// The document that lists the tests which must detect each injected bug.
 const DOCUMENT: &str = "docs/fault-matrix.md";
 
 /// The number of seeds to try before giving up on finding a bug with the random tests.
@@ -110,7 +110,7 @@ type Place = (String, Option<(&'static str, String)>);
 
 /// The operator's test binary, built with all injected bugs.
 struct Build {
-    /// The copy of `operator/` that it was built from.
+    /// The patched copy of `operator/` from which the test binary was built.
     folder: PathBuf,
     program: PathBuf,
 }

@@ -51,7 +51,7 @@ pub fn run(name: &str) -> Result<()> {
     cluster.restart(2)?;
     let compacted = write_and_compact(&client)?;
     change_members(&mut cluster, &client)?;
-    // This member misses the later writes, and has not written its last ones to the revision log.
+    // Kill member 2 with writes that are only in its WAL. It also misses the later writes.
     write_keys(&client, "middle")?;
     cluster.kill(2);
     let revision = write_keys(&client, "late")?;
@@ -208,7 +208,7 @@ fn record(client: &Client, command: &str, login: &str) -> Result<Value> {
     let command = format!("{command}{}", if has_user { "" } else { login });
     let mut output = client.json(&command)?;
     let keyspaces = output.get_mut("keyspaces").and_then(Value::as_array_mut);
-    // The share depends on the free space of the machine.
+    // Omit each keyspace's share of the storage, which depends on the machine's free disk space.
     for keyspace in keyspaces
         .into_iter()
         .flatten()
@@ -219,8 +219,8 @@ fn record(client: &Client, command: &str, login: &str) -> Result<Value> {
     Ok(json!({"output": output, "command": command}))
 }
 
-/// Imports a keyspace with its mod revisions, from one that then leaves a tombstone. Returns the
-/// commands that read them.
+/// Imports a keyspace with its mod revisions, and removes the source keyspace, which leaves a
+/// tombstone. Returns the commands that read both.
 fn write_lineages(client: &Client, dir: &Path) -> Result<[String; 2]> {
     let root = |command: &str| client.json(&format!("{command} --user=root:root"));
     let file = dir.join("keyspace.db");

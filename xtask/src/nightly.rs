@@ -147,7 +147,7 @@ fn drills() -> Result<()> {
 }
 
 fn upgrades() -> Result<()> {
-    // The first release has no peer protocol in common with the others.
+    // Skip the first release, which has no peer protocol in common with the others.
     for release in &releases::RELEASES[1..] {
         upgrade::run(*release)?;
     }

@@ -21,7 +21,6 @@ const SEEDS: [&[&str]; 2] = [
     &["--nodes", "--regression", "--seeds", "5"],
 ];
 
-/// One test binary.
 struct Suite {
     /// The package directory, followed by `/tests` for an integration binary.
     name: String,
@@ -29,7 +28,6 @@ struct Suite {
     program: PathBuf,
 }
 
-/// The outcome of one test.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     name: String,
@@ -59,7 +57,7 @@ pub fn run() -> Result<()> {
         shell::run("cargo", &args)
     })?;
     checks::stage("simulator, regression seeds", || {
-        // Cargo has built it for the simulator's integration tests.
+        // Cargo has already built the simulator for its integration tests.
         let simulator = shell::target().join("debug/quorate-sim");
         let simulate = |args: &&[&str]| shell::run(&simulator.to_string_lossy(), args);
         SEEDS.iter().try_for_each(simulate)

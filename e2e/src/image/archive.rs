@@ -19,7 +19,7 @@ pub struct Image {
     pub files: Vec<File>,
 }
 
-/// One entry of the layer.
+/// One tar entry of the image layer.
 #[derive(Debug)]
 pub struct File {
     path: String,

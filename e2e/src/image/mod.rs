@@ -186,7 +186,7 @@ fn compile_static() -> Result<PathBuf> {
         &target,
     ];
     shell::run_with("cargo", &args, &[("RUSTFLAGS", STATIC_FLAGS)])?;
-    // Store it next to the archive, like the test binary.
+    // Copy the binary next to the image archive.
     let program = shell::target().join("image/quorate");
     std::fs::create_dir_all(shell::target().join("image"))?;
     std::fs::copy(
@@ -235,7 +235,7 @@ fn is_static(elf: &[u8]) -> bool {
         value[..bytes].copy_from_slice(elf.get(at..at + bytes)?);
         Some(u64::from_le_bytes(value))
     };
-    // Little-endian 64-bit files only: offset, size and count of the program headers.
+    // Read the offset, size and count of the program headers (64-bit little-endian ELF only).
     let header = || Some((number(32, 8)?, number(54, 2)?, number(56, 2)?));
     let Some((offset, size, count)) = header().filter(|_| elf.starts_with(b"\x7fELF\x02\x01"))
     else {
@@ -253,11 +253,11 @@ mod tests {
 
     #[test]
     fn is_static_distinguishes_static_from_dynamic_binaries() {
-        // This test itself is linked dynamically.
+        // The running test binary is an example of a dynamically linked file.
         let dynamic = std::fs::read("/proc/self/exe").expect("readable");
         assert!(!is_static(&dynamic));
         assert!(!is_static(b"#!/bin/sh\n"));
-        // The smallest header: no program headers at all.
+        // A minimal ELF file without program headers counts as static.
         let mut header = vec![0_u8; 64];
         header[..6].copy_from_slice(b"\x7fELF\x02\x01");
         assert!(is_static(&header));

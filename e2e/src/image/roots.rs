@@ -10,7 +10,7 @@ use std::path::Path;
 
 /// The Debian package with Mozilla's roots.
 pub const PACKAGE: &str = "ca-certificates";
-/// Where the package installs them, one in each file.
+/// The directory in which Debian's package installs the CA roots, one per file.
 pub const SOURCE: &str = "/usr/share/ca-certificates/mozilla";
 /// Where a member looks for the system's roots.
 pub const BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";

@@ -62,7 +62,7 @@ impl<'a> Setup<'a> {
     pub fn start(kube: &'a Kube) -> Result<Self> {
         let address = Node::FIRST.address(kube.topology.primary());
         let directory = kube.run().join("tmp");
-        // The run's network cannot reach the package channel.
+        // Install the S3 server first, because the test cluster's network cannot download it.
         s3::program()?;
         let server = kube.in_network(move || s3::Server::start_on(&directory, &address))?;
         let server = server
@@ -71,7 +71,7 @@ impl<'a> Setup<'a> {
         Ok(Self { kube, server })
     }
 
-    /// Returns the fields that `backup` and `restore` share.
+    /// Returns the YAML fields that `spec.backup` and `spec.bootstrap.restore` share.
     fn archive(&self) -> String {
         format!(
             "url: 's3://{}/orders', endpoint: '{}', credentials: {{secretName: s3}}, \
@@ -103,7 +103,7 @@ impl<'a> Setup<'a> {
             .apply(&(secret("s3", credentials) + &secret("keys", keys)))
     }
 
-    /// Applies the Secrets and one manifest.
+    /// Creates the backup Secrets, and a KvCluster with the extra spec `fields`.
     fn create(&self, namespace: &str, replicas: usize, fields: &str) -> Result<Cluster> {
         create_namespace(self.kube, namespace)?;
         self.apply_secrets(namespace, &self.server.keys[0])?;
@@ -129,7 +129,7 @@ fn expect_keys(cluster: &Cluster, expected: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Returns a time after the write of `early` and before the write of `late`.
+/// Writes the keys `early` and `late`, and returns a timestamp between the two writes.
 fn write_around_a_second(cluster: &Cluster) -> Result<String> {
     let next_second = || {
         let date = || shell::output("date", &["--utc", "+%FT%TZ"]);
@@ -168,7 +168,7 @@ fn rotate_credentials(setup: &Setup, cluster: &Cluster) -> Result<()> {
     for (key, reason) in [(&unknown, "Denied"), (next, "Ready")] {
         setup.apply_secrets(NAMESPACE, key)?;
         wait_for_status(cluster, &format!("BackupReady is {reason}"), |object| {
-            // Only an upload shows that the credentials are wrong.
+            // Wrong credentials are detected only when a member uploads to the bucket.
             let written = cluster.quorate("demo-0", &["put", "late", reason]);
             written.is_ok() && condition(object, "BackupReady")["reason"] == reason
         })?;
@@ -222,8 +222,8 @@ fn restore_while_the_operator_is_killed(setup: &Setup) -> Result<Cluster> {
     })
 }
 
-/// The manifest is applied again without its restore. The new cluster must report the old
-/// timelines, and its CronJob must verify only its own.
+/// Recreates the cluster with the same backup URL but no restore. It must report the archive's
+/// older timelines, and its verification CronJob must check only the new one.
 fn report_a_cluster_that_starts_empty(setup: &Setup) -> Result<()> {
     let cluster = setup.create("empty", 1, &setup.backup())?;
     cluster.expect_warnings()?;
@@ -241,7 +241,7 @@ fn report_a_cluster_that_starts_empty(setup: &Setup) -> Result<()> {
     cluster.clear()
 }
 
-/// The source has been restored. The standby must report that, and follow only when told to.
+/// Checks that a standby reports a restore of its source, and follows it only on request.
 fn choose_the_new_timeline(standby: &Cluster, source: &Cluster) -> Result<()> {
     standby.expect_warnings()?;
     let wait_for_reason = |reason: &str| {

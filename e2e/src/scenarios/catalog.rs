@@ -167,7 +167,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// These run only with `--long`, by name, or in their rotation.
+/// The slow scenarios. They run only with `--long`, by name, or when `--rotation` selects them.
 pub const LONG: &[Scenario] = &[
     Scenario {
         name: "tells",
@@ -308,10 +308,10 @@ pub const LONG: &[Scenario] = &[
 /// The scenarios that need only the Kubernetes API, so that they also run with `--kubeconfig`.
 pub const PORTABLE: &[&str] = &["crd", "examples", "cel", "image", "install"];
 
-/// The scenarios that are in every rotation.
+/// The scenarios that CI runs for every commit.
 const ALWAYS: &[&str] = &["crd", "examples", "image", "install"];
 
-/// Four of five rotations add one of these groups.
+/// CI rotates through these groups of scenarios, and runs one of them for four commits in five.
 const SHORT_GROUPS: [&[&str]; 4] = [
     &["scale", "harm", "manual"],
     &["cel", "tls", "changes", "volumes"],
@@ -319,7 +319,7 @@ const SHORT_GROUPS: [&[&str]; 4] = [
     &["recover", "production", "kills", "retain", "ends"],
 ];
 
-/// Every fifth rotation adds one of these groups.
+/// CI rotates through these groups of slow scenarios, and runs one of them for every fifth commit.
 const LONG_GROUPS: [&[&str]; 10] = [
     &["tells", "mishaps", "blind"],
     &["switch", "two", "full", "objects"],
@@ -343,7 +343,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
     SCENARIOS.iter().chain(LONG)
 }
 
-/// Returns whether CI runs a scenario for the commit with this rotation number.
+/// Returns whether CI runs a scenario for a commit. `rotation` selects that commit's group.
 pub fn is_in_rotation(scenario: &Scenario, rotation: usize) -> bool {
     let period = SHORT_GROUPS.len() + 1;
     let long = LONG_GROUPS[rotation / period % LONG_GROUPS.len()];

@@ -165,7 +165,7 @@ fn try_create(kube: &Kube, namespace: &str, object: &Value) -> Result<Option<Str
 
 fn refusal(output: &std::process::Output) -> Result<Option<String>> {
     if output.status.success() {
-        // An unknown field is dropped with a warning, and the rule would not be tried at all.
+        // An unknown field is dropped with only a warning, which would leave the rule untested.
         let warning = text(&output.stderr);
         if warning.contains("unknown field") {
             bail!("{warning}");
@@ -305,7 +305,7 @@ mod tests {
         let found = without_case(&crd);
         assert!(found[0].contains("spec.things[]"), "{found:?}");
         assert!(found[0].contains("no case tries this rule"), "{found:?}");
-        // All cases, for which this schema has no rule, are reported as well.
+        // The other findings are the real test cases, none of which has a rule in this schema.
         assert_eq!(found.len(), 1 + cases().count());
     }
 

@@ -187,7 +187,7 @@ pub const CASES: &[Case] = &[
     ),
 ];
 
-/// Patches of the smallest object on which the schema decides, and whether the result is valid.
+/// Merge patches for a minimal KvCluster, and whether the OpenAPI schema accepts each result.
 #[rustfmt::skip]
 pub const SCHEMA: &[(&str, bool)] = &[
     (r#"{"spec":{"backup":{"url":"file:///a","retention":"1d12h"}}}"#, true),

@@ -15,9 +15,9 @@ pub struct Case {
 }
 
 pub struct Before {
-    /// Patch over the smallest object.
+    /// A JSON merge patch that turns the minimal KvCluster into the existing object.
     pub object: &'static str,
-    /// Patch of its status, written as the operator writes it.
+    /// A JSON merge patch for the existing object's status.
     pub status: &'static str,
 }
 
@@ -60,7 +60,7 @@ const SECRET: &str = "secretName is required";
 const ISSUER: &str = "issuerRef is required";
 const USED: &str = "secretName and caSecretName need mode Secret or CertManager";
 
-/// The cases from the root down, in the order of `operator/src/crd/rules.rs`.
+/// One test case per CEL rule, in the order of `operator/src/crd/rules.rs`.
 pub const CASES: &[Case] = &[
     new(
         "",

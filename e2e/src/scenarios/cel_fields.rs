@@ -216,7 +216,7 @@ pub const CASES: &[Case] = &[
     ),
 ];
 
-/// Patches of the smallest object, and whether the result is valid.
+/// Merge patches for a minimal KvCluster, and whether the OpenAPI schema accepts each result.
 pub const SCHEMA: &[(&str, bool)] = &[
     (r#"{"spec":{"resources":{"limits":{"cpu":0.5}}}}"#, false),
     (r#"{"spec":{"resources":{"limits":{"cpu":"0.5"}}}}"#, true),

@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 const KILLS: usize = 100;
-/// The bounds of the time between two kills: from less than a reconcile pass to most of a step.
+/// The shortest pause between two kills of the operator. It is shorter than one reconcile.
 const PAUSE_MIN_MS: u64 = 200;
 const PAUSE_MAX_MS: u64 = 4_000;
 /// The minimum number of kills in the short scenario.

@@ -14,8 +14,8 @@ const RELEASE: &str = "quorate";
 const PASS_MAX: Duration = Duration::from_secs(60);
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=quorate-operator";
 
-/// Installs the chart. If a reused run already has a release, upgrades it to this tree's chart and
-/// restarts the operator with this tree's image.
+/// Installs the chart. If a reused test cluster already has a Helm release, upgrades it to this
+/// checkout's chart and restarts the operator with this checkout's image.
 pub fn ensure_installed(kube: &Kube) -> Result<()> {
     create_namespace(kube, SYSTEM)?;
     if helm(kube, &["status", RELEASE]).is_ok() {

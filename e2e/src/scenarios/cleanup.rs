@@ -1,4 +1,4 @@
-//! Checks that runs can coexist, and that killing the holder of one leaves nothing behind.
+//! Checks that test clusters coexist, and that killing the owner process of one leaves no trace.
 
 use super::Kube;
 use crate::traces::{Before, processes_of};
@@ -7,11 +7,11 @@ use anyhow::{Result, ensure};
 use quorate_support::wait;
 use std::time::Duration;
 
-/// How long the kernel may take to kill a run's processes after its holder dies.
+/// How long the kernel may take to kill a test cluster's processes after their owner is killed.
 const DEATH_MAX: Duration = Duration::from_secs(20);
 
-/// Starts a second run with a pod, and kills its holder. Checks that all of its processes exit,
-/// that `down` removes the rest, and that the first run is unaffected.
+/// Starts a second test cluster with a pod, and kills the process that owns it. Checks that all of
+/// its processes exit, that `down` removes the rest, and that the first cluster is unaffected.
 pub fn killed_holder(kube: &Kube) -> Result<()> {
     let node = ["get", "node", "node-1", "--output=jsonpath={.metadata.uid}"];
     let ours = kube.kubectl(&node)?;

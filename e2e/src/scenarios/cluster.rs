@@ -46,9 +46,9 @@ struct Down {
     now: BTreeMap<String, String>,
     /// The UIDs of Ready pods, by pod name.
     up: BTreeMap<String, String>,
-    /// The largest number of voters that were down concurrently since the last `mark`.
+    /// The largest number of voters that were down concurrently since `Cluster::mark` was called.
     most: usize,
-    /// The order in which pods went down since the last `mark`.
+    /// The order in which pods went down since `Cluster::mark` was called.
     order: Vec<String>,
 }
 
@@ -132,7 +132,7 @@ impl Cluster {
         })
     }
 
-    /// Fails if `Ready` was true too early, or if the operator has warned without a fault.
+    /// Fails if `Ready` was true too early, or if a Warning event appeared with no fault injected.
     pub fn check_promises(&self) -> Result<()> {
         let broken = lock(&self.broken).join("\n");
         ensure!(broken.is_empty(), "Ready was true too early:\n{broken}");
@@ -225,7 +225,7 @@ impl Cluster {
             .collect()
     }
 
-    /// The object as it was last seen.
+    /// Returns the KvCluster as the watch last saw it.
     pub fn object(&self) -> Value {
         let mut objects = self.object.borrow().objects();
         objects.remove(&self.name).unwrap_or_default()

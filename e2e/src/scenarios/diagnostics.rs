@@ -94,7 +94,7 @@ fn lost_quorum(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// A new member that does not come up before its deadline.
+/// Checks the diagnostics for a new member that does not start before its deadline.
 fn stuck_learner(kube: &Kube) -> Result<()> {
     let deadline = format!("{SMALL}  repair: {{learnerDeadline: 5s}}\n");
     let cluster = Cluster::create_faulty(kube, "tells-learner", &plain("stuck", 1, &deadline))?;
@@ -153,7 +153,7 @@ fn paused(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// Checks all six situations.
+/// Checks the diagnostics of every failure case in this file.
 pub fn everything(kube: &Kube) -> Result<()> {
     pending_volume(kube)?;
     missing_image(kube)?;

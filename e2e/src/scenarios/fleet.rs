@@ -35,7 +35,7 @@ const KINDS: &[&str] = &[
     "statefulsets",
 ];
 
-/// 30 clusters of one member, 5 of three, and one whose image does not exist.
+/// Measures an idle operator with 30 one-member clusters, 5 of three, and one with a missing image.
 pub fn at_rest(kube: &Kube) -> Result<()> {
     let more = "  resources: {requests: {cpu: 1m, memory: 16Mi}}\n";
     let absent = "  image: {repository: quorate/absent}\n";
@@ -68,7 +68,7 @@ pub fn at_rest(kube: &Kube) -> Result<()> {
         !cluster::has(&stuck.object(), "Available", "True"),
         "a cluster without an image is Available"
     );
-    // Delete it first, because the kubelet keeps writing while it retries the image pull.
+    // Delete the broken cluster first: the kubelet writes to the API while it retries the pull.
     stuck.kubectl(&["delete", "kvcluster", stuck.name(), "--timeout=60s"])?;
     measure(kube)?;
     kube.kubectl(&[

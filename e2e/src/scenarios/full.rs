@@ -13,7 +13,7 @@ use std::io::{BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// Length of a value: a few hundred fill a volume.
+/// The size of each written value. A few hundred of them fill a volume.
 const VALUE_BYTES: usize = 200_000;
 /// How long a request is repeated until a member answers it.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -74,7 +74,7 @@ fn fill_with_files(kube: &Kube, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Runs `work` on a thread in the run's network namespace, and waits for its result.
+/// Runs `work` on a thread in the test cluster's network namespace, and waits for its result.
 fn in_network<T: Send + 'static>(
     kube: &Kube,
     work: impl FnOnce() -> Result<T> + Send + 'static,

@@ -76,7 +76,7 @@ pub fn control_planes(kube: &Kube) -> Result<()> {
         .map(drop)
 }
 
-/// A kube-apiserver that has the flags and the certificate of a keyspace.
+/// A kube-apiserver that stores its data in a keyspace, with that keyspace's client certificate.
 struct Guest<'a> {
     kube: &'a Kube,
     port: u16,
@@ -95,7 +95,7 @@ impl<'a> Guest<'a> {
         let Files { trusted, identity } =
             Files::of(pool, &folder, &format!("{name}-credentials"), name)?;
         let (certificate, key) = identity.context("no certificate")?;
-        // The process is not in a pod, so it gets the addresses of the Services as its hosts file.
+        // The API server runs outside any pod, so a hosts file resolves the Services for it.
         let mut hosts = "127.0.0.1 localhost\n".to_owned();
         for partition in status["partitions"].as_array().context("no partitions")? {
             let service = format!("{name}-{}", text(&partition["name"]));
@@ -196,7 +196,7 @@ impl<'a> Guest<'a> {
 
 impl Drop for Guest<'_> {
     fn drop(&mut self) {
-        // An error means that it has already exited.
+        // Killing the process fails only if it has already exited.
         let _ = self.process.kill().and_then(|()| self.process.wait());
     }
 }

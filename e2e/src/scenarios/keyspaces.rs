@@ -91,7 +91,7 @@ fn moves_behind_its_service(pool: &Cluster) -> Result<()> {
     let has_moved = || status()["clusters"] == "pool-b" && status()["phase"] == "Ready";
     wait::until("blog has moved", CONVERGED_MAX, has_moved)
         .with_context(|| status().to_string())?;
-    // Until the Service forwards to the new cluster, the CLI is told to connect again, and does.
+    // The old cluster makes the CLI reconnect until the Service forwards to the new one.
     Tenant::of(pool, "blog")?.prints("main", GET, "blog")
 }
 
@@ -166,7 +166,7 @@ impl<'a> Tenant<'a> {
         Ok(Self { pool, name, files })
     }
 
-    /// Returns the output or the error of a command, once the partition's Service forwards.
+    /// Runs a CLI command once the partition's Service is reachable. Returns its output or error.
     fn ask(&self, partition: &str, line: &str) -> Result<String> {
         let service = format!("{}-{partition}", self.name);
         let address = text(&self.pool.json(&["get", "service", &service])?["spec"]["clusterIP"]);

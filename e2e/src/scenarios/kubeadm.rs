@@ -21,7 +21,7 @@ const STEP_MAX: Duration = Duration::from_secs(300);
 const KINDS: &str = "namespaces,nodes,secrets,configmaps,serviceaccounts,deployments,replicasets,\
     services,clusterroles";
 
-/// Moves the cluster's etcd into the pod that kubeadm generates. `/etc` changes only in the run.
+/// Moves etcd into the static pod that kubeadm generates. The host's `/etc` is not changed.
 const SETUP: &str = r#"
 mkdir -p /run/etc/upper /run/etc/work
 mount -t overlay -o lowerdir=/etc,upperdir=/run/etc/upper,workdir=/run/etc/work overlay /etc

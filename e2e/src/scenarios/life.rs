@@ -23,7 +23,7 @@ pub fn scale(kube: &Kube) -> Result<()> {
     load.clear()
 }
 
-/// 3 → 5 → 3 → 1 → 3.
+/// Scales the cluster from 3 members to 5, 3, 1 and back to 3.
 pub fn scale_all(load: &UnderLoad) -> Result<()> {
     for (from, to) in [(3, 5), (5, 3), (3, 1), (1, 3)] {
         let name = format!("scale {from} to {to}");

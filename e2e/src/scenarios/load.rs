@@ -129,7 +129,7 @@ impl UnderLoad {
     fn no_ghosts(&self, replicas: usize) -> Result<()> {
         let pod = self.cluster.pod(0);
         let members = self.cluster.quorate(&pod, &["member", "list"])?;
-        // The first line names the columns.
+        // Skip the table's header line.
         ensure!(
             members.lines().count() == replicas + 1,
             "the membership does not have exactly {replicas} members:\n{members}"

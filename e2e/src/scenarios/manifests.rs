@@ -26,7 +26,7 @@ pub fn install_crd(kube: &Kube) -> Result<()> {
         &path,
     ];
     kube.kubectl(&args)?;
-    // Not `kubectl wait`: it fails on an object that has no conditions yet.
+    // Poll, because `kubectl wait` fails on an object that has no conditions yet.
     let served = ["get", "--raw", "/apis/quorate.dev/v1alpha1"];
     wait::until("the resource is served", SOON, || {
         kube.kubectl(&served)

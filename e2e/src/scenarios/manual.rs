@@ -38,11 +38,11 @@ const QUICKSTART: &str = "docs/quickstart-kubernetes.md";
 const NEWCOMER: &str = "newcomer";
 /// The quickstart's commands that are skipped. The test cluster has the image and the operator.
 const DONE: &[&str] = &["docker ", "kind ", "helm "];
-/// Verbs that change something.
+/// The kubectl subcommands that modify objects.
 const CHANGES: &[&str] = &[
     "annotate", "apply", "delete", "drain", "label", "patch", "scale",
 ];
-/// Read-only verbs that exit without user input.
+/// The read-only kubectl subcommands that exit without user input.
 const LOOKS: &[&str] = &["describe", "get"];
 /// Commands that need a running member or a cluster without the chart. Other checks cover them.
 const ELSEWHERE: &[&str] = &[

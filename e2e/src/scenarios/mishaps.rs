@@ -11,7 +11,7 @@ use quorate_support::wait;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The label by which the cluster's parts are found.
+/// The label that selects a cluster's pods, PVCs and other objects.
 const LABEL: &str = "app.kubernetes.io/instance";
 /// A ResourceQuota that rejects every new NetworkPolicy.
 const QUOTA: &str = "apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: none}\nspec:\n  hard: \

@@ -224,8 +224,8 @@ fn run_all(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {
     Ok(())
 }
 
-/// Runs `work` on a cluster of this topology with the operator installed: on `outer` if it has that
-/// topology, and otherwise on a second one.
+/// Runs `work` on a Kubernetes cluster of this topology with the operator installed. It reuses
+/// `outer` if that has the topology, and otherwise starts a second cluster.
 fn on_topology(outer: &Kube, topology: Topology, work: fn(&Kube) -> Result<()>) -> Result<()> {
     if outer.topology == topology {
         chart::ensure_installed(outer)?;
@@ -248,7 +248,7 @@ fn seconds_since(start: Instant) -> f64 {
     (now() - start).as_secs_f64()
 }
 
-/// Copies a run's logs to `target/kube` before the run is removed.
+/// Copies a test cluster's logs to `target/kube` before the cluster is removed.
 fn keep_logs(kube: &Kube) {
     let to = shell::root().join("target/kube").join(kube.run().name());
     match copy_files(&kube.run().join("log"), &to) {

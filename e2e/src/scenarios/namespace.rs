@@ -32,7 +32,7 @@ fn protect_and_recover(kube: &Kube) -> Result<()> {
             .is_err_and(|it| it.to_string().contains("allow-deletion=true"));
         ensure!(is_denied, "{target} is not protected: {said:?}");
     }
-    // The operator may delete a PVC. That also leaves a retained volume of an earlier member.
+    // Scaling down must still delete a protected PVC. It leaves a former member's retained PV.
     for replicas in [2, 3] {
         cluster.scale(replicas)?;
         cluster.wait_converged(replicas)?;

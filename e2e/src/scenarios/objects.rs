@@ -45,7 +45,7 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
                     text(&object["apiVersion"]),
                 )
             };
-            // The API server keeps these for itself, and shows them to no client.
+            // Skip the API server's internal objects, which kubectl cannot read.
             let is_internal =
                 key.starts_with("/registry/masterleases/") || ours["kind"] == "RangeAllocation";
             if is_internal || equal.contains_key(&key) {

@@ -154,7 +154,7 @@ fn client_secrets(cluster: &Cluster, plugin: &Plugin<'_>) -> Result<()> {
         .map(drop)
 }
 
-/// Checks that the console requires the ticket and rejects other origins.
+/// Checks that the web console requires the secret in its link, and rejects other origins.
 fn console(plugin: &Plugin<'_>) -> Result<()> {
     let mut serving = plugin.command("console").stdout(Stdio::piped()).spawn()?;
     let said = BufReader::new(serving.stdout.take().context("no output")?);

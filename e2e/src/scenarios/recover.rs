@@ -59,7 +59,7 @@ pub fn lost_quorum(kube: &Kube) -> Result<()> {
             "Only recover-0, recover-2 could hold"
         )?
     );
-    // The plugin must send the condition's request, with the survivor that it has displayed.
+    // The plugin must request the recovery that the condition suggests, and name the survivor.
     let asked = request.1.trim().replace("auto", &SURVIVOR.to_string());
     plugin.says("recover-quorum --yes", true, &asked)?;
     cluster.wait("epoch 2 has begun", STEP_MAX, |object| {
@@ -117,7 +117,7 @@ fn evidence(cluster: &Cluster) -> Result<String> {
 /// Checks that the operator does not act on its own, even after `minOutage` has passed.
 fn nothing_happens(cluster: &Cluster) -> Result<()> {
     let start = now();
-    // A replacement may have begun while there still was a quorum. It waits.
+    // A member replacement may have started before the quorum was lost. It must not progress.
     let intended = |status: &Value| -> (Value, Vec<Value>) {
         let rows = status["members"].as_array().into_iter().flatten();
         let members = rows.map(|row| row["memberId"].clone()).collect();

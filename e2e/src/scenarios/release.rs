@@ -16,7 +16,7 @@ pub fn upgrade(kube: &Kube) -> Result<()> {
     chart::remove(kube)?;
     chart::install_release(kube, LATEST)?;
     let load = UnderLoad::create(kube, "release", &plain("release", 3, ""), 3)?;
-    // The released operator warns during routine steps.
+    // The released operator emits Warning events even during routine steps.
     load.cluster.expect_warnings()?;
     load.step("helm upgrade", 3, Allowed::NONE_DOWN, |cluster| {
         let before = cluster.pods();

@@ -15,7 +15,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 const STEP_MAX: Duration = Duration::from_secs(180);
-/// In this run, ConfigMaps have no watch cache, but these resources do.
+/// The test reads Secrets and pods, because the watch cache is disabled for ConfigMaps.
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const FIRST_PORT: u16 = MEMBERS[0].1;
@@ -29,7 +29,7 @@ pub fn informers_converge(kube: &Kube) -> Result<()> {
         leader(kube)?;
     }
     until_accepted(kube, &["backup", "wait"])?;
-    // The API server, the controller manager and the kubelet have this flag.
+    // Only the API server, the controller manager and the kubelet have `--cert-dir`.
     let control_plane = || processes_of(&format!("--cert-dir={}", kube.run().shown()));
     let processes = control_plane()?;
     ensure!(processes.len() == 3, "the control plane is {processes:?}");
@@ -89,8 +89,8 @@ fn restore(kube: &Kube, url: &str, time: &str, backup: &str) -> Result<()> {
     leader(kube).map(drop)
 }
 
-/// With a stale ReplicaSet, the controller would keep four pods. With stale pods, it would not
-/// replace the deleted one.
+/// Checks that the ReplicaSet controller acts on the restored objects. With a stale cache, it would
+/// keep four pods or fail to replace the deleted one.
 fn controller_follows_the_earlier_spec(kube: &Kube, pod: &str) -> Result<()> {
     kube.kubectl(&["delete", "pod", pod, "--ignore-not-found"])?;
     // The controller reports a new generation only after it has seen this change.
@@ -172,7 +172,7 @@ fn write_secret(kube: &Kube, name: &str, value: &str) -> Result<()> {
     kube.apply(&secret.to_string())
 }
 
-/// No scheduler places its pods, so only the ReplicaSet controller acts on them.
+/// Applies a ReplicaSet whose pods are never scheduled, so only its controller acts on them.
 fn write_replica_set(kube: &Kube, replicas: usize) -> Result<()> {
     let labels = json!({"app": "idle"});
     let container = json!({"name": "idle", "image": "localhost/pause:1"});

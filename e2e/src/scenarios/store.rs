@@ -137,7 +137,7 @@ fn metric(kube: &Kube, port: u16, start: &str) -> Result<String> {
     Ok(rest.context("no such metric")?.trim().to_owned())
 }
 
-/// Waits until all three serve, and returns which of them leads.
+/// Waits until all three members are ready, and returns the index of the leader.
 pub fn leader(kube: &Kube) -> Result<usize> {
     let mut leader = None;
     wait::until("all members are ready, and one leads", STEP_MAX, || {
@@ -216,7 +216,7 @@ fn write_maps(writer: usize) -> Result<()> {
                 connection = None;
                 return Ok(false);
             };
-            // 409 means that an earlier attempt created it.
+            // Status 409 means that an earlier attempt has created the object.
             ensure!(matches!(status, 201 | 409), "{status}: {text}");
             Ok(true)
         })?;

@@ -124,7 +124,7 @@ pub(super) fn address(cluster: &Cluster, slot: usize) -> Result<IpAddr> {
 
 /// Sends plain HTTP to each port, and checks that it is rejected and logged.
 fn refuses_plaintext(kube: &Kube, cluster: &Cluster) -> Result<()> {
-    // Use a different member for each port, because a kind of failure is logged once in 10 s.
+    // Use a different member for each port, because a member logs each error kind once in 10 s.
     for (slot, port, number) in [(0, "client", 2379), (1, "peer", 2380), (2, "admin", 2381)] {
         let to = SocketAddr::new(address(cluster, slot)?, number);
         let asked = kube.in_network(move || {
@@ -268,7 +268,6 @@ fn put(folder: &Path, name: &str, content: &[u8]) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Decodes the Base64 of a Secret's value.
 fn decoded(text: &str) -> Result<Vec<u8>> {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let (mut bytes, mut bits, mut count) = (Vec::new(), 0u32, 0);
@@ -309,7 +308,7 @@ impl Client {
             .arg("--cacert")
             .arg(&files.trusted);
         if !args.iter().any(|it| it.starts_with("--tls-server-name")) {
-            // A name that each port's certificate has.
+            // The certificates of all ports are valid for `localhost`.
             command.args(["--tls-server-name", "localhost"]);
         }
         if let Some((certificate, key)) = &files.identity {
@@ -418,7 +417,7 @@ impl Writer {
 
     pub(super) fn wait_for_a_write(&self) -> Result<()> {
         let (before, start) = (self.figures().0, now());
-        // Wait for two, because one write may already have been in flight.
+        // Wait for two more acknowledgments, because one write may already have been in flight.
         while self.figures().0 < before + 2 {
             if now() - start > CONVERGED_MAX {
                 bail!("no write was acknowledged: {}", self.trouble());

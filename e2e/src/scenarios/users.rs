@@ -37,7 +37,7 @@ pub fn declared(kube: &Kube) -> Result<()> {
 
     set_password(&cluster, "shop-reports", "second")?;
     ask("user grant-role reports root --user=root:r")?;
-    // Neither change triggers a reconcile. Patch the spec instead of waiting up to a minute.
+    // Patch the spec to trigger a reconcile, which password and role changes do not.
     cluster.patch(r#"{"spec":{"recovery":{"minOutage":"6m"}}}"#)?;
     cluster.wait_converged(3)?;
     is_refused("get orders/1 --user=reports:first", "authentication failed")?;

@@ -33,7 +33,7 @@ pub fn power_off(kube: &Kube, node: Node) -> Result<()> {
     )
 }
 
-/// Kills every operator of the run with SIGKILL, and returns how many there were.
+/// Kills every operator process in the test cluster with SIGKILL, and returns their number.
 pub fn kill_operators(kube: &Kube) -> Result<usize> {
     let found = all(kube, |_, command| command.contains(OPERATOR))?;
     // A process that has already exited is not an error, and is not counted.
@@ -86,7 +86,7 @@ fn find(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<u32> {
     found.first().copied().context("no such process")
 }
 
-/// Returns the run's processes, including containers, whose control group and command line match.
+/// Returns the test cluster's processes whose cgroup and command line match, including containers.
 fn all(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<Vec<u32>> {
     let (ours, folder) = (kube.run().cgroup(), kube.run().shown() + "/");
     let mut found = Vec::new();

@@ -37,7 +37,7 @@ pub struct Figures {
     pub failed: u64,
     /// The longest time without an acknowledgement.
     pub gap: Duration,
-    /// When the longest gap ended, relative to the mark.
+    /// When the longest period without an acknowledgment ended, relative to `Writer::mark`.
     pub gap_end: Duration,
 }
 
@@ -49,7 +49,7 @@ struct Shared {
     mark: Instant,
     gap: Duration,
     gap_end: Duration,
-    /// The totals of acknowledged and failed writes at the last mark.
+    /// The totals of acknowledged and failed writes when `Writer::mark` was last called.
     before: (u64, u64),
     /// Why the last attempt failed.
     trouble: String,
@@ -76,7 +76,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts writing to this address in the run's network. It must serve plain HTTP.
+    /// Starts writing to this address in the test cluster's network. It must serve plain HTTP.
     pub fn start(kube: &Kube, address: SocketAddr) -> Result<Self> {
         let mut writer = Self {
             kube: kube.clone(),
@@ -129,7 +129,7 @@ impl Writer {
         shared.mark = shared.last;
     }
 
-    /// The figures since the last mark; a gap that is still open counts.
+    /// Returns the statistics since `mark` was last called, including an ongoing write outage.
     pub fn figures(&self) -> Figures {
         let mut shared = lock(&self.shared);
         shared.look();

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A member, running or not.
 pub struct Host {
-    /// Its identity.
+    /// The member's ID.
     pub id: MemberId,
     /// The state that survives crashes.
     pub store: Store,
@@ -28,27 +28,27 @@ pub struct Host {
 
 /// The process of a member.
 pub struct Running {
-    /// The core.
+    /// The Raft state machine under test.
     pub node: Node,
-    /// Its output, reused.
+    /// The buffer for the Raft core's output, which is reused between calls.
     pub out: Output,
     /// The state machine.
     pub machine: Machine,
     /// The in-memory log: everything that the core has asked to persist, whether durable or not.
     pub memory: Durable,
-    /// All persists up to and including this one have been reported durable.
+    /// All disk writes up to and including this one have been reported as durable.
     pub complete: PersistId,
-    /// The persists that were reported durable while an earlier one is still pending.
+    /// The disk writes that were reported as durable while an earlier one is still pending.
     pub scattered: BTreeSet<PersistId>,
-    /// Messages that wait for a persist.
+    /// Outgoing messages, each held back until its disk write is durable.
     pub waiting: VecDeque<(PersistId, Envelope)>,
-    /// Whether this process sends receipts. Only some do, as in a mixed-version cluster.
+    /// Whether this follower reports entries that it has not synced yet. Old versions do not.
     pub sends_receipts: bool,
-    /// Reads that are registered.
+    /// The linearizable reads that the Raft core has not confirmed yet.
     pub reads: BTreeMap<ReadId, Registered>,
     /// The confirmed reads that wait for the state machine to reach their index.
     pub confirmed: Vec<(ReadId, LogIndex)>,
-    /// The requests proposed in this incarnation. Each is acknowledged when it is applied here.
+    /// The requests proposed since the last restart. Each is acknowledged when it is applied here.
     pub proposed: BTreeSet<u64>,
     /// The commit index at the last check.
     pub commit: LogIndex,
@@ -57,11 +57,11 @@ pub struct Running {
 /// The state of the simulation when a read was registered.
 #[derive(Clone, Copy, Debug)]
 pub struct Registered {
-    /// The highest index acknowledged before the read. The read's floor must not be lower.
+    /// The highest index acknowledged before the read started. The read index must not be lower.
     pub due: LogIndex,
-    /// The simulator's sequence number at that moment.
+    /// The simulator's event sequence number when the read started.
     pub sequence: u64,
-    /// The term that the member led then, if it led.
+    /// The member's term when the read started, if it was the leader.
     pub led: Option<Term>,
 }
 
@@ -122,7 +122,7 @@ impl Host {
 }
 
 impl Running {
-    /// Reports a durable persist to the core, and returns the messages that may now be sent.
+    /// Reports a durable write to the Raft core, and returns the messages that may now be sent.
     pub fn persisted(&mut self, id: PersistId) -> Vec<Envelope> {
         self.node.persisted(id, &mut self.out);
         self.scattered.insert(id);
@@ -132,7 +132,7 @@ impl Running {
         self.released()
     }
 
-    /// Removes and returns the messages whose persist, and every earlier one, is durable.
+    /// Removes and returns the messages whose disk write, and every earlier one, is durable.
     pub fn released(&mut self) -> Vec<Envelope> {
         let mut free = Vec::new();
         while self
@@ -145,7 +145,7 @@ impl Running {
         free
     }
 
-    /// Processes the core's read results, and returns the confirmed reads with their floors.
+    /// Processes the core's read results, and returns the confirmed reads with their read indexes.
     pub fn take_reads(&mut self, reads: Vec<ReadFloor>) -> Vec<(Registered, LogIndex)> {
         let mut ended = Vec::new();
         for read in reads {

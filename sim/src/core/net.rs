@@ -42,8 +42,8 @@ impl Net {
         copies
     }
 
-    /// Replaces the current partition with a random one, and returns a description for the trace.
-    /// Partitions that single out a member use `aim`.
+    /// Replaces the current network partition with a random one, and describes it for the trace. If
+    /// the new partition isolates a single member, that member is `aim`.
     pub fn partition(
         &mut self,
         members: &[MemberId],

@@ -13,7 +13,7 @@ use std::fmt;
 
 /// One tick of Raft's clock, in microseconds of virtual time.
 pub const TICK_US: u64 = 10_000;
-/// Election timeout of every member, ticks.
+/// The election timeout of every member, in ticks.
 pub const ELECTION_TICKS: u32 = 10;
 
 /// How members store their log.
@@ -33,7 +33,7 @@ pub struct Options {
     pub seed: u64,
     /// The initial number of voters.
     pub voters: u64,
-    /// Length of the fault phase, ticks.
+    /// The length of the fault injection phase, in ticks.
     pub ticks: u64,
     /// How members store their log.
     pub storage: Storage,
@@ -50,13 +50,13 @@ pub struct Options {
     /// The crashes, per thousand, that happen between the disk operations of a write, a snapshot or
     /// a recovery (WAL only).
     pub stop: u64,
-    /// Partitions begun, per thousand ticks.
+    /// The number of network partitions that start per thousand ticks.
     pub partition: u64,
-    /// Partitions ended, per thousand ticks.
+    /// The number of network partitions that heal per thousand ticks.
     pub heal: u64,
     /// The crashes and partitions, per thousand, that target a leader.
     pub aim: u64,
-    /// Longest sync, microseconds.
+    /// The maximum duration of a disk sync, in microseconds.
     pub sync_us: u64,
     /// A member whose syncs take ten times as long; 0 for none.
     pub slow_disk: u64,
@@ -64,11 +64,11 @@ pub struct Options {
     pub sync_error: u64,
     /// Proposals, per thousand ticks and member.
     pub proposals: u64,
-    /// Most commands in one proposal.
+    /// The maximum number of commands in one proposal.
     pub batch: u64,
     /// Bytes of the largest command, at least [`COMMAND_BYTES_MIN`].
     pub command_bytes: u64,
-    /// All commands are as large as the largest.
+    /// Whether every command has the maximum size, `command_bytes`.
     pub one_size: bool,
     /// Reads, per thousand ticks and member.
     pub reads: u64,
@@ -78,7 +78,7 @@ pub struct Options {
     pub transfers: u64,
     /// Applied entries between snapshots; 0 for none.
     pub snapshot_every: u64,
-    /// The chance, per thousand, that the WAL writes a sync marker after a sync (WAL only).
+    /// The chance, per thousand, that the WAL follows a sync with a record that confirms it.
     pub idle: u64,
     /// How much longer a tick takes on every third member, in thousandths of the usual period.
     pub slow_clock: u64,

@@ -47,8 +47,8 @@ impl World<'_> {
         let (Some(meta), Some(base)) = (running.meta_at(at), running.meta_at(base)) else {
             return Ok(());
         };
-        // W10: a snapshot must not be ahead of the durable log, which may still have an older entry
-        // at this index.
+        // A snapshot must not be ahead of the durable log, which may still have an older entry at
+        // this index (W10).
         if !durable.holds(meta.last) {
             return Ok(());
         }

@@ -127,7 +127,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Makes some members suspect that their leader is down, and then campaign or withdraw.
+    /// Makes some members suspect that their leader is down, and start or abandon an election.
     fn suspect_leader(&mut self, members: &[MemberId]) -> Result<(), Violation> {
         for member in members {
             let choice = self.tape.below(4);
@@ -216,7 +216,7 @@ impl World<'_> {
         }
     }
 
-    /// Makes a member's machine stop at a random one of its next disk operations.
+    /// Makes a member's machine crash at a random one of its next disk operations.
     fn stop_soon(&mut self, member: MemberId, operations_max: u64) {
         let operations = self.tape.below(operations_max);
         self.host(member).store.stop_after(operations);

@@ -37,7 +37,7 @@ pub(crate) enum Event {
         to: MemberId,
         outcome: Result<LogIndex, ()>,
     },
-    /// A sync ends.
+    /// A member's disk sync completes.
     Sync { member: MemberId, life: u64 },
     /// A crashed member starts again.
     Restart { member: MemberId },
@@ -50,7 +50,7 @@ pub(crate) enum Event {
 pub struct Summary {
     /// A hash of the run, which identical runs share.
     pub hash: u64,
-    /// Events handled.
+    /// The number of simulation events that were handled.
     pub events: u64,
     /// Entries committed.
     pub committed: u64,
@@ -62,9 +62,9 @@ pub struct Summary {
     pub installs: u64,
     /// Members that found their log damaged.
     pub damaged: u64,
-    /// The number of skipped damages that no log could distinguish from a torn write: power is lost
-    /// before the proof of a sync is on disk, and the synced data is then corrupted. The guarantees
-    /// do not cover that case.
+    /// The number of corruptions that were skipped because no log could distinguish them from a
+    /// torn write: power is lost before the record that confirms a sync is on disk, and the synced
+    /// data is then corrupted. The guarantees do not cover that case.
     pub undecidable: u64,
 }
 
@@ -472,7 +472,7 @@ impl<'t> World<'t> {
         Ok(())
     }
 
-    /// Crashes a member whose disk has failed, or whose machine has stopped during an operation.
+    /// Crashes a member after a disk error, or after a power loss during a disk operation.
     pub(crate) fn fail(&mut self, member: MemberId, what: &str) {
         self.log(|| format!("{member}: the disk failed: {what}"));
         self.crash(member);

@@ -45,7 +45,7 @@ pub struct Backups {
     standby: Mutex<Option<(Standby, Destination)>>,
 }
 
-/// The end of a timeline at some moment.
+/// An observation of the last archived log index of a backup timeline.
 struct Seen {
     at_ms: u64,
     /// When the oldest object of the timeline was written.
@@ -55,7 +55,7 @@ struct Seen {
 }
 
 impl Backups {
-    /// Adds the backup flags to every machine's program.
+    /// Enables continuous backup in every machine's node configuration.
     pub fn start(world: &Arc<World>) -> Arc<Self> {
         let (options, mut tape) = (&world.options, Tape::new(world.random()));
         let mut one_of = |values: &[u64]| *tape.pick(values).expect("there are values");
@@ -115,7 +115,7 @@ impl Backups {
         Archive::new(URL.to_owned(), Arc::clone(bucket) as _, self.keys.clone())
     }
 
-    /// The last outage can last until [`Backups::check`], so the cluster must heal during it.
+    /// Injects bucket outages. The last may outlast all other faults, until [`Backups::check`].
     fn outages(&self, world: &World, tape: &mut Tape) {
         while world.options.bucket_outages_ms > 0
             && world.pause(tape, world.options.bucket_outages_ms)
@@ -148,7 +148,7 @@ impl Backups {
         }
     }
 
-    /// Checks that every timeline end that was seen within the retention is still restorable.
+    /// Checks that every log index once seen in the archive stays restorable during the retention.
     fn check_kept(
         &self,
         world: &World,
@@ -158,7 +158,7 @@ impl Backups {
         let cutoff_ms = self
             .retention_ms
             .map_or(0, |it| world.now_ms().saturating_sub(it));
-        // A timeline that has a successor expires as a whole, after its last write.
+        // Once a backup timeline has a successor, retention deletes all of it at the same time.
         let is_alone = self.bucket.folders().len() == 1;
         seen.retain(|it| cutoff_ms < if is_alone { it.at_ms } else { it.written_ms });
         let spans = Vec::from_iter(catalog.timelines.iter().map(|it| (it, it.spans())));
@@ -190,7 +190,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Only damage or a full disk may break an established timeline.
+    /// Checks that a gap in the backup archive has a valid cause, such as damage or a full disk.
     fn check_gap(
         &self,
         world: &World,
@@ -204,7 +204,7 @@ impl Backups {
         let (options, folders) = (&world.options, self.bucket.folders());
         let is_harmed =
             options.damage + options.data_loss + options.disk_errors + options.full_disks > 0;
-        // Leaders that start the first timeline concurrently each create a separate one.
+        // Leaders that start the first backup concurrently each create a separate timeline.
         let is_established = catalog.timelines.iter().any(|it| {
             let name = it.name.to_string();
             !it.bases.is_empty() && folders.len() <= 2 && folders[0] == name && gap.contains(&name)
@@ -340,7 +340,7 @@ impl Backups {
             };
         }
         machine.start();
-        // A member without peers applies the retention only after a minute.
+        // A member without peers waits a minute before it deletes expired backups.
         let ran = world.run_for(80_000);
         let report = machine.backup_report();
         machine.kill();
@@ -360,7 +360,7 @@ impl Backups {
     }
 }
 
-/// Waits for the backup on random members, which makes followers upload too.
+/// Requests an immediate backup from random members, which makes followers upload too.
 fn hurry(world: &World, tape: &mut Tape) {
     while world.pause(tape, 8000) {
         let machine = world.any_machine(tape);
@@ -391,8 +391,8 @@ fn destination(disk: &SimDisk, tape: &mut Tape) -> Destination {
     Destination::new(disk.door(), "restored", tape.next_u64())
 }
 
-/// Makes the standby catch up. If its timeline and the link to the current one have expired,
-/// restarts it with an explicit timeline, as an administrator would.
+/// Makes the standby catch up with the archive. If retention has deleted the timeline that it
+/// followed, restarts it with `--timeline`, as an administrator would.
 fn catch_up(standby: &mut Standby, to: &Destination, archive: &Archive) -> Result<(), Error> {
     let Err(error) = standby.catch_up(archive, &mut |_, _| Ok(())) else {
         return Ok(());
@@ -411,7 +411,7 @@ fn catch_up(standby: &mut Standby, to: &Destination, archive: &Archive) -> Resul
     standby.catch_up(archive, &mut |_, _| Ok(()))
 }
 
-/// The newest timeline must reach as far as any member reports.
+/// Checks that the latest backup timeline contains all that a member reports as archived.
 fn check_reached(catalog: &Catalog, report: &Report) -> Result<(), Violation> {
     let (Some((name, end)), Some(_), Some(newest)) =
         (report.end, report.bases, catalog.timelines.last())
@@ -426,7 +426,7 @@ fn check_reached(catalog: &Catalog, report: &Report) -> Result<(), Violation> {
     )
 }
 
-/// Restores a random revision and a random time of each period that the listing offers.
+/// Restores a random revision and a random time from each restorable period of the archive.
 fn check_restores(world: &World, archive: &Archive, tape: &mut Tape) -> Result<(), Violation> {
     let catalog = Catalog::read(archive).map_err(failed("the listing"))?;
     for timeline in &catalog.timelines {
@@ -466,7 +466,7 @@ fn check_restores(world: &World, archive: &Archive, tape: &mut Tape) -> Result<(
     Ok(())
 }
 
-/// Resolves random times on the running cluster.
+/// Checks that the running cluster maps random timestamps to the right revisions.
 fn check_reads(world: &World, machine: &Machine, tape: &mut Tape) -> Result<(), Violation> {
     let Some(reader) = machine.reader().filter(|_| world.options.has_true_times()) else {
         return Ok(());

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The longest time that a failing call hangs. A late effect is delayed by up to twice this.
+/// The longest time that a failing bucket call hangs. It may still take effect within twice this.
 const HANG_MS_MAX: u64 = 2000;
 
 pub struct SimBucket {
@@ -22,7 +22,7 @@ struct State {
     tape: Tape,
     /// The content of each object, and when it was written.
     objects: BTreeMap<String, (Bytes, u64)>,
-    /// The effects of failed calls, with their times. A delete has no content.
+    /// Failed writes that still take effect later: due time, name and content (`None` deletes).
     late: Vec<(u64, String, Option<Bytes>)>,
     /// Every top-level name that has existed, in the order of creation.
     folders: Vec<String>,
@@ -97,7 +97,7 @@ impl SimBucket {
         self.threads.now_ns() / 1_000_000
     }
 
-    /// Waits for one direction of a call, and applies the late effects that are due.
+    /// Sleeps for the one-way network latency, and applies the delayed writes that are due.
     fn travel(&self) {
         let mut state = self.state.lock();
         let latency_ms = state.latency_ms;
@@ -112,7 +112,7 @@ impl SimBucket {
             .for_each(|(at_ms, name, content)| state.apply(name, content, at_ms));
     }
 
-    /// Makes a call that changes some objects and then reads.
+    /// Simulates one bucket request, which applies `changes` and then runs `read`. It may fail.
     fn call<T>(
         &self,
         changes: Vec<(String, Option<Bytes>)>,
@@ -180,7 +180,7 @@ impl Bucket for SimBucket {
             rest.is_some_and(|it| after.is_none_or(|a| it > a) && before.is_none_or(|b| it < b))
         };
         self.call(Vec::new(), |state| {
-            // A listing has no promised order.
+            // List in reverse, because a real bucket does not guarantee any order.
             let listed = state
                 .objects
                 .iter()

@@ -79,7 +79,7 @@ fn run(world: &World, number: u64, tape: &mut Tape) {
 
 fn move_leaders(world: &World, tape: &mut Tape) {
     while world.pause(tape, world.options.transfers_ms) {
-        // This may fail, because the member is not the leader or has no successor.
+        // The leadership transfer may fail if the member is not the leader or has no successor.
         world.any_machine(tape).ask(|client| async move {
             client
                 .call(Terms::default())
@@ -90,8 +90,8 @@ fn move_leaders(world: &World, tape: &mut Tape) {
     }
 }
 
-/// Asks a member whether it may stop. A leader must not count on voters that have been down since
-/// before its term began.
+/// Asks a member whether it can stop without breaking the quorum. A leader must not count voters
+/// that have been down since before its term began.
 fn ask_to_stop(world: &World, machine: &Machine, tape: &mut Tape) -> Option<()> {
     let (before, since_ns) = (machine.status(), world.threads.now_ns());
     world.pause(tape, 500);

@@ -14,9 +14,9 @@ pub type Work = Box<dyn FnOnce() + Send>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// The thread waits.
+    /// The simulated thread is blocked, and can be resumed.
     Rests,
-    /// Its work is done.
+    /// The simulated thread has exited.
     Ended,
 }
 

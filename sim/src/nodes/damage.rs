@@ -48,7 +48,7 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
         return;
     };
     let mut files = machine.disk.files();
-    // After a failed write, a small record may have only one copy left, so damage only logs.
+    // After a failed write, a metadata file may have lost its second copy, so damage only logs.
     if tape.chance(600) || machine.disk.has_fault() || machine.disk.faults_done() > 0 {
         files.retain(|file| file.ends_with(".wal") || file.ends_with(".rev"));
     }
@@ -79,7 +79,7 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
             end.is_some() && end != end_of_log(&before, &status)
         };
         let forks = || seeds.map(|seed| machine.disk.fork(seed));
-        // Power may be lost before the next start, which also loses the proof of the last sync.
+        // A power loss before the next start could also lose the record of the last sync.
         if is_unnoticed(forks()) || is_unnoticed(forks().map(only_synced)) {
             mark!("damage: not done, as it would pass for a torn end");
             return;
@@ -96,7 +96,7 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
     machine.harm.lock().is_damaged = true;
 }
 
-/// Whether the other copy of a small record was being written, so that a power loss may tear it.
+/// Whether the second copy of this metadata file is unsynced, so that a power loss may tear it.
 fn is_only_durable_copy(disk: &SimDisk, file: &str) -> bool {
     let twin = match file.strip_suffix(".copy") {
         Some(first) => first.to_owned(),
@@ -162,7 +162,7 @@ pub fn lose_data(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
     world.expendable.lock().insert(before.member_id);
 }
 
-/// Returns whether every peer that the member will ever have has accepted its current incarnation.
+/// Returns whether all present and future peers know the member's current start count.
 fn is_known_to_all(world: &World, status: &MemberStatus) -> bool {
     let others = status
         .peers

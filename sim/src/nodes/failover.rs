@@ -11,13 +11,13 @@ use crate::violation::{Violation, ensure};
 use quorate_base::env::sim::Tape;
 use std::sync::Arc;
 
-/// The drill must see a write succeed this soon after a kill. No election timeout can pass in
-/// that time, since it takes 1,000 ms from the last heartbeat.
+/// The longest allowed write outage after the leader is killed. It is below the election timeout of
+/// 1,000 ms, so only fast failover can meet it.
 const GAP_MS_MAX: u64 = 850;
-/// With slower syncs, one split vote takes longer than that.
+/// The slowest disk sync with which a split vote still resolves within `GAP_MS_MAX`.
 const SYNC_US_MAX: u64 = 10_000;
 const DRILL_FLAPS: usize = 10;
-/// How long the drill waits for links and followers to recover from the faults.
+/// How long the failover test waits for links and followers to recover from earlier faults.
 const SETTLE_MS: u64 = 3000;
 
 /// Resets the connections of one machine again and again, until the faults end.
@@ -27,7 +27,7 @@ pub fn flap(world: &World, tape: &mut Tape) {
         let leader = leader(world).filter(|_| tape.chance(700));
         let victim = leader.unwrap_or_else(|| Arc::clone(world.any_machine(tape)));
         let (side, rejects) = (tape.below(1 << world.machines.len()), tape.chance(600));
-        // A machine always reaches itself.
+        // Never cut a machine off from itself.
         let side = side & !(1 << victim.number);
         let is_inside = |it: &&Arc<Machine>| (side >> it.number) & 1 == 1;
         for _ in 0..tape.between(1, 10) {
@@ -64,7 +64,7 @@ fn leader(world: &World) -> Option<Arc<Machine>> {
 /// Breaks the link to one follower, which must not depose the leader. Then kills the leader, which
 /// must be replaced before the election timeout.
 pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
-    // After a flipped bit in a frame's length, a quiet link delivers nothing for up to a minute.
+    // Reset all connections: a corrupted frame length can stall an idle one for a minute.
     world.network.reset();
     world.run_for(SETTLE_MS)?;
     let voters = world.voters();
@@ -93,7 +93,7 @@ pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
     if world.options.sync_us > SYNC_US_MAX {
         return Ok(());
     }
-    // A write in flight leaves the followers with different logs.
+    // Kill the leader during a write, so that the followers' logs can differ.
     let value = format!("killed-{}+0", world.calls.lock().len());
     let through = Arc::clone(tape.pick(&followers).expect("there are three voters"));
     world.spawn(move |world, _| {

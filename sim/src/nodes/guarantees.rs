@@ -110,7 +110,7 @@ pub fn judge(
         };
         let mut expected = watched.expected(revisions, from, until);
         for (expected, found) in expected.iter_mut().zip(found) {
-            // G8: an event at the compacted revision may lack its previous value.
+            // An event at the compacted revision may lack its previous value (G8).
             expected
                 .before
                 .take_if(|_| found.before.is_none() && compactions.contains(&found.revision));

@@ -100,7 +100,7 @@ impl Request {
         }
     }
 
-    /// The keys that it writes, with their value.
+    /// Returns the keys and values that this request writes.
     pub fn written(&self) -> Vec<(&String, &String)> {
         match self {
             Self::Put { keys, value, .. } => keys.iter().map(|key| (key, value)).collect(),

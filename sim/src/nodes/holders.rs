@@ -39,7 +39,7 @@ fn hold(world: &World, tape: &mut Tape) -> Option<()> {
         let promised_ms = asked_ms + ttl_ms;
         machine.note(&format!("guarantees lease {id} until {promised_ms} ms"));
         loop {
-            // Renew on time, or near the moment when the lease becomes idle, or near its expiry.
+            // Renew the lease early, at half of its TTL, or just before it expires.
             let last_ms = promised_ms.saturating_sub(world.now_ms() + 1);
             let early_ms = tape.below(ttl_ms / 2);
             sleep_ms(one_of(tape, &[early_ms, early_ms, ttl_ms / 2, last_ms]).min(last_ms));

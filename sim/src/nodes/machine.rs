@@ -52,7 +52,7 @@ pub struct Machine {
     /// The configuration of the next process, or `None` if nothing should run here.
     pub program: Mutex<Option<Program>>,
     pub binary: Mutex<Binary>,
-    /// The identity of the calls of [`Machine::ask`].
+    /// The client identity with which [`Machine::ask`] sends requests.
     pub caller: Mutex<Caller>,
     pub harm: Mutex<Harm>,
     pub trap: Mutex<Option<Trap>>,
@@ -66,7 +66,7 @@ pub struct Machine {
 pub struct Program {
     pub config: NodeConfig,
     pub settings_file: Option<String>,
-    /// Set if the node backs up.
+    /// The backup destination, or `None` if backup is disabled.
     pub store: Option<Store>,
 }
 
@@ -176,7 +176,7 @@ impl Machine {
         self.observer.note(|| format!("{} {what}", self.name));
     }
 
-    /// Starts the program, unless it runs.
+    /// Starts the node process, unless it is running.
     pub fn start(self: &Arc<Self>) {
         let Some(program) = self.program.lock().clone().filter(|_| !self.runs()) else {
             return;
@@ -370,7 +370,7 @@ impl Machine {
         self.disk.go_on();
     }
 
-    /// The process does not run during `pause`.
+    /// Suspends the node process while `pause` runs.
     pub fn suspend(&self, pause: impl FnOnce()) {
         let Some(process) = self.state.lock().process else {
             return;
@@ -378,7 +378,7 @@ impl Machine {
         self.note("is suspended");
         self.threads.stop(process);
         pause();
-        // A machine that stopped during a disk operation stays stopped until it loses power.
+        // If the disk failed in the middle of an operation, stay suspended until power is cut.
         if !self.disk.has_failed() {
             self.note("resumes");
             self.threads.resume(process);
@@ -499,7 +499,7 @@ impl Machine {
         let process = self.state.lock().process?;
         let (answer, mut answered) = oneshot::channel();
         self.threads.spawn_in(process, move || {
-            // The caller may have timed out.
+            // Ignore a send error, because the caller may have timed out.
             let _ = answer.send(wait(call(service)));
         });
         wait_for(&mut answered, CALL_TIMEOUT)?.ok()
@@ -515,7 +515,7 @@ impl Machine {
     }
 }
 
-/// Returns budgets that a run can exhaust. The disk timeout is shorter than some stalls.
+/// Returns memory limits that a simulation can exhaust, and a disk timeout that stalls can exceed.
 fn limits(seed: u64) -> Limits {
     Limits {
         watching_bytes: 16 << 10 << (seed % 8),

@@ -62,7 +62,7 @@ use world::{Stage, World};
 /// How long a healed cluster may take to settle. A member that found no peer to fetch the revision
 /// log from waits for minutes before it retries. So does the operator after a learner has failed.
 const HEALING_MS_MAX: u64 = 600_000;
-/// How long clients continue after the faults end.
+/// How long clients keep sending requests after fault injection ends.
 const CALM_MS: u64 = 2_000;
 
 /// The statistics of one run, or the totals of several.
@@ -72,19 +72,19 @@ pub struct Summary {
     pub hash: u64,
     /// Simulated time.
     pub seconds: u64,
-    /// Requests of clients.
+    /// The number of client requests.
     pub calls: u64,
     /// The number of revisions that the requests created.
     pub revisions: u64,
     /// The number of responses that watchers received.
     pub watch_responses: u64,
-    /// Grants and keep-alives that were acknowledged.
+    /// The number of lease grants and keep-alives that were acknowledged.
     pub lease_promises: u64,
-    /// Faults of machines and network.
+    /// The number of machine and network faults that were injected.
     pub faults: u64,
     /// The number of post-crash disk states that were recovered outside the cluster.
     pub crash_states: u64,
-    /// Passes of the operator.
+    /// The number of times that the operator reconciled the cluster.
     pub passes: u64,
 }
 
@@ -250,7 +250,7 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
     if !machine.may_be_damaged() {
         return Ok(());
     }
-    // An error may have stopped the syncing of the revision log, which clients notice much later.
+    // Check that the revision log is still being synced. Clients would notice a stop much later.
     world.eventually(CALM_MS, || {
         let files = machine.disk.files().into_iter();
         let mut synced = files

@@ -33,7 +33,7 @@ struct State {
     connections: Vec<Weak<Connection>>,
     /// The cut links. Data from the first machine does not reach the second.
     cuts: BTreeSet<(IpAddr, IpAddr)>,
-    /// The second machine refuses connections from the first, as a firewall does.
+    /// Pairs in which the second machine refuses connections from the first, as a firewall does.
     rejects: BTreeSet<(IpAddr, IpAddr)>,
     /// Machines without power.
     powered_off: BTreeSet<IpAddr>,
@@ -64,7 +64,7 @@ struct Connection {
 }
 
 struct Wires {
-    /// What each end has sent.
+    /// The data that each end of the connection has sent.
     sent: [Sent; 2],
     /// Whether the connection was reset, so that neither end can use it.
     is_lost: bool,
@@ -75,7 +75,7 @@ struct Wires {
 
 #[derive(Default)]
 struct Sent {
-    /// The arrival time and the unread bytes of each piece.
+    /// The chunks in flight, each with its arrival time and its unread bytes.
     pieces: VecDeque<(u64, Vec<u8>)>,
     bytes: usize,
     /// Whether this end has shut down writing.
@@ -245,7 +245,6 @@ impl SimNetwork {
     }
 }
 
-/// The network interface of one machine.
 struct Interface {
     network: Arc<SimNetwork>,
     machine: IpAddr,
@@ -306,7 +305,6 @@ impl Network for Interface {
     }
 }
 
-/// A listening socket.
 struct SimListener {
     at: SocketAddr,
     backlog: Arc<Backlog>,

@@ -39,7 +39,7 @@ pub struct Observer {
 #[derive(Default)]
 struct State {
     trace: Trace,
-    /// The state hash after each index, by the letter that names the cluster.
+    /// The state hash after each applied index, keyed by the cluster's letter and the index.
     digests: BTreeMap<(Option<char>, u64), u64>,
     violation: Option<Violation>,
     has_ended: bool,
@@ -153,7 +153,7 @@ impl Visit for Applied {
 
 impl Subscriber for Observer {
     fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
-        // Seeds on other threads have observers of their own.
+        // Never cache the interest: simulations on other threads have different subscribers.
         Interest::sometimes()
     }
 

@@ -18,8 +18,7 @@ pub struct Options {
     pub ticks: u64,
     /// The longest pause between two faults of one machine, ms.
     pub calm_ms: u64,
-    /// The relative weight of process kills among those faults. The fields up to `clocks` are
-    /// weights too.
+    /// The relative weight of process kills when a machine fault is chosen.
     pub kills: u64,
     /// The weight of graceful process stops.
     pub restarts: u64,
@@ -37,7 +36,7 @@ pub struct Options {
     pub stalls: u64,
     /// The weight of file damage, which affects only one machine.
     pub damage: u64,
-    /// The weight of data loss on that machine: a wiped disk, an old disk image or a lost vote.
+    /// The weight of data loss on one machine: a wiped disk, an old disk image or a lost vote.
     pub data_loss: u64,
     /// The weight of wall-clock jumps.
     pub clocks: u64,
@@ -55,13 +54,13 @@ pub struct Options {
     pub compactions: u64,
     /// The longest pause between two power losses of all machines, ms; 0 for none.
     pub blackouts_ms: u64,
-    /// Whether a series of syncs is recorded, and recovery is tested on their crash states.
+    /// Whether recovery is tested on the disk states that a crash at consecutive syncs could leave.
     pub crash_states: bool,
     /// Whether disks fail, or lose power, during rare file operations.
     pub traps: bool,
     /// Whether one process after another is starved of CPU.
     pub starvation: bool,
-    /// Whether leaders are asked which members may stop.
+    /// Whether clients ask the leader which members can stop without breaking the quorum.
     pub stop_questions: bool,
     /// Whether members compare their states. A mismatch raises an alarm that stops all writes.
     pub compares: bool,
@@ -87,7 +86,7 @@ pub struct Options {
     pub upgrades_ms: u64,
     /// The members' `--rollback-window`, in ms.
     pub rollback_window_ms: u64,
-    /// Whether the operator runs the cluster. The next four need it.
+    /// Whether the operator manages the cluster. The next four fields apply only if it does.
     pub operator: bool,
     /// The rate, per thousand, at which the operator's effects fail or lose their response.
     pub operator_faults: u64,
@@ -103,11 +102,11 @@ pub struct Options {
     pub sync_us: u64,
     /// How many clients there are.
     pub clients: u64,
-    /// How many keys they use.
+    /// The number of distinct keys that clients use.
     pub keys: u64,
-    /// Their longest pause between two requests, ms.
+    /// The longest pause between two requests of one client, in ms.
     pub pause_ms: u64,
-    /// Bytes added to each value.
+    /// The number of padding bytes that are added to each written value.
     pub value_bytes: u64,
     /// The number of applied entries that the log keeps for lagging followers.
     pub kept_entries: u64,
@@ -157,34 +156,34 @@ const KINDS: &[Kind<Options>] = kinds! {
     "slow-disks": sync_us = 0;
 };
 
-/// The operator runs the clusters of the seeds that are multiples of this; they take longest.
+/// Only seeds that are multiples of this simulate the operator, because those runs are slowest.
 const OPERATOR_EVERY: u64 = 25;
 
-/// Earlier seeds have neither watchers nor leases, so that they keep their recorded runs.
+/// The first seed with watchers and leases. Lower seeds must keep replaying identically.
 const FIRST_WATCHED_SEED: u64 = 100_001;
 
-/// Earlier seeds stay at the first feature level for the same reason, as does one in eight others.
+/// The first seed that raises the feature level. One in eight higher seeds does not raise it.
 const FIRST_UPGRADED_SEED: u64 = 1_000_001;
 
-/// Earlier seeds have no users, for the same reason.
+/// The first seed that can enable authentication. Lower seeds must keep replaying identically.
 const FIRST_AUTH_SEED: u64 = 2_000_001;
 
-/// Earlier seeds have no backup, for the same reason.
+/// The first seed that can enable backup. Lower seeds must keep replaying identically.
 const FIRST_BACKUP_SEED: u64 = 5_000_001;
 
-/// Earlier seeds have no keyspaces, for the same reason.
+/// The first seed that can use keyspaces. Lower seeds must keep replaying identically.
 const FIRST_KEYSPACE_SEED: u64 = 8_000_001;
 
-/// Earlier seeds have one cluster, for the same reason, as do 15 in 16 others.
+/// The first seed that can move keyspaces between two clusters. One in 16 higher seeds does.
 const FIRST_MOVE_SEED: u64 = 9_000_001;
 
-/// Returns one of `values` in `exists` of 1,000 seeds, and 0 in the others.
+/// Returns one of `values` with probability `exists` / 1,000, and otherwise 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
     one_of(tape, values) * u64::from(tape.chance(exists))
 }
 
 impl Options {
-    /// Draws the newer options. They are drawn last, so that most seeds keep their recorded runs.
+    /// Chooses the options of later features last, so that older seeds keep replaying identically.
     fn draw_additions(&mut self, tape: &mut Tape) {
         self.traps = tape.chance(120) && !self.disaster;
         self.starvation = tape.chance(100);
@@ -218,7 +217,7 @@ impl Options {
 }
 
 impl Options {
-    /// Returns whether clocks are wrong only for seconds, so that every timestamp must be right.
+    /// Returns whether wall clocks are only briefly wrong, so that recorded times must be accurate.
     pub const fn has_true_times(&self) -> bool {
         self.clocks == 0 || self.seed % 4 < 2
     }

@@ -44,7 +44,7 @@ pub fn enable(world: &World, tape: &mut Tape) -> bool {
         hash: None,
     };
     let steps = [add, AuthOp::GrantRole { user, role }, AuthOp::Enable];
-    // A step may fail because an earlier attempt has succeeded. Only the last one must succeed.
+    // Only enabling auth must succeed. The other steps fail if an earlier attempt applied them.
     while steps.clone().map(|op| change(world, tape, op))[2].is_none() {
         if !world.pause(tape, 300) {
             return false;

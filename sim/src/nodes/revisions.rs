@@ -38,7 +38,7 @@ pub fn follow(world: &World, tape: &mut Tape) {
                 physical: false,
             };
             world.compactions.lock().insert(compact.revision.0);
-            // This may fail, because the revision is already compacted or there is no leader.
+            // The compaction may fail if the revision is already compacted or there is no leader.
             machine.ask(move |client| async move {
                 client.call(Terms::default()).compact(compact).await.is_ok()
             });

@@ -20,9 +20,9 @@ use quorate_node::client::{Client, Terms};
 use quorate_raft::mark;
 use std::sync::Arc;
 
-/// The second prefix starts with the end of the first one's key range.
+/// The names of the two keyspaces. Their key ranges are adjacent, to test the boundary.
 const NAMES: [&str; 2] = ["t", "t0"];
-/// Root's clients use the same keys.
+/// The tenants' keys. Clients outside any keyspace use the same names, to test isolation.
 const KEYS: [&str; 3] = ["k0", "k1", "k2"];
 
 /// Returns the key under which a tenant's key is stored.
@@ -86,7 +86,7 @@ impl Tenant<'_> {
         machine.serve(|service| call(service.client(caller)))
     }
 
-    /// Proposes a change that expects the current generation. Returns the revision of creation.
+    /// Changes the keyspace if its generation is unchanged. Returns the revision that created it.
     fn change(
         &self,
         tape: &mut Tape,
@@ -156,8 +156,8 @@ impl Tenant<'_> {
             });
     }
 
-    /// Reads are linearizable, because a member that has not yet applied the enabling of auth
-    /// serves serializable reads to everyone.
+    /// Generates a random request. Reads are linearizable, because a member that has not yet
+    /// applied `auth enable` serves serializable reads to every client.
     fn draw(&self, count: u64, tape: &mut Tape) -> Request {
         let (key, value) = (
             one_of(tape, &KEYS).to_owned(),
@@ -280,8 +280,8 @@ impl Tenant<'_> {
         });
     }
 
-    /// Compacts the keyspace, possibly at a revision that root has not copied yet. Root must still
-    /// be able to read it.
+    /// Compacts the keyspace, possibly at a revision that the checker has not copied yet. The root
+    /// user must still be able to read that revision.
     fn compact(&self, machine: &Machine, tape: &mut Tape) {
         let newest = self.world.revisions.lock().len() as u64;
         let revision = tape.between(1, newest + 10).cast_signed();
@@ -309,7 +309,7 @@ impl Tenant<'_> {
         });
     }
 
-    /// Grants a lease, and tries to use one of root or of the other tenant.
+    /// Grants a lease, and tries to use a lease that belongs to the root user or the other tenant.
     fn use_leases(&self, machine: &Machine, tape: &mut Tape) -> Option<()> {
         // The keyspace table is read last, so that it includes the owner of every lease.
         let reader = machine.reader()?;

@@ -29,7 +29,7 @@ pub struct Process(pub u64);
 const WAKE_NS_MAX: u64 = 30_000;
 /// The longest extra delay in a starved process, which affects one wakeup in twenty.
 const STARVED_NS_MAX: u64 = 600_000_000;
-/// The most scheduling turns without time passing. More than this indicates a busy loop.
+/// The most thread switches without simulated time passing. More than this indicates a busy loop.
 const TURNS_PER_MOMENT_MAX: u64 = 1_000_000;
 
 struct Thread {
@@ -363,7 +363,7 @@ pub struct MachineClock {
     threads: Arc<Threads>,
     /// The offset of its wall clock from the true time.
     pub ahead_ms: AtomicI64,
-    /// A further difference, which lasts for seconds and ends with the process.
+    /// An extra offset of the wall clock, which lasts for seconds or until the process exits.
     pub jump_ms: AtomicI64,
 }
 

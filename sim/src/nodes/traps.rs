@@ -9,13 +9,13 @@ use crate::mixture::one_of;
 use quorate_base::env::sim::{Fault, Tape};
 use std::sync::Arc;
 
-/// The path substrings that a trap can target.
+/// The path substrings of the files whose access can trigger an injected disk fault.
 const TARGETS: [&str; 6] = ["identity", "peers", ".wal", ".rev", "MANIFEST", "incoming"];
 
 #[derive(Debug)]
 pub struct Trap {
     target: &'static str,
-    /// The number of opens, renames, links or removals of such a file before the trap triggers.
+    /// The number of opens, renames, links or removals of matching files before the fault occurs.
     spared: u64,
     effect: Effect,
 }
@@ -23,11 +23,11 @@ pub struct Trap {
 #[derive(Clone, Copy, Debug)]
 enum Effect {
     Error(Fault),
-    /// The machine stops after this many more disk operations.
+    /// The machine loses power after this many more disk operations.
     Stop(u64),
 }
 
-/// Sets one trap after the other on a machine.
+/// Repeatedly arms a disk fault that triggers when the machine accesses a certain file.
 pub fn set(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
     while world.has_faults() {
         let effect = match tape.below(6) {
@@ -56,10 +56,10 @@ pub fn set(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
     machine.disk.forget_faults();
 }
 
-/// Triggers the machine's trap if it is due. Called before a node accesses the file at `path`.
+/// Triggers the armed disk fault if it is due. Called before a node accesses the file at `path`.
 pub fn touch(machine: &Machine, path: &str) {
     let sprung = machine.trap.lock().take_if(|trap| {
-        // A trap must not reactivate the disk of a machine that has stopped.
+        // Injecting a fault must not reactivate the disk of a machine that has lost power.
         let is_target = path.contains(trap.target) && machine.runs() && !machine.disk.has_failed();
         let springs = is_target && trap.spared == 0;
         trap.spared = trap.spared.saturating_sub(u64::from(is_target));

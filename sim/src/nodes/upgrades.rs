@@ -15,11 +15,11 @@ use std::sync::Arc;
 /// The binary that a machine starts next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Binary {
-    /// The old one. The machine has never run the new one.
+    /// The old version, on a machine that has never run the new version.
     #[default]
     Old,
     New,
-    /// The old one, after the new one.
+    /// The old version, on a machine that has already run the new version.
     RolledBack,
 }
 
@@ -88,14 +88,14 @@ fn replace_binary(machine: &Machine, binary: Binary, tape: &mut Tape) {
     if tape.chance(500) {
         machine.terminate();
     }
-    // The supervisor may have started it again.
+    // Kill the process too, because the supervisor may have restarted it.
     machine.kill();
     machine.note(&format!("switches to the {binary:?} binary"));
     *machine.binary.lock() = binary;
 }
 
-/// The level must not rise while a member has run only the old binary. A member that was added
-/// afterwards cannot start.
+/// Checks that the feature level does not rise while a member has run only the old binary. A member
+/// with that binary that is added after the level has risen cannot start.
 fn check_old_members(world: &World) {
     let readers = world.machines.iter().filter_map(|machine| machine.reader());
     for members in readers.map(|reader| reader.members()) {

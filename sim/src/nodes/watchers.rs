@@ -93,7 +93,7 @@ pub fn session(
     machine.serve(move |service| async move {
         let client = service.client(caller);
         if !prefix.is_empty() {
-            // The member must have applied the keyspace, or it may not know that auth is enabled.
+            // A linearizable read ensures that the member knows the keyspace and enforces auth.
             answer(&client, Request::read_all(0, false)).await.ok()?;
         }
         let (stream, mut tape) = (client.call(Terms::default()).watch().ok()?, Tape::new(seed));

@@ -56,7 +56,7 @@ pub struct World {
 }
 
 impl World {
-    /// `cluster` is the first letter of the names of its machines.
+    /// Creates a simulated cluster. `cluster` is the first letter of its machines' names.
     pub fn new(
         options: Options,
         cluster: char,

@@ -1,5 +1,5 @@
 //! Benchmarks continuous backup against SeaweedFS on loopback: its cost to the members, the data
-//! that a total loss takes, and the time of a restore.
+//! lost if all members are destroyed, and the time of a restore.
 
 use super::backup::{program, timed};
 use super::load::{QUORATE, Stage, Trial, above};
@@ -19,7 +19,7 @@ pub const ALL: &[Trial] = &[
 const MIB: f64 = (1 << 20) as f64;
 const ROUNDS: usize = 5;
 
-/// An archive on a running server.
+/// A backup archive on a running S3 server.
 struct Archive {
     _server: s3::Server,
     /// The URL, followed by the flags that give access to it.
@@ -43,7 +43,7 @@ impl Archive {
         })
     }
 
-    /// Starts a cluster that backs up to it, with the default interval.
+    /// Starts a cluster that backs up to this archive at the default interval.
     fn cluster(&self, stage: &Stage) -> Result<Cluster> {
         let cluster = stage.start_with(QUORATE, &format!("--backup-url={}", self.args))?;
         quorate(
@@ -82,7 +82,7 @@ fn sample(stage: &Stage, archive: Option<&Archive>, rate: f64) -> Result<[f64; 2
     Ok([load.cpu_us, peak.unwrap_or(0) as f64 / MIB])
 }
 
-/// Both sides get the same rate, because the CPU per put depends on the size of the batches.
+/// Measures the cost of backup. Both runs use one put rate, because batch sizes affect CPU per put.
 fn cost(stage: &Stage) -> Result<Vec<String>> {
     let rate = stage
         .load(&stage.start(QUORATE)?, "--keys=100000 --for=5s put")?

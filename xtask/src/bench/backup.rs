@@ -127,7 +127,7 @@ fn migrate(stage: &Stage) -> Result<Vec<String>> {
     ensure!(ended.is_none(), "the migration exited early");
     let finish = [&args[..], &["--finish"]].concat();
     let (_, seconds) = timed(|| shell::output(&quorate, &finish))?;
-    // Compare a tenth at a time, with etcdctl instead of the binary under test.
+    // Compare the keys in ten parts, with etcdctl instead of the binary under test.
     let mut keys = 0;
     for tenth in 0..10 {
         let prefix = format!("k/000000{tenth}");

@@ -5,17 +5,17 @@ use super::publish::pair;
 use super::report::{Report, Table};
 use super::stats::{Ratio, median};
 
-/// The goal of a figure that must only be no worse than etcd's.
+/// The goal for the ratio to etcd, if Quorate only has to be no worse.
 pub const BELOW_ETCD: f64 = 1.0;
 
-/// The figures of one round.
+/// The measurements of one repetition of a workload on one server.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sample {
     pub per_second: f64,
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub cpu_us: f64,
-    /// In the unit of [`Comparison::memory`].
+    /// The memory usage, in the unit that [`Comparison::memory`] names.
     pub memory: f64,
 }
 
@@ -31,7 +31,7 @@ impl Sample {
     }
 }
 
-/// Selects one figure of a round.
+/// Selects one measurement from a `Sample`.
 type Figure = fn(&Sample) -> f64;
 
 const PER_SECOND: Figure = |it| it.per_second;
@@ -46,7 +46,7 @@ pub enum Latency {
     /// The workload has no meaningful latency.
     Unknown,
     P99,
-    /// p50 and p99.
+    /// Both the p50 and the p99 latency must be no worse than etcd's.
     Both,
 }
 
@@ -57,7 +57,7 @@ pub struct Comparison<'a> {
     /// The highest CPU ratio that meets the goal.
     pub cpu_goal: f64,
     pub latency: Latency,
-    /// The unit of [`Sample::memory`], if memory is measured. In a trial, etcd's is the goal.
+    /// The unit of [`Sample::memory`], or `None` if memory is not measured.
     pub memory: Option<&'a str>,
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// Returns the slot of the leader.
+/// Returns the leader's index among the cluster's members.
 pub fn leader(etcdctl: &Path, cluster: &Cluster) -> Result<usize> {
     for slot in 0..cluster.size() {
         let status = status(etcdctl, cluster, slot)?;

@@ -43,7 +43,7 @@ impl CpuLimit {
 
 impl Drop for CpuLimit {
     fn drop(&mut self) {
-        // An empty cgroup that stays behind does no harm.
+        // Ignore a failed removal, because a leftover empty cgroup is harmless.
         let _ = fs::remove_dir(&self.0);
     }
 }

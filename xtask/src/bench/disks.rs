@@ -20,7 +20,7 @@ const FAULTY: Duration = Duration::from_secs(20);
 /// The p99 may be this many times the healthy one, or this many milliseconds if that is more.
 const P99_GOAL: (f64, f64) = (2.0, 20.0);
 
-/// The name of each row, the delay of a sync in ms, and the member's slot after the leader's.
+/// Each case: its name, the sync delay in ms, and the slow member (0: leader, 1: a follower).
 const ROWS: [(&str, u32, usize); 4] = [
     ("disk: syncs of 200 ms on the leader", 200, 0),
     ("disk: syncs of 200 ms on a follower", 200, 1),
@@ -34,7 +34,7 @@ struct Outcome {
     healthy_p99_ms: f64,
 }
 
-/// Measures the selected rows.
+/// Runs the selected slow-disk benchmarks.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (title, delay_ms, offset) in ROWS.into_iter().filter(|row| stage.selects(row.0)) {
         let outcomes = stage.interleave(1, |which| measure(stage, which, delay_ms, offset));

@@ -29,7 +29,7 @@ const ROWS: [(&str, usize, Signal); 3] = [
     ("failover, SIGTERM, 3 members", 3, Signal::Terminate),
 ];
 
-/// Measures the selected rows.
+/// Runs the selected failover benchmarks.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (title, members, signal) in ROWS.into_iter().filter(|row| stage.selects(row.0)) {
         let gaps = measure(stage, members, signal).context(title)?;
@@ -38,7 +38,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Returns the longest gap of each kill in milliseconds, by server.
+/// Returns the longest write outage after each kill of the leader in milliseconds, by server.
 fn measure(stage: &Stage, members: usize, signal: Signal) -> Result<Vec<Vec<f64>>> {
     let mut clusters = Vec::new();
     for (which, _) in (0..).zip(stage.servers) {
@@ -55,7 +55,7 @@ fn measure(stage: &Stage, members: usize, signal: Signal) -> Result<Vec<Vec<f64>
     })
 }
 
-/// Stops the leader under writes, restarts it, and returns the longest gap in milliseconds.
+/// Stops the leader under writes, restarts it, and returns the longest write outage in ms.
 fn fail_over(stage: &Stage, cluster: &mut Cluster, signal: Signal, number: usize) -> Result<f64> {
     let leader = leader(&stage.tools.etcdctl, cluster)?;
     // The writer rotates over the followers, so that it does not always use the next leader.
@@ -132,7 +132,7 @@ fn record(stage: &Stage, title: &str, signal: Signal, gaps: &[Vec<f64>], report:
     }
     let [of_median, of_p90] = ratios(ours);
     match signal {
-        // These goals apply to all kills together, so one good round does not make a tie.
+        // Ignore the spread between rounds: these goals apply to all kills together.
         Signal::Kill => {
             report.judge(
                 title,

@@ -17,7 +17,7 @@ pub const ALL: &[Trial] = &[
 
 /// The highest allowed ratio of CPU time with keyspaces to CPU time without them.
 const CPU_GOAL: f64 = 1.2;
-/// The highest allowed ratio of the neighbor's p99 during a flood to its usual p99.
+/// The highest allowed ratio of a tenant's p99 while another floods the cluster to its usual p99.
 const P99_GOAL: f64 = 2.0;
 
 fn start(stage: &Stage) -> Result<(Cluster, Admin)> {
@@ -26,7 +26,7 @@ fn start(stage: &Stage) -> Result<(Cluster, Admin)> {
     Ok((cluster, admin))
 }
 
-/// Returns the medians of a figure without and with a condition, over alternating rounds.
+/// Calls `figure` with false and true in alternation, and returns the median result of each.
 fn without_and_with(stage: &Stage, figure: impl Fn(bool) -> Result<f64>) -> Result<[f64; 2]> {
     let mut rounds = [Vec::new(), Vec::new()];
     for _ in 0..stage.options.rounds.max(1) {
@@ -62,7 +62,7 @@ fn density(stage: &Stage) -> Result<Vec<String>> {
     Ok(Vec::from_iter(missed))
 }
 
-/// Half of the idle keyspaces are copies that a move has left.
+/// Measures the cost of idle keyspaces, half of which are copies left behind by a move.
 fn leftovers(stage: &Stage) -> Result<Vec<String>> {
     let count = stage.scaled(300, 10);
     let [alone, among] = without_and_with(stage, |has_others| {
@@ -100,7 +100,7 @@ fn leftovers(stage: &Stage) -> Result<Vec<String>> {
     )))
 }
 
-/// The flooding tenant has the rate limits of the manual's example.
+/// Measures how much a rate-limited tenant that floods the cluster delays another tenant.
 fn fairness(stage: &Stage) -> Result<Vec<String>> {
     let [calm, flooded] = without_and_with(stage, |floods| {
         let (cluster, admin) = start(stage)?;

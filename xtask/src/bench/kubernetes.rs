@@ -15,7 +15,7 @@ const OBJECTS: u32 = 20_000;
 /// Each load with its CPU goal. A list reads the objects that the updates have written.
 const LOADS: [(&str, f64); 2] = [("update", 0.20), ("list", 0.25)];
 
-/// Measures the selected rows.
+/// Runs the selected benchmarks that imitate kube-apiserver.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (security, is_tls) in [("plain", false), ("mutual TLS", true)] {
         let titles = LOADS.map(|(load, _)| format!("kubernetes {load}, {security}"));

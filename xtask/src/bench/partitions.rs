@@ -26,7 +26,7 @@ const PAUSE_GOAL_SECONDS: f64 = 3.0;
 const PUT_INTERVAL: Duration = Duration::from_millis(10);
 const CONTEXTS: &str = "contexts.json";
 
-/// Clusters with the user t0. The contexts c0, c1 and so on name them.
+/// Clusters that each have the user `t0`. The CLI contexts `c0`, `c1` and so on connect to them.
 struct Pool {
     clusters: Vec<Cluster>,
     admins: Vec<Admin>,
@@ -73,7 +73,7 @@ fn run(stage: &Stage, line: &str) -> Result<()> {
 }
 
 fn puts_per_second(stage: &Stage, size: u16) -> Result<f64> {
-    // The limits are declared first, so that they are dropped after their members.
+    // Declare the CPU limits first, so that they are dropped after the processes that they limit.
     let mut limits = Vec::new();
     let pool = Pool::start(stage, size)?;
     let mut route = "keyspace route t0 --partition=p0=c0".to_owned();

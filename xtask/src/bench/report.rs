@@ -48,7 +48,7 @@ impl Report {
         });
     }
 
-    /// Records a tie or a missed goal, if the ratio is above the goal.
+    /// Records a missed goal if the ratio exceeds `goal`, or a tie if that is within the noise.
     pub fn judge(&mut self, title: &str, what: &str, ratio: Ratio, goal: f64) {
         let line = format!("{title}: {what} is {ratio} of etcd's; the goal is at most {goal:.2}");
         match ratio.verdict(goal) {

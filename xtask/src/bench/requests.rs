@@ -17,7 +17,6 @@ enum At {
     Follower,
 }
 
-/// One kind of load.
 struct Row {
     name: &'static str,
     clients: u32,
@@ -89,7 +88,7 @@ const fn row(
 }
 
 impl Row {
-    /// The same load on one member.
+    /// Returns the same load with its clients connected to the member that `at` selects.
     const fn at(mut self, at: At) -> Self {
         self.at = at;
         self
@@ -104,7 +103,7 @@ impl Row {
     }
 }
 
-/// Measures the selected rows. All rows share one cluster of each server.
+/// Runs the selected request benchmarks. They share one etcd cluster and one Quorate cluster.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let rows = Vec::from_iter(ROWS.iter().filter(|row| stage.selects(&row.title())));
     if rows.is_empty() {

@@ -35,7 +35,7 @@ pub struct Ratio {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Met,
-    /// The ratio is above the goal, but the goal is within the spread of the rounds.
+    /// The ratio misses the goal, but the best round meets it, so the miss may be noise.
     Tie,
     Missed,
 }

@@ -37,7 +37,7 @@ const LOADS: &[(&str, &str, Option<Memory>)] = &[
         "--connections=10 --clients=10 --watchers=1000 --writes=3000 watch",
         None,
     ),
-    // The latency is that of another watcher, which keeps reading.
+    // The reported latency is that of a second watcher, which is not stalled.
     (
         "watch: a watcher stalled for a minute",
         "--value-bytes=1024 --rate=1000 --for=60s stalled",
@@ -57,7 +57,6 @@ const LOADS: &[(&str, &str, Option<Memory>)] = &[
 const KEEP_ALIVE: &str = "lease: keep-alives of 256 clients";
 const EXPIRY: &str = "lease: 200,000 expire in the same second";
 
-/// Runs the selected trials.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (title, args, memory) in LOADS.iter().filter(|it| stage.selects(it.0)) {
         compare(stage, title, args, *memory, report).context(*title)?;
@@ -96,7 +95,7 @@ fn compare(
     Ok(())
 }
 
-/// Uses nine tenths of the slower server's peak rate, because a backlog would count as latency.
+/// Measures lease keep-alives at 90% of the slower server's peak rate, so that no backlog forms.
 fn keep_alive(stage: &Stage, report: &mut Report) -> Result<()> {
     let mut rate = f64::MAX;
     for which in [ETCD, QUORATE] {

@@ -11,12 +11,11 @@ use std::path::PathBuf;
 const FOLDER: &str = "deploy/alerts";
 const RUNBOOK: &str = "docs/runbook.md";
 
-/// One alert: its name, its expression, its runbook entry.
 pub struct Alert {
     pub name: String,
-    /// The PromQL condition under which it fires.
+    /// The PromQL condition under which the alert fires.
     pub expression: String,
-    /// The name of its file.
+    /// The name of the rule file that defines the alert.
     pub file: String,
     /// For how long the expression must hold.
     pub pending_minutes: u64,

@@ -133,7 +133,7 @@ pub fn metrics_list() -> Result<String> {
     Ok(list)
 }
 
-/// A family as a process declares it.
+/// A Prometheus metric family, as a member or the operator declares it.
 struct Family {
     labels: Vec<String>,
     histogram: bool,

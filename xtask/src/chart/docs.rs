@@ -45,7 +45,7 @@ const DOCUMENTS: [&str; 23] = [
 /// a reason that the operator reports.
 pub fn every_reason_is_explained() -> Result<Vec<Finding>> {
     let read = |path: &str| shell::read(&shell::root().join(path));
-    // The names differ from their variants only in case.
+    // A reason's name differs from its `Reason` variant only in letter case.
     let mut used = BTreeSet::new();
     for path in SOURCES {
         let text = read(path)?;

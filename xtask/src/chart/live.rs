@@ -49,7 +49,7 @@ pub fn inside(tools: &Tools) -> Result<()> {
     let operator =
         json!({"job_name": "quorate-operator", "honor_labels": true, "static_configs": targets});
     let jobs = [member_job(pods(METRICS_PORT)?), operator];
-    // New pods take longer to start than the shortened alert for missing members waits.
+    // Leave out `QuorateMembersNotReady`: with its shortened delay, it fires while pods start.
     let is_loaded = |it: &Alert| it.file == "operator.yaml" && it.name != "QuorateMembersNotReady";
     let prometheus = Prometheus::start(tools, &dir, PROMETHEUS_PORT, &jobs, is_loaded)?;
     let began = wait::now();
@@ -72,7 +72,7 @@ fn install_crd() -> Result<()> {
     // Use server-side apply, because the CRD is too large for the last-applied annotation.
     let apply = ["apply", "--server-side", "--force-conflicts"];
     kubectl(&[&apply[..], &["--filename", "deploy/crds.yaml"]].concat())?;
-    // Not `kubectl wait`: it fails on an object that has no conditions yet.
+    // Poll, because `kubectl wait` fails on an object that has no conditions yet.
     let served = ["get", "--raw", "/apis/quorate.dev/v1alpha1"];
     wait::until(
         "the API server to serve KvClusters",

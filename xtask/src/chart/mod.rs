@@ -57,7 +57,6 @@ pub struct Options {
     inside: bool,
 }
 
-/// The chart's folder.
 fn chart() -> PathBuf {
     shell::root().join("charts/quorate-operator")
 }

@@ -120,7 +120,7 @@ impl Prometheus {
 
 impl Drop for Prometheus {
     fn drop(&mut self) {
-        // These fail only if the process has already exited.
+        // Killing Prometheus fails only if it has already exited.
         drop(self.child.kill().and_then(|()| self.child.wait()));
         drop(std::fs::remove_dir_all(&self.dir));
     }

@@ -29,7 +29,6 @@ metadata:
     pod-security.kubernetes.io/enforce: restricted
 ";
 
-/// One rendered file.
 struct Rendered {
     path: &'static str,
     about: &'static str,

@@ -10,7 +10,7 @@ use quorate_support::shell;
 use serde_json::Value;
 use std::fmt::Write;
 
-/// One described value.
+/// A key of `values.yaml` that has a comment above it.
 struct Described {
     path: Vec<String>,
     comment: String,

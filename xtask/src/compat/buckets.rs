@@ -181,7 +181,7 @@ fn start_azurite(endpoint: &str, secret: &str) -> Result<(Emulator, String)> {
     Ok((azurite, connection))
 }
 
-/// Runs an encrypted backup through a kill, and then verifies, restores and prunes it.
+/// Backs up with encryption while a member is killed, then verifies, restores and prunes.
 fn suite(program: &Path, dir: &Path, bucket: &Bucket<'_>) -> Result<()> {
     fs::create_dir_all(dir)?;
     fs::write(dir.join("credentials"), &bucket.credentials)?;

@@ -21,7 +21,7 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Creates a generator that is used only for its numbers.
+    /// Creates a generator that serves only as a source of random numbers.
     pub const fn new(state: u64) -> Self {
         Self {
             state,

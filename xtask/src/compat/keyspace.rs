@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use quorate_support::keyspaces::Admin;
 use serde_json::{Value, json};
 
-/// The neighbor's prefix starts with the end of the tenant's key range.
+/// The keyspace under test. The other tenant's key range is adjacent, to test the boundary.
 const TENANT: &str = "shop";
 const NEIGHBOR: &str = "shop0";
 
@@ -42,11 +42,11 @@ pub fn play(endpoint: String, is_confined: bool, requests: usize, seed: u64) -> 
         revision: 1,
         is_sloppy: true,
     });
-    // The server's revision for each of the tenant's, starting with the empty store.
+    // Maps the tenant's consecutive revisions to the server's, starting with the empty store.
     let (mut revisions, mut record) = (vec![current()?], Record::new());
     for step in 0..requests {
         if neighbor.is_some() {
-            // A grant would show that lease IDs are shared. Using the tenant's leases must fail.
+            // The other tenant grants no leases: lease IDs are cluster-wide, so they could collide.
             let (path, body) = request(&mut other, &["auth/", "lease/grant", "watch"]);
             exchange(&gateway, neighbor, path, &body)?;
         }

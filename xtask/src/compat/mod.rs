@@ -37,7 +37,7 @@ const BASE_PORT: u16 = 26790;
 /// How long `@settle` waits after all peer connections exist. etcd's checks for membership changes
 /// count only connections that are 5 s old, and no API reports their age.
 const SETTLE: Duration = Duration::from_secs(6);
-/// Until this time after the processes start, no peer connection is old enough for those checks.
+/// For this long after startup, etcd's membership checks count no peer connection as established.
 const YOUNG: Duration = Duration::from_secs(5);
 /// The number of attempts for a script that misses its `@young` deadline on a busy machine.
 const PLAYS_MAX: u32 = 5;
@@ -134,7 +134,7 @@ fn compare(
     if "startup".contains(filter) || filter == "startup-flags" {
         commands += startup::run(etcdctl, [etcd, quorate], dir, filter == "startup-flags")?;
     }
-    // It takes two minutes, so it runs only when it is named.
+    // The Go client comparison takes two minutes, so it runs only when it is named.
     if filter == "go-client" {
         commands += probes::go_client([etcd, quorate], dir, BASE_PORT)?;
     }

@@ -57,7 +57,7 @@ impl Drop for Player {
 /// One line of `member list`.
 pub struct Member {
     pub id: String,
-    /// Empty until it has started.
+    /// The member's name, which is empty until the member has started.
     pub name: String,
     pub peer_url: String,
     pub endpoint: String,
@@ -66,7 +66,7 @@ pub struct Member {
 }
 
 impl Player {
-    /// Creates a player for a newly started cluster, and waits until the cluster has settled.
+    /// Creates a script runner for a newly started cluster, and waits until the cluster is stable.
     pub fn new(etcdctl: &Path, all: &[String], file: PathBuf) -> Result<Self> {
         let mut player = Self {
             etcdctl: etcdctl.to_path_buf(),
@@ -175,7 +175,7 @@ impl Player {
         Ok(members.filter(|member| !member.name.is_empty()).count())
     }
 
-    /// Waits until the state that scripts compare is stable, as defined in `rest`.
+    /// Waits until the members agree on the leader and the applied index (see the module `rest`).
     pub fn wait_at_rest(&self) -> Result<()> {
         self.wait_until(|_| None)
     }
@@ -289,7 +289,7 @@ fn all_output(child: Child) -> Result<String> {
     ))
 }
 
-/// Returns the first `count` lines and kills the command. Fewer are an error, even on both servers.
+/// Returns a command's first `count` output lines and kills it. Fails if it prints fewer.
 fn first_lines(mut child: Child, count: usize) -> Result<String> {
     let lines = BufReader::new(child.stdout.take().context("no stdout")?).lines();
     let (done, read) = sync_channel(1);

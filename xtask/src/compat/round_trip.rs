@@ -21,7 +21,7 @@ const FLAGS: &str = "--bcrypt-cost=4";
 const PROGRESS: &[&str] = &["--watch-progress-notify-interval=100ms"];
 const OLD_PROGRESS: &[&str] = &["--experimental-watch-progress-notify-interval=100ms"];
 const KEEP: &str = "--bump-revision=0";
-/// These differ between clusters, and between versions of etcd.
+/// The response fields that differ between clusters, or between versions of etcd.
 const VARYING: [&str; 4] = ["cluster_id", "member_id", "raft_term", "TTL"];
 
 #[derive(Clone, Copy, PartialEq)]
@@ -68,7 +68,7 @@ pub fn run([etcd, quorate]: [&Server; 2], dir: &Path, port: u16) -> Result<usize
             trip.compare(Age::Current).context("in Quorate")?;
             trip.play()?;
             client(tool, "snapshot export --format=etcd", &trip.clusters[1])?;
-            // This includes bbolt's check of every page.
+            // `snapshot status` also runs bbolt's consistency check on every page.
             shell::output(&etcdutl.to_string_lossy(), &["snapshot", "status", &file])?;
             trip.clusters[1].restore_as(&old, &old_etcdctl, &[&file])?;
             trip.compare(Age::Old).context("in the old etcd")?;
@@ -148,7 +148,7 @@ impl Trip {
                 &json!({"name": "root", "password": "root"}),
             )?;
             root.change("auth/user/grant", &json!({"user": "root", "role": "root"}))?;
-            // With 5 MB, the tree has three levels. Generated requests do not reach these keys.
+            // Write 5 MB under unused keys in one seed, so that bbolt's B+tree has three levels.
             for at in 0..if seed == 1 { 300 } else { 10 } {
                 let (key, value) = (format!("0/{at}"), "x".repeat(at * 111));
                 let put = json!({"key": STANDARD.encode(key), "value": STANDARD.encode(value)});
@@ -210,7 +210,7 @@ impl Trip {
         Ok(())
     }
 
-    /// Compares all data that a server of this age can report.
+    /// Compares all data of the two clusters, except what an old etcd cannot report.
     fn compare(&mut self, age: Age) -> Result<()> {
         let is_old = age == Age::Old;
         let (roots, mut first) = (self.roots()?, self.generator.revision + 1);
@@ -219,7 +219,7 @@ impl Trip {
             let [key, end] = range.map(|key| STANDARD.encode(key));
             self.both(&roots, "kv/range", &json!({"key": key, "range_end": end}))?;
         }
-        // The large keys were just compared.
+        // Skip the large keys, which were compared above.
         let generated =
             |revision| json!({"key": "YQ==", "range_end": "AA==", "revision": revision});
         while first > 1 && self.both(&roots, "kv/range", &generated(first - 1))?[0].is_object() {

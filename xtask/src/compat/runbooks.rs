@@ -162,7 +162,7 @@ fn defragment(admin: &Admin<'_>) -> Result<()> {
     admin.ctl(&cluster, 0, &put).map(drop)
 }
 
-/// The member has a volume of its own, which another program fills.
+/// Checks a member whose dedicated volume is filled by another program.
 fn full_disk(admin: &Admin<'_>) -> Result<()> {
     if !has_namespaces() {
         return Ok(());
@@ -228,7 +228,7 @@ fn new_address(admin: &Admin<'_>) -> Result<()> {
 }
 
 fn remove_itself(admin: &Admin<'_>) -> Result<()> {
-    // The leader, and then a follower.
+    // Test the removal of the leader, and then that of a follower.
     for distance in [0, 1] {
         let mut cluster = admin.start(&admin.server, 3, "")?;
         let slot = (admin.leader(&cluster)? + distance) % 3;

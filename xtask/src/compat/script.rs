@@ -47,15 +47,14 @@ pub enum Step {
 pub struct Command {
     /// The command line, without a `~` or `&N` prefix.
     pub line: String,
-    /// Its standard input.
+    /// The command's standard input.
     pub input: Vec<u8>,
     /// Whether all IDs in the output are masked.
     pub masked: bool,
-    /// The number of output lines after which it is killed. With 0, it runs until the script ends.
+    /// The number of output lines after which the command is killed. 0 runs it in the background.
     pub lines: Option<usize>,
 }
 
-/// Reads a script.
 pub fn parse(text: &str) -> Result<Vec<Step>> {
     let mut steps = Vec::new();
     for (number, line) in text.lines().enumerate() {

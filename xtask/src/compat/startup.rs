@@ -155,7 +155,7 @@ fn flag_cases(etcd: &Path) -> Result<Vec<Case>> {
             flags.split(' ').any(|it| it == flag).then_some(values)
         });
         let listed = listed.with_context(|| format!("unusual-values lacks {flag}"))?;
-        // The default ports may be in use, and some defaults are descriptions.
+        // Skip defaults that contain a port, which may be in use, or that are only descriptions.
         let default = words
             .next()
             .filter(|it| !it.contains([':', '{']) && *it != "''");

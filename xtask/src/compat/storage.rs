@@ -15,10 +15,10 @@ const TEST_SERVER: &str = "pkg/storage/etcd3/testserver";
 const CONNECT: &str = "kubernetes.New(";
 const CONNECT_TO_KEYSPACE: &str = "inKeyspace(t, cfg.WatchProgressNotifyInterval)(";
 
-/// Matches the tests that expect consecutive revisions. They run only without the neighbor.
+/// Matches the tests that expect consecutive revisions. They run only without a second tenant.
 const CONSECUTIVE: &str = "^Test(Compact|CompactConflict|List)$|^TestLists$/./^List$";
 
-/// Runs the tests without a neighbor, and then with one.
+/// Runs the tests alone, and then while a second tenant writes to another keyspace.
 pub fn run(quorate: &Path) -> Result<()> {
     let module = patched_module()?;
     for package in PACKAGES {

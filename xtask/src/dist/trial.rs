@@ -38,7 +38,7 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
     // Cargo verifies each package by building it, which leaves the binary in the target directory.
     let built = shell::target().join("dist-crates");
     let target = format!("--target-dir={}", built.display());
-    // A package lacks the workspace's profiles, which turn off these two slow defaults.
+    // A packaged crate lacks the workspace's profiles, so disable these slow defaults here.
     let profile = [
         "--config=profile.dev.debug=false",
         "--config=profile.dev.incremental=false",
@@ -83,7 +83,7 @@ fn check_name_lookup(program: &Path) -> Result<()> {
         .args([&sources, program])
         .output()
         .context("cannot start unshare, which is in util-linux")?;
-    // The name is resolved only if the file is ignored. The connection then fails.
+    // A connection error shows that the name was resolved, so `nsswitch.conf` was ignored.
     let message = String::from_utf8_lossy(&output.stderr);
     ensure!(
         message.contains("etwork is unreachable"),

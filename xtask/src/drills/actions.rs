@@ -247,7 +247,7 @@ fn start_standby(drill: &mut Drill) -> Result<()> {
     started
 }
 
-/// A promotion that is not forced must have every write.
+/// Promotes the standby. Unless the promotion is forced, the standby must have every write.
 fn promote(drill: &mut Drill) -> Result<()> {
     if drill.standby.is_none() {
         start_standby(drill)?;
@@ -301,7 +301,7 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-/// Deletes any timeline, which can be the production cluster's.
+/// Deletes a random timeline from the backup archive, possibly the production cluster's.
 fn prune(drill: &mut Drill) -> Result<()> {
     let timelines = entries(&drill.dir.join("bucket/archive"))?;
     let timeline = timelines[drill.random.below(timelines.len())].file_name();
@@ -315,7 +315,7 @@ fn prune(drill: &mut Drill) -> Result<()> {
             .quorate(&line)
             .or_else(|_| drill.quorate(&format!("{line} --force"))),
     );
-    // Another cluster may now be the only one that has run at those times.
+    // Forget the recorded times, because only another cluster's timeline may still cover them.
     drill.marks.clear();
     Ok(())
 }
@@ -334,7 +334,7 @@ fn choose(drill: &mut Drill) -> Result<()> {
     Ok(())
 }
 
-/// Deletes or corrupts one object. A listing detects only deletion, so corruption needs a new base.
+/// Deletes or corrupts one archive object. Listings miss corruption, so that needs a full backup.
 fn damage(drill: &mut Drill) -> Result<()> {
     let timeline = drill.dir.join("bucket/archive").join(&drill.timeline);
     let mut objects = shell::output("find", &[&text(&timeline), "-type", "f"])?;
@@ -357,7 +357,7 @@ fn damage(drill: &mut Drill) -> Result<()> {
         );
     }
     drill.insist(&drill.production.endpoints(), "backup wait --new-base")?;
-    // The manual advises this. Otherwise a listing relies on the object once the new base is lost.
+    // Delete the corrupt object, as the manual advises, so that no later restore relies on it.
     drill.note(&format!("rm -f {object}"));
     shell::output("rm", &["-f", object]).map(drop)
 }

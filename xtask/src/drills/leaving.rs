@@ -30,7 +30,7 @@ pub fn swap_binary(drill: &mut Drill) -> Result<()> {
     exited.and_then(|()| drill.production.start_all(""))
 }
 
-/// Exports from one of the four sources, writes to etcd, and returns with etcd's snapshot.
+/// Exports a snapshot from a random source, writes to it in etcd, and restores etcd's snapshot.
 pub fn round_trip(drill: &mut Drill) -> Result<()> {
     let (first, file) = (drill.production.endpoint(0), drill.dir.join("etcd.db"));
     drill.insist(&first, "snapshot save native.db")?;

@@ -52,7 +52,7 @@ pub fn run(options: &Options) -> Result<()> {
     loop {
         let dir = shell::target().join(format!("drills/{seed}"));
         drop(std::fs::remove_dir_all(&dir));
-        // Neighboring seeds must not start alike.
+        // Scramble the seed, so that consecutive seeds do not start with the same actions.
         let random = Generator::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let program = program.canonicalize()?;
         let (result, (actions, commands)) = if seed % 4 == 3 && options.release.is_none() {

@@ -25,7 +25,7 @@ pub struct State {
     pub users: u64,
 }
 
-/// A moment between two writes of the production cluster.
+/// A timestamp between two writes, and the data that a restore to that time must return.
 #[derive(Clone)]
 pub struct Mark {
     pub time: String,
@@ -40,7 +40,7 @@ pub struct Drill {
     pub production: Site,
     pub state: State,
     pub revision: u64,
-    /// Its timeline, as of the last `backup wait`.
+    /// The production cluster's backup timeline, as of the last `backup wait`.
     pub timeline: String,
     pub marks: Vec<Mark>,
     /// Set once a timestamp may be wrong. From then on, a restore or read by time may be rejected.
@@ -197,7 +197,7 @@ impl Drill {
     }
 
     pub fn mark(&mut self) -> Result<()> {
-        // A member's idea of the time can be a few milliseconds off while it ignores its clock.
+        // Leave a margin: a member that distrusts its clock can be a few milliseconds off.
         pause(Duration::from_millis(50));
         let (time, state) = (site::now()?, self.state.clone());
         self.note(&format!("# the time is {time}"));
@@ -294,8 +294,8 @@ impl Drill {
         Ok(())
     }
 
-    /// Checks restores by time. An earlier mark gives its data or is rejected. The latest must
-    /// work.
+    /// Checks restores to recorded times. Each must return the data of that time or be rejected,
+    /// and a restore to the latest one must succeed.
     fn check_times(&mut self, own: &str) -> Result<()> {
         let (archive, last) = (self.archive(), self.marks.len() - 1);
         for number in BTreeSet::from([self.random.below(last + 1), last.saturating_sub(1), last]) {
@@ -326,7 +326,6 @@ impl Drill {
     }
 }
 
-/// Sleeps, for example to keep a fault in effect for a while.
 pub fn pause(duration: Duration) {
     std::thread::sleep(duration);
 }

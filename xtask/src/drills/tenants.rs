@@ -30,19 +30,19 @@ const ACTIONS: [(&str, Action); 5] = [
     ("interrupt a move", TenantDrill::interrupt),
 ];
 const NAMES: [&str; 2] = ["shop", "blog"];
-/// A move is interrupted within this time, which is about as long as it takes.
+/// The longest delay before a keyspace move is killed. A move takes about this long.
 const MOVE_MS: usize = 400;
 
 #[derive(Clone, Default)]
 struct Tenant {
     home: usize,
-    /// Counts the tenants that have had this name.
+    /// The number of tenants that have had this name, including deleted ones.
     life: u64,
     /// The mod revision of each key. The keys are encoded.
     keys: BTreeMap<String, u64>,
-    /// The highest revision that it has seen.
+    /// The highest revision that the tenant has seen.
     revision: u64,
-    /// Whether the other cluster has had its keyspace.
+    /// Whether the tenant's keyspace was previously in the other cluster.
     has_left: bool,
 }
 
@@ -52,7 +52,7 @@ pub struct TenantDrill {
     random: Generator,
     sites: [Site; 2],
     tenants: [Tenant; 2],
-    /// Earlier states of each name, with their times.
+    /// The earlier states of each of the two tenants, with their timestamps.
     marks: [Vec<(String, Tenant)>; 2],
     count: u64,
     pub actions: Vec<&'static str>,
@@ -304,7 +304,7 @@ impl TenantDrill {
         self.settle(who)
     }
 
-    /// Ends a move as the table in docs/partitions.md says, and removes the other copy.
+    /// Finishes an interrupted move as docs/partitions.md describes, and removes the unused copy.
     fn settle(&mut self, who: usize) -> Result<()> {
         let from = self.tenants[who].home;
         let to = format!("--to=c{}", 1 - from);

@@ -26,7 +26,7 @@ fn help(program: &Path, words: &[&str]) -> Result<String> {
 fn visit(program: &Path, words: &[&str], inherited: &Entries, entries: &mut Entries) -> Result<()> {
     let name = words.join(" ");
     entries.insert(format!("command {name}"));
-    // A member's flags are in a table of their own.
+    // Skip `quorate node`, whose flags are collected from its flag table instead.
     if words == ["quorate", "node"] {
         return Ok(());
     }
@@ -34,7 +34,7 @@ fn visit(program: &Path, words: &[&str], inherited: &Entries, entries: &mut Entr
     let (commands, options) = parse(&text);
     let own = options.difference(inherited);
     entries.extend(own.map(|option| format!("command {name} {option}")));
-    // An option that stops being global shows as a change.
+    // Record that the command accepts all global options, so that losing one is detected.
     if inherited
         .iter()
         .all(|it| options.contains(it) || it.starts_with("-V") || it.starts_with("--version"))

@@ -26,7 +26,7 @@ pub fn entries(tree: &Path) -> Result<Entries> {
     }
     let values = serde_json::from_str(&read("charts/quorate-operator/values.schema.json")?)?;
     schema("helm $", &values, &mut entries);
-    // The first release did not describe its routes.
+    // The first release has no machine-readable list of its HTTP routes.
     if let Ok(text) = read("docs/openapi.json") {
         entries.extend(routes(&serde_json::from_str(&text)?));
     }
@@ -49,7 +49,7 @@ pub fn entries(tree: &Path) -> Result<Entries> {
         ("condition.rs", "Reason", "reason "),
         ("keyspace/plan.rs", "Reason", "reason KvKeyspace "),
     ] {
-        // Releases up to 0.1.1 lack these enums. The record has their names.
+        // Releases up to 0.1.1 lack these enums, but `docs/public-surface.txt` lists their names.
         let code = read(&format!("operator/src/{file}")).unwrap_or_default();
         entries.extend(variant_names(&code, name).map(|it| format!("condition {kind}{it}")));
     }

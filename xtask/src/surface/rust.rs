@@ -13,7 +13,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 const PUBLIC: [&str; 2] = ["quorate_api", "quorate_node"];
-/// The directories of the crates that those two can re-export from, and of the feature unifier.
+/// The crates that the public API can re-export from, and `workspace-hack`, with their paths.
 const CRATES: [(&str, &str); 8] = [
     ("api", "quorate-api"),
     ("node", "quorate-node"),
@@ -24,7 +24,7 @@ const CRATES: [(&str, &str); 8] = [
     ("node/member", "quorate-member"),
     ("xtask/workspace-hack", "workspace-hack"),
 ];
-/// Other traits follow from these, or depend on the compiler's version.
+/// Traits that are not recorded: they follow from other traits, or vary by compiler version.
 const IGNORED_TRAITS: [&str; 6] = [
     "Freeze",
     "RefUnwindSafe",
@@ -35,7 +35,7 @@ const IGNORED_TRAITS: [&str; 6] = [
 ];
 /// Starts the entry of a struct or an enum that cannot gain fields or variants.
 pub const EXHAUSTIVE: &str = "exhaustive";
-/// JSON output is unstable. Setting the variable for cargo itself would rebuild the dependencies.
+/// A wrapper that enables rustdoc's unstable JSON output without rebuilding the dependencies.
 const RUSTDOC: &str = "#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc \"$@\"\n";
 
 /// An item: the name of its crate, and its ID there.

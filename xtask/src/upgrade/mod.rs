@@ -22,7 +22,7 @@ const FLAGS: &[&str] = &[
     "--snapshot-catchup-entries=10",
     "--feature-gates=InitialCorruptCheck=true",
 ];
-/// More writes than the leader keeps in memory with those flags.
+/// The writes that a stopped member misses. They exceed the leader's log, so it needs a snapshot.
 const MISSED_WRITES: usize = 700;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -160,7 +160,7 @@ fn check_old_binary_is_rejected(cluster: &mut Cluster, old: &Path, new: &Path) -
         cluster.log(0),
     );
     let log = &log[logged..];
-    // Versions 0.1.0 and 0.1.1 word it differently.
+    // Versions 0.1.0 and 0.1.1 log different messages for a data directory that is too new.
     let names_cause = log.contains("newer version") || log.contains("has on-disk format");
     ensure!(
         code == Some(4) && names_cause,

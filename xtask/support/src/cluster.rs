@@ -11,13 +11,13 @@ use std::time::Duration;
 
 /// How long a member may take to become healthy.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most members of a cluster.
+/// The maximum number of members in a cluster.
 const SLOTS: usize = 5;
 
 /// Which server to start.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// Its name in tables and messages: `etcd` or `quorate`.
+    /// The server's name in tables and messages: `etcd` or `quorate`.
     pub name: &'static str,
     /// The path of the binary.
     pub program: PathBuf,
@@ -105,7 +105,7 @@ impl Cluster {
         // Another server on one of these ports would respond in place of ours.
         let slots = 0..SLOTS.min(size + 1);
         for port in slots.flat_map(|slot| cluster.port(slot)..=cluster.last_port(slot)) {
-            // A child that another thread has just forked can still hold an earlier probe.
+            // Retry: a child forked by another thread may briefly hold an earlier test socket.
             let is_free = || TcpListener::bind(("127.0.0.1", port)).is_ok();
             wait::until("a free port", Duration::from_secs(2), is_free).with_context(|| {
                 format!(

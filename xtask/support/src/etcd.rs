@@ -20,17 +20,17 @@ const GO_NEEDED: &str = "1.26.0";
 
 /// The etcd server that Quorate is compared with, and the etcdctl that is run against both.
 pub struct Oracle {
-    /// The server.
+    /// The path of the etcd binary.
     pub etcd: PathBuf,
-    /// The command-line client.
+    /// The path of the etcdctl binary.
     pub etcdctl: PathBuf,
 }
 
 /// The binaries of [`Oracle`], and the load generators.
 pub struct Tools {
-    /// The server.
+    /// The path of the etcd binary.
     pub etcd: PathBuf,
-    /// The command-line client.
+    /// The path of the etcdctl binary.
     pub etcdctl: PathBuf,
     /// etcd's benchmark tool.
     pub benchmark: PathBuf,
@@ -40,7 +40,7 @@ pub struct Tools {
     pub kubernetes: PathBuf,
     /// The writer that measures a failover.
     pub failover: PathBuf,
-    /// The load of many tenants.
+    /// The load generator that simulates many tenants.
     pub tenants: PathBuf,
 }
 

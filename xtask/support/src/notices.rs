@@ -19,13 +19,12 @@ const GLIBC: [&str; 2] = [
 /// The beginnings of the names of license files, in lower case.
 const LICENSE_FILES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"];
 
-/// One piece of third-party code.
 struct Component {
     name: String,
     version: String,
     /// An SPDX expression.
     license: String,
-    /// The type of its package URL.
+    /// The `type` in the component's package URL (purl), such as `cargo`.
     ecosystem: &'static str,
     texts: Vec<String>,
 }

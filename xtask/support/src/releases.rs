@@ -7,15 +7,15 @@ use std::path::PathBuf;
 /// A released commit.
 #[derive(Clone, Copy)]
 pub struct Release {
-    /// Its abbreviated hash.
+    /// The abbreviated commit hash.
     pub commit: &'static str,
-    /// The version that its binary reports.
+    /// The version that the release's binary reports.
     pub version: &'static str,
-    /// The highest on-disk format that it writes.
+    /// The highest on-disk format that the release writes.
     pub format: u32,
-    /// The highest feature level that it supports.
+    /// The highest feature level that the release supports.
     pub feature_level: u64,
-    /// The name of the fixture that its binary wrote.
+    /// The name of the stored data directories that the release's binary wrote for tests.
     pub fixture: &'static str,
 }
 
@@ -67,7 +67,7 @@ impl Release {
         Ok(go::cache()?.join("releases").join(self.commit))
     }
 
-    /// Returns its source tree, which is unpacked into the tools cache once.
+    /// Returns the release's source tree, which is unpacked into the tools cache once.
     pub fn source(self) -> Result<PathBuf> {
         let directory = self.directory()?;
         let (source, archive) = (directory.join("source"), directory.join("source.tar"));
@@ -82,7 +82,7 @@ impl Release {
         Ok(source)
     }
 
-    /// Returns its binary, which is built into the tools cache once.
+    /// Returns the release's binary, which is built into the tools cache once.
     pub fn program(self) -> Result<PathBuf> {
         let directory = self.directory()?;
         let (program, target) = (directory.join("quorate"), directory.join("target"));

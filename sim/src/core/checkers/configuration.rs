@@ -62,12 +62,12 @@ impl Checks {
         })
     }
 
-    /// Checks that a member uses the latest membership in its log, or else that of the log's base.
+    /// Checks that a member uses the latest membership in its log, or else that of its snapshot.
     pub fn membership_in_force(&self, id: MemberId, running: &Running) -> Result<(), Violation> {
         let (newest, index) = running.memory.newest_membership();
         let followed = running.node.membership();
         ensure(
-            // Usually both are the same object, which saves the comparison.
+            // Compare the pointers first, because that usually avoids the full comparison.
             std::ptr::eq(followed, newest) || followed == newest,
             "config-from-log",
             || format!("{id} uses membership {followed:?}, but its log has {newest:?} at {index}"),

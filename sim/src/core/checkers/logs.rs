@@ -50,7 +50,7 @@ impl Checks {
         })
     }
 
-    /// Equal (index, term) means equal content and equal predecessor, hence equal prefixes.
+    /// Checks that entries with equal index and term have equal content and equal predecessors.
     fn same_everywhere(
         &mut self,
         id: MemberId,

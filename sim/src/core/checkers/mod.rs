@@ -30,7 +30,7 @@ pub struct Checks {
     votes: BTreeMap<(MemberId, Term), MemberId>,
     /// The last log entry of each candidate, according to its vote request.
     campaigns: BTreeMap<(MemberId, Term), EntryId>,
-    /// Every entry that was ever appended: its content and the term before it.
+    /// Every entry that was ever appended, with its content hash and its predecessor's term.
     entries: BTreeMap<EntryId, (u64, Option<Term>)>,
     /// The term and fingerprint of the entry that was committed at each index.
     pub committed: BTreeMap<LogIndex, (Term, u64)>,
@@ -43,7 +43,7 @@ pub struct Checks {
     answers: BTreeMap<(MemberId, Term), BTreeMap<MemberId, u64>>,
     /// The recent traffic between a leader and a peer, by leader, term and peer.
     links: BTreeMap<(MemberId, Term, MemberId), steps::Link>,
-    /// Digest of the machine after each index.
+    /// The state machine's digest after each applied index.
     digests: BTreeMap<LogIndex, u64>,
     /// The log index of each acknowledged request.
     pub acknowledged: BTreeMap<u64, LogIndex>,

@@ -1,9 +1,9 @@
 //! Chooses the location and kind of damage to WAL files, and determines whether it is detectable.
 //!
-//! No log can detect one double fault: power is lost before the proof of a sync reaches the disk,
-//! and the synced data is then corrupted. The result looks like a torn write. This module
-//! recognizes that case by the highest remaining watermark, which is the only output of the WAL
-//! that it trusts.
+//! No log can detect one double fault: power is lost before the record that confirms a sync reaches
+//! the disk, and the synced data is then corrupted. The result looks like a torn write. To
+//! recognize that case, this module trusts one output of the WAL: the last position recorded as
+//! synced.
 
 use super::wal::DIR;
 use quorate_base::env::sim::{SECTOR_BYTES, SimDisk, Tape};
@@ -15,7 +15,6 @@ use std::fmt;
 /// The size of the block that a read error affects, which is also that of a segment header.
 const BLOCK_BYTES: usize = 4096;
 
-/// The way in which the bytes are damaged.
 #[derive(Clone, Copy)]
 enum Kind {
     WrongBit(u64),
@@ -54,7 +53,6 @@ impl Harm {
         Some(Self { file, kind, first })
     }
 
-    /// Applies the damage to `disk`.
     pub(super) fn inflict(&self, disk: &SimDisk) {
         let path = path(&self.file);
         match self.kind {
@@ -64,8 +62,8 @@ impl Harm {
         }
     }
 
-    /// Returns whether the damage hits bytes before `synced` although no watermark on the damaged
-    /// disk proves that they were synced.
+    /// Returns whether the damage would look like a torn write: it hits bytes before `synced`, but
+    /// no record on the damaged disk shows that they were synced.
     pub(super) fn is_undecidable(&self, damaged: &SimDisk, synced: Position) -> bool {
         let Some(segment) = segment_number(&self.file) else {
             return false;

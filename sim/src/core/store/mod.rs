@@ -25,7 +25,7 @@ pub struct Durable {
     pub entries: Vec<Entry>,
     /// The newest snapshot of the state machine, at or above `base`.
     pub machine: Machine,
-    /// The position of that snapshot, with the membership in effect there (C10).
+    /// The last log entry in the state machine snapshot, and the membership at that entry (C10).
     pub machine_meta: SnapshotMeta,
     /// The commit index that the log has stored, which may be outdated.
     pub commit: LogIndex,
@@ -64,7 +64,7 @@ impl Durable {
         id.index < self.base.last.index || self.term_at(id.index) == Some(id.term)
     }
 
-    /// Makes one persist durable.
+    /// Applies a completed disk write to the durable state.
     pub fn take(&mut self, persist: &Persist) {
         if let Some(hard_state) = persist.hard_state {
             self.hard_state = hard_state;
@@ -143,19 +143,19 @@ impl Durable {
 
 /// One of the two stores.
 pub enum Store {
-    /// The model.
+    /// A model of a disk that completes concurrent writes in any order.
     Parallel(Box<parallel::Parallel>),
-    /// The real log.
+    /// The production write-ahead log on a simulated disk.
     Wal(Box<wal::WalStore>),
 }
 
 /// The outcome of recovering from disk.
 pub enum Recovery {
-    /// Ready to start.
+    /// Recovery succeeded, and the member can start.
     Ready,
-    /// Damage was found and reported: the member must not vote. Carries the verdict.
+    /// Recovery found damage, so the member must not vote. The string describes the finding.
     Damaged(String),
-    /// The machine stopped before recovery completed.
+    /// The simulated machine lost power before recovery completed.
     Stopped,
 }
 
@@ -163,8 +163,8 @@ pub enum Recovery {
 pub enum Damage {
     /// There was nothing to damage.
     None,
-    /// The damage was skipped. It would hit synced bytes whose proof of sync was lost in a power
-    /// failure, and no log can distinguish that from a torn write.
+    /// The damage was skipped, because no log could distinguish it from a torn write. It would hit
+    /// synced bytes after a power failure has lost the record that confirms their sync.
     Undecidable,
     /// The damage was applied. Carries its description.
     Done(String),
@@ -179,7 +179,7 @@ impl Store {
         }
     }
 
-    /// Starts a persist, which becomes durable at a later [`Store::finish`]. After an error, the
+    /// Starts a disk write, which becomes durable at a later [`Store::finish`]. After an error, the
     /// member must stop immediately.
     pub fn begin(&mut self, persist: Persist, tape: &mut Tape) -> Result<(), String> {
         match self {
@@ -199,12 +199,12 @@ impl Store {
         }
     }
 
-    /// Whether the machine can stop between two disk operations.
+    /// Whether this store can simulate a crash between two disk operations.
     pub const fn can_stop(&self) -> bool {
         matches!(self, Self::Wal(_))
     }
 
-    /// Makes the machine stop after this many more disk operations.
+    /// Makes the simulated machine crash after this many more disk operations.
     pub fn stop_after(&mut self, operations: u64) {
         match self {
             Self::Parallel(_) => {}
@@ -212,7 +212,7 @@ impl Store {
         }
     }
 
-    /// Disables all further disk failures and machine stops.
+    /// Disables all further injected disk errors and crashes between disk operations.
     pub fn calm(&mut self) {
         match self {
             Self::Parallel(_) => {}
@@ -237,7 +237,7 @@ impl Store {
         }
     }
 
-    /// Whether work is waiting to be finished.
+    /// Whether any disk writes are pending.
     pub fn busy(&self) -> bool {
         match self {
             Self::Parallel(store) => store.busy(),
@@ -261,7 +261,7 @@ impl Store {
         }
     }
 
-    /// Simulates a crash. `tape` decides which unsynced data is lost.
+    /// Simulates a crash. The random source `tape` decides which unsynced data is lost.
     pub fn crash(&mut self, tape: &mut Tape) {
         match self {
             Self::Parallel(store) => store.crash(tape),

@@ -47,7 +47,7 @@ impl Parallel {
     }
 
     pub(super) fn crash(&mut self, tape: &mut Tape) {
-        // Entry by entry: a batch may survive in part, but never with a hole.
+        // Keep entries one at a time: a prefix of a batch may survive the crash, but never a gap.
         'writes: for (mut persist, _) in std::mem::take(&mut self.writing) {
             if tape.chance(500) {
                 break;

@@ -26,18 +26,18 @@ pub struct WalStore {
     disk: SimDisk,
     options: WalOptions,
     wal: Option<Wal>,
-    /// Written and not synced.
+    /// The writes that have not been synced yet.
     written: Vec<Persist>,
     /// The position up to which the log has reported everything as synced.
     synced: Position,
     /// Whether the disk was damaged, so that recovery may legitimately report damage.
     rotten: bool,
-    /// Whether no recovery has completed since the last damage. More damage is skipped until then,
-    /// because it could destroy the proof of the first.
+    /// Whether no recovery has completed since the last injected damage. More damage is skipped
+    /// until then, because it could make the first undetectable.
     awaits_verdict: bool,
-    /// The result of recovering the alternative post-crash disk states.
+    /// The result of test recoveries from other disk states that the last crash could have left.
     otherwise: Result<(), String>,
-    /// The chance, per thousand, that a sync marker is written after a sync.
+    /// The chance, per thousand, that the WAL follows a sync with a record that confirms it.
     idle: u64,
     sync_error: u64,
 }
@@ -139,7 +139,7 @@ impl WalStore {
             self.durable.take(&persist);
             done.push(persist.id);
         }
-        // Only an idle log writes sync markers, so simulate becoming idle after some syncs.
+        // The WAL records a completed sync only when idle, so report idleness after some syncs.
         if tape.chance(self.idle) {
             wal.note_idle().map_err(|error| error.to_string())?;
         }
@@ -197,8 +197,8 @@ impl WalStore {
             return Damage::Undecidable;
         }
         harm.inflict(&self.disk);
-        // Make the proof of sync durable, so that a power loss during recovery cannot hide the
-        // damage.
+        // Flush the record that confirms the last sync. Without it, a power loss during recovery
+        // could make the damage look like a torn write.
         read_from_device(&self.disk);
         (self.rotten, self.awaits_verdict) = (true, true);
         Damage::Done(harm.to_string())

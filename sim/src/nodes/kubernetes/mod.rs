@@ -41,7 +41,7 @@ struct State {
     evicted: BTreeSet<String>,
     /// The ordinals that were ready when the operator stopped them, and have no new pod yet.
     stopped: BTreeSet<u64>,
-    /// The API server's version at the last reconcile pass, if that pass found nothing to do.
+    /// The API server's resource version at the last reconcile, if that found nothing to do.
     idle_at: Option<u64>,
 }
 

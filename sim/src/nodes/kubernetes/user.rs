@@ -74,7 +74,7 @@ impl Kubernetes {
 
 fn change_spec(kubernetes: &Kubernetes, tape: &mut Tape) {
     let (world, options) = (&kubernetes.world, &kubernetes.world.options);
-    // A member that may lose its data needs two other members.
+    // Keep at least three members if one of them may lose its data.
     let may_shrink = options.damage == 0 && options.data_loss == 0 || options.voters < 3;
     let edit = |spec| kubernetes.edit("kvclusters", CLUSTER, &json!({"spec": spec}));
     while world.pause(tape, 10_000 + 5 * options.changes_ms) {

@@ -22,7 +22,7 @@ use quorate_operator::partitions::{Mover, Order, Outcome, Side, move_id, route_c
 use quorate_raft::mark;
 use std::sync::Arc;
 
-/// Root's connection to one cluster.
+/// A connection to one cluster, authenticated as the root user.
 struct Link {
     world: Arc<World>,
     tape: Tape,
@@ -44,7 +44,7 @@ impl Link {
         if !self.world.has_faults() || !self.tape.chance(self.world.options.operator_faults / 8) {
             return machine.ask(call).and_then(Result::ok).ok_or(());
         }
-        // The caller gives up, and the call arrives later.
+        // Simulate a request that reaches the cluster after its caller has timed out.
         self.world.spawn(move |world, tape| {
             world.pause(tape, 5000);
             machine.ask(call);
@@ -72,7 +72,7 @@ impl Link {
         .ok()
     }
 
-    /// Returns whether the keyspace exists. The call is never late.
+    /// Tries to create a keyspace, and returns whether it exists. This request is never delayed.
     fn create(&mut self, name: &'static str) -> bool {
         let op = KeyspaceOp::Set {
             name: name.into(),
@@ -117,7 +117,7 @@ impl Side for Link {
     }
 
     async fn export(&mut self, mut request: pb::ExportRequest) -> Result<pb::ExportResponse, ()> {
-        // Small pages, so that a round has several.
+        // Use small pages, so that an export takes several requests.
         request.bytes_max = self.tape.between(1, 600);
         self.call(|it| async move { export_keyspace(it.call(Terms::default()), request).await })
     }
@@ -142,7 +142,7 @@ pub fn start(worlds: &Pair) {
     for name in MOVED {
         let (shared, mut first) = (worlds.clone(), links(worlds));
         worlds[0].spawn(move |world, tape| {
-            // The movers start afterward, so that no late call creates a keyspace that has left.
+            // Create the keyspace before any move, so that a retry cannot recreate it afterward.
             while !first[0].create(name) {
                 if !world.pause(tape, 300) {
                     return;
@@ -228,7 +228,7 @@ fn relocate(
     Some(false)
 }
 
-/// Checks that the keyspace has exactly one copy, and otherwise works toward that.
+/// Finishes or cancels a keyspace's move, and fails if one was still in progress.
 pub fn settle(worlds: &Pair, name: &str) -> Result<(), Violation> {
     let mut links = links(worlds);
     let is_settled = relocate(&mut links, name, None, u64::MAX) == Some(true);
@@ -253,7 +253,7 @@ fn table(seed: u64) -> Vec<pb::Partition> {
     ]
 }
 
-/// Takes one step toward a table in each partition. Returns whether both already had it.
+/// Moves each partition's routing table a step toward `wanted`. Returns whether both match it.
 fn reroute(links: &mut [Link; 2], wanted: &[pb::Partition]) -> Option<bool> {
     let listed = [links[0].read(ROUTED)?, links[1].read(ROUTED)?];
     let stored = [listed[0].keyspaces.first(), listed[1].keyspaces.first()];
@@ -275,7 +275,7 @@ fn reroute(links: &mut [Link; 2], wanted: &[pb::Partition]) -> Option<bool> {
     Some(changes == [None, None])
 }
 
-/// Gives each key to the partition that holds it, which no partition can reject.
+/// Routes each key to the partition that already stores it, a change that is always accepted.
 pub fn settle_routes(worlds: &Pair) -> Result<(), Violation> {
     let mut links = links(worlds);
     let mut settle = || {

@@ -18,7 +18,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The keyspaces that move. The second prefix starts with the end of the first one's key range.
+/// The keyspaces that move between clusters. Their key ranges are adjacent, to test the boundary.
 const MOVED: [&str; 2] = ["t", "t0"];
 /// The keyspace with a partition in each cluster.
 const ROUTED: &str = "r";

@@ -22,7 +22,7 @@ use quorate_raft::mark;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The writers of each keyspace.
+/// The number of writers in each keyspace.
 pub const WRITERS: u64 = 3;
 const TTL: i64 = 3;
 
@@ -39,10 +39,10 @@ pub struct Writer {
     home: Option<(usize, i64)>,
     /// The highest revision that was seen in the cluster that previously held the key.
     floor: i64,
-    /// A lease, and the time until which it was promised.
+    /// The writer's lease, and the time before which it must not expire.
     lease: Option<(LeaseId, u64)>,
     count: u64,
-    /// Whether both clusters were at feature level 4, without a move, before its first response.
+    /// Whether moves must preserve mod revisions: both clusters had feature level 4 from the start.
     moves_exactly: bool,
 }
 
@@ -96,7 +96,7 @@ impl Writer {
         };
         self.moves_exactly =
             self.moves_exactly || self.home.is_none() && worlds.iter().all(is_ready);
-        // A prefix can change its partition only while it has no key.
+        // Delete more often in the partitioned keyspace: only an empty prefix can be rerouted.
         let deletes = tape.chance(if self.keyspace == ROUTED { 700 } else { 200 });
         match tape.below(10) {
             0..4 => self.write(
@@ -118,7 +118,7 @@ impl Writer {
     ) -> Result<T, Status> {
         let machine = any_serving(&worlds[cluster], tape).ok_or(errors::KEYSPACE_MOVING)?;
         let caller = caller(self.keyspace);
-        // Until auth is enabled, a tenant would write to the keys of root.
+        // Until auth is enabled, a tenant's requests would not be confined to its keyspace.
         if !machine.reader().is_some_and(|it| it.auth().status.enabled) {
             return Err(errors::KEYSPACE_MOVING);
         }

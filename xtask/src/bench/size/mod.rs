@@ -66,9 +66,9 @@ impl Shape {
 
     /// Estimates the disk space for three members, and for three members and an archive.
     fn disk_bytes(&self, keys: u32) -> [f64; 2] {
-        /// The key and the record header.
+        /// The bytes that each key and its record header add to a value.
         const OVERHEAD: u32 = 96;
-        /// The write-ahead logs, and the files that are being rewritten.
+        /// The disk space for the write-ahead logs, and for the files that are being rewritten.
         const WORKING_BYTES: f64 = 1.5e9;
         let data = f64::from(keys) * f64::from(self.value_bytes + OVERHEAD);
         let members = 3.0 * (1.0 + 0.5 / f64::from(self.part));
@@ -120,7 +120,6 @@ pub fn check_disk(stage: &Stage) -> Result<()> {
     selected(stage).try_for_each(|shape| shape.check_disk(stage).map(drop))
 }
 
-/// Runs the selected trials.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for shape in selected(stage) {
         report.print_heading(Table::Size, "operations at two sizes");

@@ -96,7 +96,7 @@ impl<'a> Store<'a> {
         self.reconfigure(leader, "remove", &old)?;
         self.delete(follower)?;
         let new = json!({"peerURLs": [self.cluster.peer_url(follower)], "isLearner": true});
-        // The new member is added after the usual p99 is measured, with the same two voters.
+        // Measure the baseline p99 before the new member is added, with the same two voters.
         let writes = Writes::prepare(self.stage, "catch-up", &self.cluster, [leader, other])?;
         let new = json!({"ID": self.reconfigure(leader, "add", &new)?["member"]["ID"]});
         let timing = writes.during(|| {
@@ -117,7 +117,7 @@ impl<'a> Store<'a> {
         Ok(timing)
     }
 
-    /// Measures the upload of the first base to an archive in a directory.
+    /// Measures the upload of the first full backup to an archive in a directory.
     ///
     /// Only the leader uploads. The followers restart with the archive's URL, and the upload starts
     /// when one of them becomes the leader.
@@ -184,7 +184,7 @@ impl<'a> Store<'a> {
         Ok(())
     }
 
-    /// Returns the slots of the leader and the two followers.
+    /// Returns the member indexes of the leader and the two followers.
     fn roles(&self) -> Result<[usize; 3]> {
         let leader = leader(&self.stage.tools.etcdctl, &self.cluster)?;
         Ok([0, 1, 2].map(|offset| (leader + offset) % 3))

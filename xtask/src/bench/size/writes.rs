@@ -31,7 +31,7 @@ impl std::fmt::Display for Timing {
     }
 }
 
-/// Puts to two members, whose usual p99 is known.
+/// A put load on two members, with its baseline p99 latency.
 pub struct Writes<'a> {
     stage: &'a Stage<'a>,
     name: &'static str,
@@ -60,7 +60,7 @@ impl<'a> Writes<'a> {
         Ok(writes)
     }
 
-    /// Runs the operation under the puts.
+    /// Times `operation` while the put load runs.
     pub fn during(self, operation: impl FnOnce() -> Result<()>) -> Result<Timing> {
         let (seconds, p99_ms) = self.run("busy", operation)?;
         Ok(Timing {

@@ -24,7 +24,7 @@ fn states() -> Result<Value> {
     yaml(include_str!("expected.yaml"), "expected.yaml")
 }
 
-/// Waits until everything is as expected. The state has lasted since `began`.
+/// Waits until all alerts and panels match `expected.yaml` for `state`, which began at `began`.
 pub fn check(
     prometheus: &Prometheus,
     state: &str,
@@ -73,7 +73,7 @@ pub fn check(
     }
 }
 
-/// The expected alerts must be firing, and no other may have fired.
+/// Reports the expected alerts that are not firing, and the unexpected ones that have fired.
 fn wrong_alerts(prometheus: &Prometheus, wanted: &Value, whole: Period) -> Result<Option<String>> {
     let wanted: BTreeSet<String> = serde_json::from_value(wanted.clone())?;
     let fired = |period| {
@@ -87,7 +87,7 @@ fn wrong_alerts(prometheus: &Prometheus, wanted: &Value, whole: Period) -> Resul
     Ok((!is_right).then(|| format!("the alerts {now:?} are firing, and {ever:?} have fired")))
 }
 
-/// Returns the values of a panel by the names that it shows.
+/// Returns the values of a dashboard panel's series, keyed by their legends.
 fn shown(
     prometheus: &Prometheus,
     queries: &[Query],
@@ -114,7 +114,7 @@ fn shown(
     Ok(shown)
 }
 
-/// Every series needs a pattern, and every pattern needs a series unless it ends with `?`.
+/// Compares a panel's series with the expected ones. An expected name ending in `?` is optional.
 fn wrong_series(
     shown: &BTreeMap<String, Vec<f64>>,
     wanted: &Value,
@@ -165,7 +165,7 @@ fn bounds(text: &str, facts: &Facts) -> Result<(f64, f64)> {
     Ok((value - margin, value + margin))
 }
 
-/// Evaluates numbers and facts with `*` and `/` between them.
+/// Evaluates numbers and named measurements that are joined by `*` and `/`.
 fn evaluate(text: &str, facts: &Facts) -> Result<f64> {
     if let Some(at) = text.rfind(['*', '/']) {
         let (left, right) = (
@@ -182,7 +182,7 @@ fn evaluate(text: &str, facts: &Facts) -> Result<f64> {
     value.with_context(|| format!("{text:?} is neither a number nor a fact"))
 }
 
-/// A tidy rule: some state expects a value in each panel, and every expectation names a panel.
+/// A tidy rule: `expected.yaml` has a value for every dashboard panel, and names no other panel.
 pub fn every_panel_has_a_value() -> Result<Vec<Finding>> {
     let panels = BTreeSet::from_iter(dashboards::queries()?.into_iter().map(|it| it.place));
     let (states, mut named, mut valued) = (states()?, BTreeSet::new(), BTreeSet::new());

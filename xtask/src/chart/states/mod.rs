@@ -116,7 +116,7 @@ fn fill(world: &World<'_>, key_bytes: usize, value_bytes: usize) -> Result<()> {
     Ok(())
 }
 
-/// Also has three leases and a watcher, and runs the queries of etcd's own dashboard and alerts.
+/// Checks a loaded cluster with leases and a watcher, also with etcd's own dashboard and alerts.
 fn busy(setup: Setup<'_>) -> Result<()> {
     let mut world = setup.start()?.loaded();
     for _ in 0..3 {
@@ -138,7 +138,7 @@ fn busy(setup: Setup<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The leader is restarted each time, which gives the most leader changes.
+/// Checks a rolling restart. It always restarts the leader, to cause the most leader changes.
 fn rolling_restart(setup: Setup<'_>) -> Result<()> {
     let mut world = setup.start()?.loaded();
     let mut waiting = vec![0, 1, 2];
@@ -162,7 +162,7 @@ fn learner_down(mut setup: Setup<'_>) -> Result<()> {
         .with("--snapshot-catchup-entries=10")
         .start()?
         .loaded();
-    // The log is then trimmed, so the learner needs a snapshot.
+    // Wait until the leader has trimmed its log, so that the learner needs a snapshot.
     std::thread::sleep(Duration::from_secs(5));
     let url = world.cluster.peer_url(3);
     wait::until("the learner to be added", PATIENCE, || {
@@ -199,7 +199,7 @@ fn leader_killed(setup: Setup<'_>) -> Result<()> {
 
 /// All members crash, and one returns. Its commit index is then lower than the last one scraped.
 fn no_quorum(mut setup: Setup<'_>) -> Result<()> {
-    // Whether a request ends before its client's deadline, and is timed, depends on chance.
+    // Do not check the slow-request alert: whether timed-out requests are recorded is random.
     setup.is_timed = false;
     let mut world = setup.start()?.loaded();
     std::thread::sleep(Duration::from_secs(15));
@@ -211,7 +211,7 @@ fn no_quorum(mut setup: Setup<'_>) -> Result<()> {
     world.check()
 }
 
-/// The alarm outlasts its cause: the data is deleted and compacted, but still on the disk.
+/// Checks an alarm that outlasts its cause: the data is deleted and compacted, but still on disk.
 fn alarm(setup: Setup<'_>, kind: &str) -> Result<()> {
     let mut world = setup.start()?;
     let large = json!({"key": "YQ==", "value": STANDARD.encode("x".repeat(1 << 20))});
@@ -258,7 +258,7 @@ fn memory_pressure(mut setup: Setup<'_>) -> Result<()> {
 }
 
 fn stalled(mut setup: Setup<'_>, slots: &[usize]) -> Result<()> {
-    // Whether a write ends before its client's deadline, and is timed, depends on chance.
+    // Do not check the slow-request alert: whether timed-out writes are recorded is random.
     setup.is_timed &= slots.len() == 1;
     setup.server = wrappers::with_delays(&setup.server, &setup.dir, 0)?;
     let mut world = setup.with("--disk-timeout=10m").start()?.loaded();

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const BASE_PORT: u16 = 23_200;
 pub const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The configuration from which a state's cluster is started.
+/// The configuration of the cluster that one dashboard test starts.
 pub struct Setup<'a> {
     pub tools: &'a Tools,
     pub state: &'static str,
@@ -33,7 +33,7 @@ pub struct Setup<'a> {
 }
 
 pub struct World<'a> {
-    /// Fields are dropped in this order.
+    /// The running loads. They are declared first, so that they stop before the cluster.
     pub loads: Vec<(&'static str, Load)>,
     pub prometheus: Prometheus,
     pub cluster: Cluster,
@@ -100,7 +100,7 @@ impl World<'_> {
         shell::output(&program, &Vec::from_iter(line.split(' ')))
     }
 
-    /// Checks what `expected.yaml` says about this state.
+    /// Checks the alerts and panels against this cluster state's entry in `expected.yaml`.
     pub fn check(&mut self) -> Result<()> {
         let (loads, cluster, started) = (&mut self.loads, &self.cluster, self.started);
         let mut cpu = Vec::new();

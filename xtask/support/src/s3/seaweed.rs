@@ -81,7 +81,7 @@ impl Server {
             };
             let bucket = format!("{filer}/buckets/{BUCKET}/");
             drop(agent.post(&bucket).send_empty());
-            // The first object that is too large for the metadata store waits for a volume.
+            // Write an object too large to store inline, which succeeds only once a volume exists.
             let stored = agent.put(format!("{bucket}.ready")).send(&[0; 4096]);
             let has_volume = stored.is_ok_and(|it| it.status().is_success());
             Ok(has_volume && is_up(format!("{plain}/status")))
