@@ -49,7 +49,7 @@ pub fn write(run: &Run, topology: Topology) -> Result<()> {
     });
     for (path, node, text) in shared.chain(of_nodes) {
         std::fs::create_dir_all(path.parent().context("a path inside the run's folder")?)?;
-        std::fs::write(&path, filled(text, run, (topology, node), &token))
+        std::fs::write(&path, filled(text, run, topology, node, &token))
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     std::fs::write(
@@ -71,7 +71,7 @@ pub fn write(run: &Run, topology: Topology) -> Result<()> {
     shell_in("openssl", &args)
 }
 
-fn filled(text: &str, run: &Run, (topology, node): (Topology, Node), token: &str) -> String {
+fn filled(text: &str, run: &Run, topology: Topology, node: Node, token: &str) -> String {
     let family = topology.primary();
     let first = Node::FIRST.address(family);
     let ranges = topology.each(|it| format!(r#"[{{"subnet": "{}"}}]"#, node.pods(it)));
@@ -103,7 +103,7 @@ mod tests {
     fn no_placeholder_is_left_unfilled() {
         let run = Run::named("x").expect("a usable name");
         for (name, text) in FILES.iter().chain(NODE_FILES) {
-            let filled = filled(text, &run, (Topology::default(), Node::FIRST), "secret");
+            let filled = filled(text, &run, Topology::default(), Node::FIRST, "secret");
             assert!(!filled.contains("{{"), "{name}:\n{filled}");
         }
     }

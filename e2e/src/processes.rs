@@ -39,8 +39,8 @@ impl Processes {
     /// Starts the store, the API server and the container runtimes.
     pub fn start_api(&mut self, options: &Options) -> Result<()> {
         if options.on_quorate {
-            for member in MEMBERS {
-                self.start(quorate(&self.run, member))?;
+            for (name, port) in MEMBERS {
+                self.start(quorate(&self.run, name, port))?;
             }
         } else if options.etcd_servers.is_empty() {
             self.start(etcd(&self.run, options))?;
@@ -153,7 +153,7 @@ fn etcd(run: &Run, options: &Options) -> Spec {
     spec("etcd", options.bin.join("etcd"), &args)
 }
 
-fn quorate(run: &Run, (name, port): (&'static str, u16)) -> Spec {
+fn quorate(run: &Run, name: &'static str, port: u16) -> Spec {
     let all = MEMBERS.map(|(name, port)| format!("{name}=http://127.0.0.1:{}", port + 1));
     let args = [
         "node".to_owned(),

@@ -65,9 +65,9 @@ fn length(before: &str, inside: &str) -> Option<usize> {
         return inside.find(&format!("\"{}", &before[prefix.len()..]));
     }
     let mut is_escaped = false;
-    inside.find(|it| {
-        let is_end = it == '"' && !is_escaped;
-        is_escaped = it == '\\' && !is_escaped;
+    inside.find(|character| {
+        let is_end = character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
         is_end
     })
 }

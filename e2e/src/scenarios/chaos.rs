@@ -100,7 +100,7 @@ impl Killer {
         let (stop, kills): (Arc<AtomicBool>, Arc<AtomicUsize>) = Default::default();
         let (stopped, counted) = (stop.clone(), kills.clone());
         let thread = std::thread::spawn(move || {
-            let mut moments = Moments(u64::from(std::process::id()) << 32 | 1);
+            let mut moments = RandomPauses(u64::from(std::process::id()) << 32 | 1);
             while !stopped.load(Ordering::Relaxed) {
                 std::thread::sleep(moments.next());
                 let killed = victims::kill_operators(&kube)?;
@@ -135,9 +135,9 @@ impl Killer {
 }
 
 /// Generates random pauses. It is a linear congruential generator, so it discards the low bits.
-struct Moments(u64);
+struct RandomPauses(u64);
 
-impl Moments {
+impl RandomPauses {
     fn next(&mut self) -> Duration {
         self.0 = self
             .0
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn pauses_between_kills_are_bounded_and_vary() {
-        let mut moments = Moments(7);
+        let mut moments = RandomPauses(7);
         let pauses: Vec<u128> = (0..100).map(|_| moments.next().as_millis()).collect();
         let bounds = u128::from(PAUSE_MIN_MS)..u128::from(PAUSE_MAX_MS);
         assert!(

@@ -124,7 +124,7 @@ impl Cluster {
             kube: kube.clone(),
             namespace: namespace.to_owned(),
             name: name.to_owned(),
-            object: RefCell::new(follow_object(kube, (namespace, name), &broken)?),
+            object: RefCell::new(follow_object(kube, namespace, name, &broken)?),
             pods: Follow::start(kube, &pods, Box::new(each))?,
             down,
             broken,
@@ -241,11 +241,8 @@ impl Cluster {
 
     /// Starts a new watch of the object. The API server ends the old one when the CRD changes.
     pub fn follow_again(&self) -> Result<()> {
-        self.object.replace(follow_object(
-            &self.kube,
-            (&self.namespace, &self.name),
-            &self.broken,
-        )?);
+        let watch = follow_object(&self.kube, &self.namespace, &self.name, &self.broken)?;
+        self.object.replace(watch);
         Ok(())
     }
 
@@ -373,7 +370,7 @@ impl Cluster {
     }
 }
 
-fn follow_object(kube: &Kube, (namespace, name): (&str, &str), broken: &Broken) -> Result<Follow> {
+fn follow_object(kube: &Kube, namespace: &str, name: &str, broken: &Broken) -> Result<Follow> {
     let field = format!("--field-selector=metadata.name={name}");
     let args = ["kvclusters", "--namespace", namespace, &field];
     Follow::start(kube, &args, promises::watch_ready(kube, namespace, broken))

@@ -116,8 +116,8 @@ pub fn verbs(kube: &Kube) -> Result<()> {
     let now = kube.json(&["get", "--namespace=plugin", "kvc/demo"])?;
     let has_started = condition(&now, "Ready")["status"] != "True" || member(&now) != old;
     ensure!(has_started, "replace returned before the operator started");
-    cluster.wait("it is another", CONVERGED_MAX, |it| {
-        member(it) != old && member(it).is_string()
+    cluster.wait("it is another", CONVERGED_MAX, |object| {
+        member(object) != old && member(object).is_string()
     })?;
     cluster.wait_converged(3)?;
     let pods = cluster.pods();

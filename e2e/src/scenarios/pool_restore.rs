@@ -17,8 +17,8 @@ pub fn underneath_keyspaces(kube: &Kube) -> Result<()> {
     let clusters = example("pool.yaml")?.replace("replicas: 3", "replicas: 1");
     let (first, _) = clusters.split_once("---\n").context("two clusters")?;
     pool.apply(&format!("{first}{}", setup.backup()))?;
-    pool.wait("the backup works", CONVERGED_MAX, |it| {
-        it["status"]["backup"]["lastBaseTime"].is_string()
+    pool.wait("the backup works", CONVERGED_MAX, |object| {
+        object["status"]["backup"]["lastBaseTime"].is_string()
     })?;
     for (name, manifest) in [("shop", &*example("shop.yaml")?), ("blog", BLOG)] {
         pool.apply(manifest)?;

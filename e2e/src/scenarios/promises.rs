@@ -48,8 +48,8 @@ pub fn watch_ready(kube: &Kube, namespace: &str, broken: &Broken) -> Each {
 fn differences(cluster: &Value, live: &[Value]) -> Vec<String> {
     let (name, spec) = (text(&cluster["metadata"]["name"]), &cluster["spec"]);
     let get = |kind: &str, name: &str| {
-        let is_it = |it: &&Value| it["kind"] == kind && it["metadata"]["name"] == name;
-        live.iter().find(is_it).unwrap_or(&Value::Null)
+        let is_named = |item: &&Value| item["kind"] == kind && item["metadata"]["name"] == name;
+        live.iter().find(is_named).unwrap_or(&Value::Null)
     };
     let now = &get("KvCluster", &name)["metadata"];
     if now["generation"] != cluster["metadata"]["generation"]

@@ -150,9 +150,9 @@ fn cached(kube: &Kube, path: &str) -> Result<Vec<(String, Value)>> {
     let list = kube.kubectl(&["get", "--raw", &format!("{path}?resourceVersion=0")])?;
     let list: Value = serde_json::from_str(&list)?;
     let items = list["items"].as_array().context("a list without items")?;
-    let mut objects = Vec::from_iter(items.iter().map(|it| {
-        let name = it["metadata"]["name"].as_str().unwrap_or_default();
-        (name.to_owned(), it.clone())
+    let mut objects = Vec::from_iter(items.iter().map(|item| {
+        let name = item["metadata"]["name"].as_str().unwrap_or_default();
+        (name.to_owned(), item.clone())
     }));
     objects.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(objects)

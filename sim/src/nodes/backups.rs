@@ -173,7 +173,8 @@ impl Backups {
                 .iter()
                 .filter(|(it, _)| it.name == *timeline)
                 .flat_map(|it| &it.1);
-            let has = |it: &Span| (it.from.position.index..=it.to.position.index).contains(index);
+            let has =
+                |span: &Span| (span.from.position.index..=span.to.position.index).contains(index);
             ensure(found.clone().any(has), "archive-keeps", || {
                 let found = Vec::from_iter(found);
                 format!("index {index} of {timeline} was restorable at {at_ms} ms; now: {found:?}")
@@ -205,9 +206,12 @@ impl Backups {
         let is_harmed =
             options.damage + options.data_loss + options.disk_errors + options.full_disks > 0;
         // Leaders that start the first backup concurrently each create a separate timeline.
-        let is_established = catalog.timelines.iter().any(|it| {
-            let name = it.name.to_string();
-            !it.bases.is_empty() && folders.len() <= 2 && folders[0] == name && gap.contains(&name)
+        let is_established = catalog.timelines.iter().any(|timeline| {
+            let name = timeline.name.to_string();
+            !timeline.bases.is_empty()
+                && folders.len() <= 2
+                && folders[0] == name
+                && gap.contains(&name)
         });
         let is_forced = is_harmed || options.traps || was_short || !is_established;
         ensure(is_forced, "gap-only-when-forced", || gap.clone())
@@ -402,7 +406,7 @@ fn catch_up(standby: &mut Standby, to: &Destination, archive: &Archive) -> Resul
         standby.restored().and_then(|it| it.timeline),
     );
     let is_linked =
-        |it: &Timeline| Some(it.name) == own || it.origin.and_then(|it| it.parent) == own;
+        |other: &Timeline| Some(other.name) == own || other.origin.and_then(|it| it.parent) == own;
     if catalog.timelines.iter().any(is_linked) || !error.to_string().contains("--timeline") {
         return Err(error);
     }

@@ -177,7 +177,7 @@ impl Bucket for SimBucket {
             let rest = name
                 .strip_prefix(folder)
                 .and_then(|it| it.strip_prefix('/'));
-            rest.is_some_and(|it| after.is_none_or(|a| it > a) && before.is_none_or(|b| it < b))
+            rest.is_some_and(|key| after.is_none_or(|a| key > a) && before.is_none_or(|b| key < b))
         };
         self.call(Vec::new(), |state| {
             // List in reverse, because a real bucket does not guarantee any order.

@@ -15,7 +15,7 @@ pub type Work = Box<dyn FnOnce() + Send>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
     /// The simulated thread is blocked, and can be resumed.
-    Rests,
+    Blocked,
     /// The simulated thread has exited.
     Ended,
 }
@@ -92,7 +92,7 @@ impl Coroutine {
 
 /// Suspends the calling thread until the scheduler resumes it.
 pub fn rest() {
-    yield_as(Turn::Rests);
+    yield_as(Turn::Blocked);
     if IS_KILLED.take() {
         resume_unwind(Box::new(Killed));
     }

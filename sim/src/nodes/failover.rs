@@ -29,7 +29,7 @@ pub fn flap(world: &World, tape: &mut Tape) {
         let (side, rejects) = (tape.below(1 << world.machines.len()), tape.chance(600));
         // Never cut a machine off from itself.
         let side = side & !(1 << victim.number);
-        let is_inside = |it: &&Arc<Machine>| (side >> it.number) & 1 == 1;
+        let is_inside = |machine: &&Arc<Machine>| (side >> machine.number) & 1 == 1;
         for _ in 0..tape.between(1, 10) {
             for other in world.machines.iter().filter(is_inside) {
                 break_link(world, other, &victim, rejects);
@@ -54,8 +54,8 @@ fn break_link(world: &World, from: &Machine, to: &Machine, rejects: bool) {
 }
 
 fn leader(world: &World) -> Option<Arc<Machine>> {
-    let leads = |it: &&Arc<Machine>| {
-        let status = it.status();
+    let leads = |machine: &&Arc<Machine>| {
+        let status = machine.status();
         status.is_some_and(|it| it.leader != 0 && it.leader == it.member_id)
     };
     world.machines.iter().find(leads).cloned()

@@ -144,7 +144,7 @@ pub fn have_ended(world: &World) -> Result<(), Violation> {
     for (_, machine) in world.members().iter().filter(|_| has_leases) {
         let left = machine
             .reader()
-            .map(|it| (it.leases(), it.range(&leased).map(|it| it.count)));
+            .map(|reader| (reader.leases(), reader.range(&leased).map(|it| it.count)));
         ensure(left == Some((Vec::new(), Ok(0))), "lease-expires", || {
             format!(
                 "{} still has leases or leased keys (leases, key count): {left:?}",

@@ -114,7 +114,8 @@ struct Node {
 
 impl Machine {
     pub fn new(
-        (cluster, number): (char, u64),
+        cluster: char,
+        number: u64,
         threads: &Arc<Threads>,
         network: &Arc<SimNetwork>,
         observer: &Observer,
@@ -151,7 +152,8 @@ impl Machine {
     pub fn fork(&self, disk: SimDisk, seed: u64) -> Arc<Self> {
         let network = SimNetwork::new(&self.threads, seed, 1000);
         let blank = Self::new(
-            ('m', self.number),
+            'm',
+            self.number,
             &self.threads,
             &network,
             &self.observer,

@@ -220,7 +220,7 @@ impl Tenant<'_> {
                 self.check_confined(state, since);
                 // Before its creation, a keyspace is empty.
                 if at == 0 || at > since {
-                    self.record_read(began_ns, (at, *revision), state);
+                    self.record_read(began_ns, at, *revision, state);
                 }
             }
             (Request::Read { .. } | Request::Swap { .. }, _) => {}
@@ -246,7 +246,7 @@ impl Tenant<'_> {
             });
     }
 
-    fn record_read(&self, began_ns: u64, (at, revision): (i64, i64), state: &Keys) {
+    fn record_read(&self, began_ns: u64, at: i64, revision: i64, state: &Keys) {
         for key in KEYS {
             let stored = stored(self.name, key);
             let state = Keys::from_iter(state.get(key).map(|it| (stored.clone(), it.clone())));

@@ -67,7 +67,7 @@ struct State {
 pub struct Threads(Mutex<State>);
 
 /// The `Scheduler` implementation that node code uses.
-struct Door(Arc<Threads>);
+struct SimScheduler(Arc<Threads>);
 
 impl Threads {
     pub fn new(seed: u64) -> Arc<Self> {
@@ -105,7 +105,7 @@ impl Threads {
     /// Runs `main` as the first thread, along with the threads that it spawns, until it returns.
     /// Remaining threads are then killed. A panic in any thread is propagated.
     pub fn run(self: &Arc<Self>, main: impl FnOnce() + Send + 'static) {
-        install(Some(Rc::new(Door(Arc::clone(self)))));
+        install(Some(Rc::new(SimScheduler(Arc::clone(self)))));
         let first = self.begin(Process::default(), Box::new(main));
         let ran = catch_unwind(AssertUnwindSafe(|| {
             while self.state().threads.contains_key(&first) {
@@ -300,7 +300,7 @@ impl State {
     }
 }
 
-impl Scheduler for Door {
+impl Scheduler for SimScheduler {
     fn spawn(&self, _: &str, work: Work) {
         let (_, process) = self.0.state().running;
         if self.0.state().dying != Some(process) {

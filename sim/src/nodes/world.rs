@@ -68,7 +68,8 @@ impl World {
         let spares = if options.changes_ms > 0 { 2 } else { 0 };
         let machines = (0..options.voters + spares).map(|number| {
             let machine = Machine::new(
-                (cluster, number),
+                cluster,
+                number,
                 threads,
                 &network,
                 observer,

@@ -10,8 +10,8 @@ use anyhow::{Context, Result};
 /// The unit in which a trial measures memory, and the function that computes the figure.
 type Memory = (&'static str, fn(&Measured) -> f64);
 
-const GROWTH: Memory = ("MiB of growth", |it| {
-    it.run_bytes.max(0.0) / f64::from(1 << 20)
+const GROWTH: Memory = ("MiB of growth", |measured| {
+    measured.run_bytes.max(0.0) / f64::from(1 << 20)
 });
 
 /// The name of each trial, the arguments of the load generator, and how memory is measured.

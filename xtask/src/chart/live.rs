@@ -50,7 +50,8 @@ pub fn inside(tools: &Tools) -> Result<()> {
         json!({"job_name": "quorate-operator", "honor_labels": true, "static_configs": targets});
     let jobs = [member_job(pods(METRICS_PORT)?), operator];
     // Leave out `QuorateMembersNotReady`: with its shortened delay, it fires while pods start.
-    let is_loaded = |it: &Alert| it.file == "operator.yaml" && it.name != "QuorateMembersNotReady";
+    let is_loaded =
+        |alert: &Alert| alert.file == "operator.yaml" && alert.name != "QuorateMembersNotReady";
     let prometheus = Prometheus::start(tools, &dir, PROMETHEUS_PORT, &jobs, is_loaded)?;
     let began = wait::now();
     kubectl(&["scale", "-n", NAMESPACE, "kvc/demo", "--replicas=5"])?;

@@ -103,7 +103,7 @@ impl Admin<'_> {
     }
 
     fn leader(&self, cluster: &Cluster) -> Result<usize> {
-        let leads = |it: Value| it["leader"] == it["header"]["member_id"];
+        let leads = |status: Value| status["leader"] == status["header"]["member_id"];
         let found = (0..3).find(|slot| self.status(cluster, *slot).is_ok_and(leads));
         found.context("no leader")
     }

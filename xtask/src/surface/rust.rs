@@ -189,7 +189,7 @@ impl<'a> Walk<'a> {
                     };
                     self.add(path, &format!("{label} {{{members}}}"));
                 }
-                self.visit_type(name, (kind, inner), path, is_named)
+                self.visit_type(name, kind, inner, path, is_named)
             }
             "function" => {
                 let signature = self.function(name, inner);
@@ -231,7 +231,8 @@ impl<'a> Walk<'a> {
     fn visit_type(
         &mut self,
         name: &'a str,
-        (kind, inner): (&str, &'a Value),
+        kind: &str,
+        inner: &'a Value,
         path: &str,
         is_named: bool,
     ) {

@@ -109,7 +109,7 @@ fn sentences(code: &str) -> Vec<(usize, String)> {
 /// Returns the offset, the form and the replacement of each term outside backticks.
 fn terms(passage: &str) -> Vec<(usize, &'static str, &'static str)> {
     // Treat these characters as letters, so that a flag or a format argument is one word.
-    let is_in_word = |it: char| it.is_alphanumeric() || "-_{}".contains(it);
+    let is_in_word = |letter: char| letter.is_alphanumeric() || "-_{}".contains(letter);
     let mut found = Vec::new();
     let (mut is_code, mut previous) = (false, ' ');
     for (offset, character) in passage.char_indices() {

@@ -86,7 +86,7 @@ impl Link {
         let create =
             |it: Client| async move { it.call(Terms::default()).change_keyspace(op).await };
         let answer = self.world.any_machine(&mut self.tape).ask(create);
-        answer.is_some_and(|it| it.map_or_else(|it| it.code == Code::AlreadyExists, |_| true))
+        answer.is_some_and(|sent| sent.map_or_else(|it| it.code == Code::AlreadyExists, |_| true))
     }
 
     fn remove(&mut self, keyspace: &pb::Keyspace) -> Option<()> {
@@ -292,7 +292,7 @@ pub fn settle_routes(worlds: &Pair) -> Result<(), Violation> {
         }
         let exists = links
             .iter_mut()
-            .all(|it| it.read(ROUTED).is_none_or(|it| !it.keyspaces.is_empty()));
+            .all(|link| link.read(ROUTED).is_none_or(|it| !it.keyspaces.is_empty()));
         Some(!exists || reroute(&mut links, &table(seed))?)
     };
     ensure(settle() == Some(true), "move-ends", || {

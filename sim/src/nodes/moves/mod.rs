@@ -95,7 +95,7 @@ fn compact(world: &World, tape: &mut Tape) {
 
 /// Picks a machine that knows a leader, so that few calls wait for their timeout.
 fn any_serving(world: &World, tape: &mut Tape) -> Option<Arc<Machine>> {
-    let serves = |it: &&Arc<Machine>| it.status().is_some_and(|it| it.leader != 0);
+    let serves = |machine: &&Arc<Machine>| machine.status().is_some_and(|it| it.leader != 0);
     tape.pick(&Vec::from_iter(
         world.machines.iter().filter(serves).cloned(),
     ))

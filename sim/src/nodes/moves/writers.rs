@@ -112,7 +112,8 @@ impl Writer {
 
     fn ask<T: Send + 'static, F: Future<Output = Result<T, Status>>>(
         &self,
-        (worlds, cluster): (&Pair, usize),
+        worlds: &Pair,
+        cluster: usize,
         tape: &mut Tape,
         call: impl FnOnce(Client) -> F + Send + 'static,
     ) -> Result<T, Status> {
@@ -136,7 +137,7 @@ impl Writer {
 
     fn write(&mut self, worlds: &Pair, cluster: usize, value: Option<Bytes>, tape: &mut Tape) {
         let (key, sent) = (self.key.clone(), value.clone());
-        let answer = self.ask((worlds, cluster), tape, |client| async move {
+        let answer = self.ask(worlds, cluster, tape, |client| async move {
             let call = client.call(Terms::default());
             let (interval, prev_kv) = (Interval::Key(key.clone()), false);
             Ok(match sent {
@@ -160,11 +161,15 @@ impl Writer {
 
     fn read(&mut self, worlds: &Pair, cluster: usize, tape: &mut Tape) -> Option<()> {
         let request = RangeRequest::new(Interval::Key(self.key.clone()));
-        let read =
-            |it: Client| async move { it.call(Terms::default()).range(request, |it, _| it).await };
+        let read = |client: Client| async move {
+            client
+                .call(Terms::default())
+                .range(request, |result, _| result)
+                .await
+        };
         let RangeResult {
             mut kvs, revision, ..
-        } = self.ask((worlds, cluster), tape, read).ok()?;
+        } = self.ask(worlds, cluster, tape, read).ok()?;
         let has_moved = self.home.is_some_and(|it| it.0 != cluster);
         self.saw(cluster, revision.0);
         let (found, observer) = (kvs.pop(), &worlds[0].observer);
@@ -204,7 +209,7 @@ impl Writer {
     fn hold_lease(&mut self, worlds: &Pair, cluster: usize, tape: &mut Tape) -> Option<()> {
         let (asked_ms, held) = (worlds[0].now_ms(), self.lease.map(|it| it.0));
         let key = Bytes::from([b"lease-", &self.key[..]].concat());
-        let renewed = self.ask((worlds, cluster), tape, move |client| async move {
+        let renewed = self.ask(worlds, cluster, tape, move |client| async move {
             let call = client.call(Terms::default());
             let Some(id) = held else {
                 let lease = call.grant(LeaseId(0), TTL).await?.1;

@@ -140,9 +140,9 @@ fn trial(stage: &Stage, shape: &Shape, report: &mut Report) -> Result<()> {
         }
         let growth = large.seconds / small.seconds;
         println!("{title}: ten times the data takes {growth:.1} times as long");
-        let slowdown = |keys: u32, it: &Timing| {
+        let slowdown = |keys: u32, timing: &Timing| {
             let what = format!("with {keys} keys, the ratio of the puts' p99 to their usual p99");
-            above(&what, it.p99_ms / it.usual_p99_ms, P99_GOAL)
+            above(&what, timing.p99_ms / timing.usual_p99_ms, P99_GOAL)
         };
         let missed = [
             above("the ratio of the times", growth, GROWTH_GOAL),

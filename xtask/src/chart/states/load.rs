@@ -52,7 +52,7 @@ impl Load {
     pub fn facts(&mut self) -> Facts {
         let now = (self.counts.ended.each_ref()).map(|it| it.load(Ordering::Relaxed));
         self.readings.push_back((wait::now(), now));
-        let is_old = |it: &(Instant, _)| it.0.elapsed().as_secs() >= RATE_SECONDS;
+        let is_old = |reading: &(Instant, _)| reading.0.elapsed().as_secs() >= RATE_SECONDS;
         while self.readings.get(1).is_some_and(is_old) {
             self.readings.pop_front();
         }
