@@ -1,4 +1,5 @@
-# A cluster that stores the data of Kamaji's tenant control planes. See docs/integrations.md.
+# A cluster that stores the data of Kamaji's tenant control planes.
+# See docs/kubernetes/integrations.md.
 #
 # Create the namespace and the root password, then apply this file:
 #   export QUORATE_PASSWORD="$(openssl rand -hex 16)"

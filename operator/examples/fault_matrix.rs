@@ -1,5 +1,5 @@
-//! Prints the fault matrix as `docs/fault-matrix.md`. With `--proofs`, prints one line (hazard,
-//! bug, test) for each test that must fail while an injected bug is enabled.
+//! Prints the fault matrix as `docs/internals/fault-matrix.md`. With `--proofs`, prints one line
+//! (hazard, bug, test) for each test that must fail while an injected bug is enabled.
 //!
 //! `cargo xtask fix` writes the document, CI compares it, and `cargo xtask faults` runs the proofs.
 

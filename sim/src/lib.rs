@@ -15,7 +15,7 @@
 //! There are two kinds of simulation. `core` runs clusters of the Raft core and the write-ahead
 //! log, and is the faster one. `nodes` runs full nodes with their clients. In both, `mixture`
 //! selects a run's parameters from its seed, `verdict` runs seeds, and `shrink` simplifies a
-//! failing run. `docs/simulation.md` lists the properties.
+//! failing run. `docs/internals/simulation.md` lists the properties.
 
 mod agenda;
 pub mod core;

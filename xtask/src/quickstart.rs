@@ -13,8 +13,8 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-const LOCAL: &str = "docs/quickstart.md";
-const KUBERNETES: &str = "docs/quickstart-kubernetes.md";
+const LOCAL: &str = "docs/start/quickstart.md";
+const KUBERNETES: &str = "docs/start/quickstart-kubernetes.md";
 /// The README's test command, which is a separate step of CI.
 const TEST: &str = "cargo xtask test";
 /// The README's install command. CI has no time for an optimized build.

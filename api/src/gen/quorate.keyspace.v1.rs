@@ -638,7 +638,7 @@ pub mod keyspaces_client {
                 .insert(GrpcMethod::new("quorate.keyspace.v1.Keyspaces", "Export"));
             self.inner.unary(req, path, codec).await
         }
-        /// Executes one step of a move. docs/design/keyspace-moves.md describes the steps.
+        /// Executes one step of a move. docs/internals/keyspace-moves.md describes the steps.
         pub async fn r#move(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveRequest>,

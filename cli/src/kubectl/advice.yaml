@@ -77,7 +77,7 @@
         - text: Fix the cause that the message names, such as a policy, a quota, a missing permission or another object with the same name. The operator retries every 30 seconds.
     - reasons: [PasswordMissing]
       kind: Problem
-      meaning: A Secret that `spec.auth` names is missing, unreadable, or has no valid key `password`. A new cluster waits for it. An existing cluster keeps its current [users and roles](users.md).
+      meaning: A Secret that `spec.auth` names is missing, unreadable, or has no valid key `password`. A new cluster waits for it. An existing cluster keeps its current [users and roles](operations/users.md).
       remedies:
         - text: Create or correct the Secret that the message names.
           commands: ["kubectl create secret generic SECRET {-n} --from-literal=password=PASSWORD"]
@@ -97,7 +97,7 @@
   entries:
     - reasons: [NoQuorum, QuorumLost]
       kind: Problem
-      meaning: Fewer than a majority of the voters can participate, and the message gives the evidence for each voter. The cluster resumes as soon as a majority runs with its data. The operator changes no membership until then. See [Recover from quorum loss](quorum-loss.md). A new cluster also reports NoQuorum until its first member has started, which needs no action.
+      meaning: Fewer than a majority of the voters can participate, and the message gives the evidence for each voter. The cluster resumes as soon as a majority runs with its data. The operator changes no membership until then. See [Recover from quorum loss](operations/quorum-loss.md). A new cluster also reports NoQuorum until its first member has started, which needs no action.
       remedies:
         - *memory
         - when: None of them has any data left
@@ -123,7 +123,7 @@
           commands: ["kubectl describe pod {pod} {-n}"]
     - reasons: [MemberLost]
       kind: Problem
-      meaning: A member is lost or about to be lost, and the operator does not replace it automatically. Either `spec.repair` requires confirmation, or it is the only member. See [Replace a member](replace-member.md).
+      meaning: A member is lost or about to be lost, and the operator does not replace it automatically. Either `spec.repair` requires confirmation, or it is the only member. See [Replace a member](kubernetes/replace-member.md).
       remedies:
         - when: it is the only voter
           text: Set spec.replicas to 3. To cancel a replacement that you requested, remove the annotation instead.
@@ -157,7 +157,7 @@
           commands: ["kubectl annotate kvc {name} {-n} quorate.dev/recover-quorum-", "kubectl quorate recover-quorum {name} {-n}"]
     - reasons: [Recovering]
       kind: Pending
-      meaning: A [quorum recovery](quorum-loss.md) is in progress. It waits for `spec.recovery.minOutage`, for old pods to terminate, and for the survivor. `status.recovery` shows what each voter holds.
+      meaning: A [quorum recovery](operations/quorum-loss.md) is in progress. It waits for `spec.recovery.minOutage`, for old pods to terminate, and for the survivor. `status.recovery` shows what each voter holds.
       remedies:
         - text: Wait. If a pod on a lost node blocks the recovery, make sure that the node is off, and delete its Node object.
 
@@ -171,13 +171,13 @@
           commands: ["kubectl describe pvc data-{pod} {-n}"]
     - reasons: [NoSpace]
       kind: Problem
-      meaning: "The quota, a volume or the memory is full. Members reject writes that add data with `etcdserver: mvcc: database space exceeded`, and still serve reads, deletes and compaction. See [Sizing](sizing.md)."
+      meaning: "The quota, a volume or the memory is full. Members reject writes that add data with `etcdserver: mvcc: database space exceeded`, and still serve reads, deletes and compaction. See [Sizing](operations/sizing.md)."
       remedies:
         - text: Raise the field that the message names. Only a change of spec.resources restarts the members. Alternatively, delete keys and compact.
           commands: ["kubectl quorate du -k {name} {-n}"]
     - reasons: [DiskStalled]
       kind: Problem
-      meaning: Writes to a member's volume do not complete. The member [keeps serving](design/slow-disks.md) for a while, but it counts as down, so the operator stops no other member.
+      meaning: Writes to a member's volume do not complete. The member [keeps serving](internals/slow-disks.md) for a while, but it counts as down, so the operator stops no other member.
       remedies:
         - text: Check the volume and its node. The member recovers automatically when the volume does.
           commands: ["kubectl describe pvc data-{pod} {-n}"]
@@ -239,7 +239,7 @@
   entries:
     - reasons: [CertificatesRefused, PeerCANotShared]
       kind: Problem
-      meaning: Members would reject each other with the peer certificates that the spec names, so the operator restarts none of them. The Secret has no matching `ca.crt`, or it shares no CA with the Secret in use. See [TLS](tls.md).
+      meaning: Members would reject each other with the peer certificates that the spec names, so the operator restarts none of them. The Secret has no matching `ca.crt`, or it shares no CA with the Secret in use. See [TLS](operations/tls.md).
       remedies:
         - when: spec.hibernate to true
           text: Hibernate the cluster, wait until it has stopped, and wake it. Alternatively, revert spec.tls.peer.
@@ -355,7 +355,7 @@
   entries:
     - reasons: [Bootstrapping, ScalingUp, ScalingDown, Repairing, Updating, Resizing, ChangingStorageClass, Hibernating, Deleting, Reconciling]
       kind: Progress
-      meaning: The operator is applying the spec or replacing a lost member, and the message names the current step. It changes one member at a time. See [How the operator works](operator-on-kubernetes.md).
+      meaning: The operator is applying the spec or replacing a lost member, and the message names the current step. It changes one member at a time. See [How the operator works](concepts/operator-on-kubernetes.md).
       remedies:
         - when: KvKeyspace
           text: Move or delete the keyspaces. To restore the cluster underneath them, annotate it instead.

@@ -1,4 +1,5 @@
-//! Follows `docs/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, and goes back.
+//! Follows `docs/start/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, and goes
+//! back.
 //!
 //! The scenario has a cluster of its own. Its API server is a process, so two commands of the guide
 //! are replaced by ones that stop and start that process.
@@ -16,7 +17,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::Duration;
 
-const GUIDE: &str = "docs/kubeadm.md";
+const GUIDE: &str = "docs/start/kubeadm.md";
 const STEP_MAX: Duration = Duration::from_secs(300);
 const KINDS: &str = "namespaces,nodes,secrets,configmaps,serviceaccounts,deployments,replicasets,\
     services,clusterroles";

@@ -15,25 +15,25 @@ use std::process::Command;
 
 const PAGES: &[&str] = &[
     "docs/backup.md",
-    "docs/connect.md",
+    "docs/kubernetes/connect.md",
     "docs/install.md",
-    "docs/labels.md",
-    "docs/lifecycle.md",
-    "docs/monitoring.md",
-    "docs/operator-on-kubernetes.md",
-    "docs/quorum-loss.md",
-    "docs/replace-member.md",
+    "docs/reference/labels.md",
+    "docs/kubernetes/lifecycle.md",
+    "docs/operations/monitoring.md",
+    "docs/concepts/operator-on-kubernetes.md",
+    "docs/operations/quorum-loss.md",
+    "docs/kubernetes/replace-member.md",
     "docs/runbook.md",
-    "docs/scale.md",
-    "docs/tls.md",
+    "docs/kubernetes/scale.md",
+    "docs/operations/tls.md",
     "docs/troubleshooting.md",
     "docs/upgrades.md",
-    "docs/users.md",
+    "docs/operations/users.md",
 ];
 /// The clusters that the pages refer to, and their namespace.
 const CLUSTERS: &[&str] = &["demo", "orders", "example"];
 const NAMESPACE: &str = "data";
-const QUICKSTART: &str = "docs/quickstart-kubernetes.md";
+const QUICKSTART: &str = "docs/start/quickstart-kubernetes.md";
 /// The namespace in which the quickstart runs.
 const NEWCOMER: &str = "newcomer";
 /// The quickstart's commands that are skipped. The test cluster has the image and the operator.

@@ -1,4 +1,5 @@
-//! Replaces a cluster underneath its keyspaces, as docs/keyspaces-on-kubernetes.md describes.
+//! Replaces a cluster underneath its keyspaces, as docs/kubernetes/keyspaces-on-kubernetes.md
+//! describes.
 
 use super::Kube;
 use super::backup::Setup;

@@ -1,4 +1,4 @@
-//! `deploy/examples/users.yaml`, as docs/users.md describes it.
+//! `deploy/examples/users.yaml`, as docs/operations/users.md describes it.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition};

@@ -33,7 +33,7 @@
 //! Everything except `store` and `scratch` does its I/O through `quorate_base::env`, so the
 //! simulator runs it.
 //!
-//! `docs/design/backup.md` gives the reasons for this design and specifies the format.
+//! `docs/internals/backup.md` gives the reasons for this design and specifies the format.
 
 mod archive;
 mod branches;

@@ -3,7 +3,7 @@
 //! A lease is *active* while its keep-alives bypass the Raft log. Only the leader knows its
 //! remaining time, and a new leader restarts it with the full TTL. A lease that receives no
 //! keep-alives becomes *idle*: the log records its remaining time, and its next keep-alive goes
-//! through the log. `docs/design/leases.md` explains the design.
+//! through the log. `docs/internals/leases.md` explains the design.
 //!
 //! This module must not know the current time.
 

@@ -1,7 +1,7 @@
 //! The budgets of a member, which all follow from its memory limit.
 //!
 //! Each buffer gets a fixed fraction of the limit, up to a size beyond which more would not help.
-//! The key index and the leases get the rest. `docs/limits.md` shows the resulting table.
+//! The key index and the leases get the rest. `docs/reference/limits.md` shows the resulting table.
 
 /// The memory reserved for code, threads and fixed-size buffers.
 const FIXED_BYTES: u64 = 32 << 20;

@@ -1,7 +1,7 @@
 //! Writes the state of a store as an etcd snapshot: a bbolt file, followed by its SHA-256.
 //!
 //! etcd has no place for times, authors and keyspaces. They go into an additional bucket, which
-//! etcd ignores. `docs/on-disk-format.md` describes it.
+//! etcd ignores. `docs/internals/on-disk-format.md` describes it.
 
 use super::bolt_writer::{Bucket, Layout, Writer};
 use super::error::Error;

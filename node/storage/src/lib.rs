@@ -25,8 +25,8 @@
 //! - A failed write or sync stops the process, because the state of the disk is then unknown (W6).
 //!
 //! All I/O goes through [`quorate_base::env::Disk`], so the simulator can inject faults. This crate
-//! must not know about the network or the meaning of commands. `docs/on-disk-format.md` describes
-//! the file formats.
+//! must not know about the network or the meaning of commands. `docs/internals/on-disk-format.md`
+//! describes the file formats.
 
 pub mod archive;
 mod error;

@@ -1,4 +1,4 @@
-//! Formats the results of a run as the Markdown tables of `docs/performance.md`.
+//! Formats the results of a run as the Markdown tables of `docs/reference/performance.md`.
 
 use super::report::{Row, Table};
 

@@ -16,7 +16,7 @@ const BASE_PORT: u16 = 27100;
 /// A start mostly waits for an election, so more cases than cores run at once.
 const WORKERS: u16 = 6;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-const MANUAL: &str = "docs/etcd-differences.md";
+const MANUAL: &str = "docs/reference/etcd-differences.md";
 
 enum Expected {
     /// Both servers accept a write.

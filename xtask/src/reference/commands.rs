@@ -1,4 +1,4 @@
-//! Generates `docs/commands.md` from the help of `quorate` and `kubectl quorate`.
+//! Generates `docs/reference/commands.md` from the help of `quorate` and `kubectl quorate`.
 
 use crate::surface::subcommands;
 use anyhow::{Context, Result, ensure};
@@ -11,7 +11,7 @@ const INTRODUCTION: &str = "\
 
 This page shows the help of every command of [`quorate`](#quorate) and
 [`kubectl quorate`](#kubectl-quorate). Global options appear only once, in those two sections. For
-an introduction, read [the command line guide](command-line.md).
+an introduction, read [the command line guide](../guides/command-line.md).
 
 ## Exit codes
 

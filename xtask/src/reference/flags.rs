@@ -1,4 +1,4 @@
-//! Generates `docs/flags.md` from the flag table of `quorate node`.
+//! Generates `docs/reference/flags.md` from the flag table of `quorate node`.
 
 use super::{code, row, table};
 use crate::literals;
@@ -14,7 +14,7 @@ const INTRODUCTION: &str = "\
 environment variable: `--data-dir` is `ETCD_DATA_DIR`. With `--config-file`, the member reads its
 flags from that file and ignores all other flags and variables.
 
-[Static clusters](static-clusters.md) shows complete command lines, and
+[Static clusters](../operations/static-clusters.md) shows complete command lines, and
 [Differences from etcd](etcd-differences.md) lists the settings that behave differently.
 
 ## Supported flags

@@ -1,4 +1,4 @@
-//! Generates `docs/metrics.md` from the lists of metric families.
+//! Generates `docs/reference/metrics.md` from the lists of metric families.
 
 use super::{code, row, table};
 use anyhow::{Result, bail};
@@ -8,8 +8,8 @@ const INTRODUCTION: &str = "\
 # Metrics reference
 
 Members and the operator serve Prometheus metrics at `/metrics`. A family with labels may be absent
-until its first series has a value. [Monitoring](monitoring.md) explains how to scrape the metrics,
-and which dashboards and alerts use them.
+until its first series has a value. [Monitoring](../operations/monitoring.md) explains how to
+scrape the metrics, and which dashboards and alerts use them.
 ";
 
 /// The families that a member registers outside its tables, in the format of `families.txt`.

@@ -24,16 +24,19 @@ pub fn run(check: bool) -> Result<()> {
     let binary = std::env::var("QUORATE_BIN").or_else(|_| checks::built("--bin", "quorate"))?;
     let pages = [
         (
-            "docs/kvcluster.md",
+            "docs/reference/kvcluster.md",
             resource::page("KvCluster", resource::CLUSTER)?,
         ),
         (
-            "docs/kvkeyspace.md",
+            "docs/reference/kvkeyspace.md",
             resource::page("KvKeyspace", resource::KEYSPACE)?,
         ),
-        ("docs/commands.md", commands::page(Path::new(&binary))?),
-        ("docs/flags.md", flags::page()?),
-        ("docs/metrics.md", metrics::page()?),
+        (
+            "docs/reference/commands.md",
+            commands::page(Path::new(&binary))?,
+        ),
+        ("docs/reference/flags.md", flags::page()?),
+        ("docs/reference/metrics.md", metrics::page()?),
     ];
     let mut stale = Vec::new();
     for (name, page) in pages {

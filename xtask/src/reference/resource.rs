@@ -17,7 +17,8 @@ pub const KEYSPACE: &str = "\
 # KvKeyspace reference
 
 This page lists every field of the `KvKeyspace` resource. `kubectl explain kvk.spec` prints the same
-descriptions. [Keyspaces on Kubernetes](keyspaces-on-kubernetes.md) shows how to use it.
+descriptions. [Keyspaces on Kubernetes](../kubernetes/keyspaces-on-kubernetes.md) shows how
+to use it.
 ";
 
 pub fn page(kind: &str, introduction: &str) -> Result<String> {

@@ -1,5 +1,5 @@
 //! Checks that the fault matrix has a row for every hazard, and that the tests it names exist. Also
-//! checks that the files and functions named in `docs/safety.md` exist.
+//! checks that the files and functions named in `docs/internals/safety.md` exist.
 
 use super::Finding;
 use anyhow::Result;
@@ -7,8 +7,8 @@ use quorate_support::shell;
 
 /// The number of hazards. They are numbered from H1.
 const HAZARDS: u32 = 82;
-const DOCUMENT: &str = "docs/fault-matrix.md";
-const SAFETY: &str = "docs/safety.md";
+const DOCUMENT: &str = "docs/internals/fault-matrix.md";
+const SAFETY: &str = "docs/internals/safety.md";
 
 /// Checks that every hazard has a complete row in the document, and that its tests exist. The
 /// document is compared with the table that generates it elsewhere.
@@ -17,7 +17,7 @@ pub fn matrix_is_whole() -> Result<Vec<Finding>> {
     check(&text, &|path| shell::read(&shell::root().join(path)).ok())
 }
 
-/// Checks that every file and function that `docs/safety.md` names exists.
+/// Checks that every file and function that `docs/internals/safety.md` names exists.
 pub fn safety_names_what_exists() -> Result<Vec<Finding>> {
     let text = shell::read(&shell::root().join(SAFETY))?;
     let places = named(&text).into_iter().filter(|name| name.contains('/'));

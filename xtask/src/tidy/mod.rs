@@ -93,7 +93,7 @@ const RULES: &[(&str, Rule)] = &[
     ),
     ("the injected bugs apply to the sources", planted::misfits),
     (
-        "docs/safety.md names files and functions that exist",
+        "docs/internals/safety.md names files and functions that exist",
         hazards::safety_names_what_exists,
     ),
     (

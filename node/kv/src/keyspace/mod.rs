@@ -2,7 +2,7 @@
 //!
 //! A keyspace has its own leases, compaction and limits. This module holds the table and its rules.
 //! `access` enforces the confinement, and the service adds and strips the prefix.
-//! `docs/design/keyspaces.md` explains the design.
+//! `docs/internals/keyspaces.md` explains the design.
 
 mod export;
 mod lineage;

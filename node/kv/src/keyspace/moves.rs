@@ -1,6 +1,6 @@
 //! The stages and steps of a move between clusters, as plain values.
 //!
-//! `docs/design/keyspace-moves.md` explains the protocol.
+//! `docs/internals/keyspace-moves.md` explains the protocol.
 
 use crate::types::{LeaseId, Revision};
 use bytes::Bytes;

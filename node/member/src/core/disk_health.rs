@@ -2,7 +2,7 @@
 //!
 //! The other members make writes durable, so a member with a stalled disk keeps serving from
 //! memory. It gives up one duty at a time: first leadership, then its clients, and finally its
-//! process. `docs/design/slow-disks.md` gives the reasons.
+//! process. `docs/internals/slow-disks.md` gives the reasons.
 
 use quorate_raft::{LogIndex, Persist, PersistId};
 use std::collections::VecDeque;

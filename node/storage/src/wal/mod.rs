@@ -1,7 +1,8 @@
 //! The write-ahead log (WAL): the durable Raft log, term and vote.
 //!
 //! The log is a sequence of preallocated segment files. Records are only appended: even truncating
-//! a conflicting suffix of the Raft log is a record. `docs/on-disk-format.md` has the byte layout.
+//! a conflicting suffix of the Raft log is a record. `docs/internals/on-disk-format.md` has the
+//! byte layout.
 //!
 //! ```text
 //! 00000001.wal  | header | entry | entry | ... | seal |
@@ -16,8 +17,8 @@
 //! Each record includes the checksum of the previous record and a *watermark*, the position that
 //! had been synced when it was written. At startup, the highest watermark shows whether an invalid
 //! record is a torn write, which is safe to truncate, or damage to acknowledged data (see
-//! [`crate::recovery`]). The log follows rules W1-W10 in `docs/scenarios.md`, and each file cites
-//! the rules that it implements.
+//! [`crate::recovery`]). The log follows rules W1-W10 in `docs/internals/scenarios.md`, and each
+//! file cites the rules that it implements.
 //!
 //! This module assumes one owner on one thread, and that the incarnation increases at every start.
 //! It must not know about the network, what commands mean, or which entries are committed (it only

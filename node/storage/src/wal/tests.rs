@@ -380,7 +380,7 @@ fn hex(bytes: &[u8]) -> Vec<String> {
 }
 
 /// A change of these bytes is a change of the format: it needs a new magic, an upgrade function and
-/// a line in `docs/on-disk-format.md`.
+/// a line in `docs/internals/on-disk-format.md`.
 #[test]
 fn the_bytes_on_disk_are_golden() {
     let mut home = Home::new();

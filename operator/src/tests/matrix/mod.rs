@@ -1,7 +1,7 @@
 //! The fault matrix, which maps each hazard to its guard and to the test that triggers it.
 //!
-//! `rows.rs` is the table, and `cargo xtask fix` writes it to `docs/fault-matrix.md`. `cargo xtask
-//! faults` disables each guard in turn and checks that its tests fail.
+//! `rows.rs` is the table, and `cargo xtask fix` writes it to `docs/internals/fault-matrix.md`.
+//! `cargo xtask faults` disables each guard in turn and checks that its tests fail.
 
 // The fault descriptions and the seed kinds are used only for the generated document.
 #[allow(dead_code, reason = "compiled again by examples/fault_matrix.rs")]

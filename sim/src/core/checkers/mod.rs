@@ -4,7 +4,7 @@
 //! message, and the run so far. They share no code with the core.
 //!
 //! Each file checks a group of related properties. Violations use the property names in
-//! `docs/simulation.md`.
+//! `docs/internals/simulation.md`.
 
 mod commits;
 mod configuration;
