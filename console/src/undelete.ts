@@ -27,7 +27,7 @@ export async function undelete(prefix: Bytes, revision: number): Promise<Undelet
   const counts = { restored: 0, existing: 0, leased: 0 };
   await copy(prefix, revision, counts).catch(({ message }: Error) => {
     const cause = message.includes("compacted")
-      ? "that history is no longer kept. Restore the prefix from a backup, as docs/restore-prefix.md describes"
+      ? "that history is no longer kept. Restore the prefix from a backup, as docs/restore.md describes"
       : message;
     throw new Error(`The restore stopped after ${counted(counts.restored, "key")}: ${cause}`);
   });

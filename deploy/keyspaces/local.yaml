@@ -1,5 +1,5 @@
 # Three clusters and a keyspace with two partitions, for `quorate up`. Append the Secrets `root` and
-# `shop`, each with the key `password`. See docs/guides/scaling-writes.md.
+# `shop`, each with the key `password`. See docs/concepts/partitions.md.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:

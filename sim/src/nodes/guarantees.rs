@@ -1,5 +1,5 @@
 //! Checks that each watcher received exactly the changes made: G1 to G14 in
-//! `docs/internals/scenarios.md`.
+//! `docs/internals/safety.md`.
 //!
 //! The expected events are the differences between consecutive revisions, which were copied with
 //! range requests. This module must not know about the node's implementation.

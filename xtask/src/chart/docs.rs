@@ -15,9 +15,8 @@ const SOURCES: [&str; 4] = [
     "operator/src/status/ready.rs",
     "operator/src/certificates/view.rs",
 ];
-const DOCUMENTS: [&str; 23] = [
+const DOCUMENTS: [&str; 22] = [
     "docs/restore.md",
-    "docs/operations/restore-prefix.md",
     "docs/operations/snapshots.md",
     "docs/standby.md",
     "docs/backup.md",

@@ -1,4 +1,4 @@
-//! Checks the identifiers in `docs/internals/scenarios.md`. Every identifier in the sources must be
+//! Checks the identifiers in `docs/internals/safety.md`. Every identifier in the sources must be
 //! listed there, and every Raft scenario must have a test or script that is named after it.
 
 use super::Finding;
@@ -6,7 +6,7 @@ use anyhow::Result;
 use quorate_support::shell;
 use std::collections::BTreeSet;
 
-const DOCUMENT: &str = "docs/internals/scenarios.md";
+const DOCUMENT: &str = "docs/internals/safety.md";
 const FOLDERS: [&str; 3] = ["raft", "node", "sim"];
 /// The ID prefixes of the Raft scenarios, which the simulator and the core's scripts can run.
 const OF_THE_CORE: [char; 5] = ['A', 'B', 'C', 'D', 'E'];

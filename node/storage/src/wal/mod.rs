@@ -17,7 +17,7 @@
 //! Each record includes the checksum of the previous record and a *watermark*, the position that
 //! had been synced when it was written. At startup, the highest watermark shows whether an invalid
 //! record is a torn write, which is safe to truncate, or damage to acknowledged data (see
-//! [`crate::recovery`]). The log follows rules W1-W10 in `docs/internals/scenarios.md`, and each
+//! [`crate::recovery`]). The log follows rules W1-W10 in `docs/internals/safety.md`, and each
 //! file cites the rules that it implements.
 //!
 //! This module assumes one owner on one thread, and that the incarnation increases at every start.
