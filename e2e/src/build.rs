@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_command_that_takes_a_context_imports_it() {
+    fn generated_go_main_imports_context_only_if_it_is_used() {
         let kubelet = kubernetes_main("p/app", "app.NewKubeletCommand(context.Background())");
         assert!(kubelet.contains("\t\"context\"\n"));
         assert!(!kubernetes_main("p/app", "app.NewProxyCommand()").contains("context"));

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_placeholder_is_left_unfilled() {
+    fn rendered_config_templates_contain_no_placeholders() {
         let run = Run::named("x").expect("a usable name");
         for (name, text) in FILES.iter().chain(NODE_FILES) {
             let filled = filled(text, &run, Topology::default(), Node::FIRST, "secret");

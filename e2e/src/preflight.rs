@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn script_stops_at_the_first_failed_trial_and_names_it() {
+    fn preflight_script_stops_at_the_first_failed_check_and_names_it() {
         let trials = [("first", "true"), ("second", "false"), ("third", "false")];
         let output = Command::new("sh")
             .args(["-c", &script(&trials)])

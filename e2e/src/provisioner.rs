@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_claim_grows_once() {
+    fn bound_pvc_is_expanded_only_while_it_requests_more_capacity() {
         let mut wants_more = claim("Bound", "2Gi", "1Gi");
         wants_more["spec"]["volumeName"] = json!("pvc-u-1");
         let action = for_claim(&wants_more, &class("Immediate"), Path::new("/v"));

@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn run_name_cannot_escape_the_base_directory() {
+    fn test_cluster_name_cannot_escape_the_base_directory() {
         for name in [
             "",
             "..",

@@ -111,7 +111,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn leftover_process_is_found() {
+    fn process_left_behind_by_a_test_cluster_is_detected() {
         let folder = tempfile::tempdir().expect("a folder");
         let shown = folder.path().to_string_lossy().into_owned();
         assert_eq!(processes_of(&shown).expect("/proc"), Vec::<String>::new());

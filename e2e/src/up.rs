@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_run_of_one_process_has_another_name() {
+    fn second_test_cluster_of_a_process_gets_a_different_name() {
         let first = free_name(|_| false);
         let second = free_name(|name| name == first);
         assert_ne!(first, second);

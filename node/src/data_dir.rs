@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unsupported_link_counts_as_a_lack_of_hard_links() {
+    fn hard_link_probe_ignores_errors_other_than_unsupported() {
         let dir = tempfile::tempdir().unwrap();
         assert!(!lacks_hard_links(dir.path(), |from, to| fs::hard_link(
             from, to
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_becomes_private_unless_it_is_shared() {
+    fn data_dir_is_made_private_unless_it_holds_foreign_files() {
         for (file, before, after) in [
             ("identity", 0o2770, 0o2700),
             ("start.sh", 0o755, 0o755),

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_tried_in_the_order_of_the_system_resolver() {
+    fn dns_search_domains_are_tried_in_system_resolver_order() {
         let resolver = Resolver::parse("domain x\nsearch a. b # c\noptions rotate ndots:2\n");
         assert_eq!(resolver.candidates("e.f"), ["e.f.a", "e.f.b", "e.f"]);
         assert_eq!(
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_lookup_and_an_absent_service_are_errors() {
+    fn failed_srv_lookup_and_missing_srv_records_are_errors() {
         let mut reply = Packet::new_reply(1);
         let root = Name::new_with_labels(&[]);
         let srv = RData::SRV(SRV {

@@ -74,7 +74,7 @@ async fn guarded() -> Lone {
 
 /// CVE-2023-32082, CVE-2026-33343, CVE-2026-44283 and CVE-2026-73499 of etcd.
 #[tokio::test]
-async fn every_effect_of_a_request_needs_its_own_permission() {
+async fn request_needs_permission_for_every_key_it_reads_or_changes() {
     let lone = guarded().await;
     let ada = log_in(&lone, "ada");
     let hidden = |op: Value| json!({"failure": [{"request_txn": {"failure": [op]}}]});
@@ -185,7 +185,7 @@ async fn password_change_invalidates_tokens_and_no_secret_is_stored() {
 }
 
 #[tokio::test]
-async fn a_signed_token_outlives_a_restart_but_not_its_password() {
+async fn jwt_survives_a_restart_but_not_a_password_change() {
     let restart = async |lone: Lone| {
         let secret = lone.data.path().join("secret");
         std::fs::write(&secret, lone.data.path().as_os_str().as_encoded_bytes()).unwrap();

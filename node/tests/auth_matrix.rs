@@ -302,7 +302,7 @@ async fn ask_everything(member: &Lone, (token, refusal): &Asker) -> usize {
 }
 
 #[tokio::test]
-async fn every_call_is_refused_exactly_when_the_model_says_so() {
+async fn authorization_of_every_call_matches_the_reference_model() {
     let secret = uuid::Uuid::new_v4().into_bytes();
     let members = start(&secret).await;
     guard(&members[0]);

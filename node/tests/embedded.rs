@@ -44,7 +44,7 @@ async fn watcher_relists_after_missing_compacted_revisions() {
 }
 
 #[tokio::test]
-async fn keys_survive_close_and_the_lease_reports_its_loss() {
+async fn closing_an_embedded_store_keeps_keys_and_reports_its_lease_lost() {
     let dir = TempDir::new().unwrap();
     let store = open(&dir).await;
     store.put("a", "1").await.unwrap();

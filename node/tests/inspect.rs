@@ -69,7 +69,7 @@ fn expected(keys: &BTreeSet<Vec<u8>>, prefix: &[u8], delimiter: &[u8]) -> Vec<(V
 }
 
 #[tokio::test]
-async fn children_are_those_of_a_model_at_every_revision_and_page_size() {
+async fn key_tree_listing_matches_a_model_at_every_revision_and_page_size() {
     let lone = Lone::new().await;
     let (mut keys, mut states, mut random) = (BTreeSet::new(), Vec::new(), 1_u64);
     let mut key = || {
@@ -119,7 +119,7 @@ async fn children_are_those_of_a_model_at_every_revision_and_page_size() {
 }
 
 #[tokio::test]
-async fn browsing_bounds_key_scans_and_uses_counts_where_possible() {
+async fn key_browsing_limits_the_number_of_keys_that_it_scans() {
     const KEYS: u64 = 120_000;
     let lone = Lone::configured(TempDir::new().unwrap(), |config| {
         config.max_txn_ops = 10_000
@@ -303,7 +303,7 @@ async fn read_only_console_rejects_writes_but_other_clients_can_write() {
 }
 
 #[tokio::test]
-async fn a_link_on_another_site_opens_the_console_and_nothing_else() {
+async fn cross_site_link_may_open_the_console_page_but_no_other_route() {
     let lone = Lone::new().await;
     let ask = |line: &str, host| {
         lone.http(
@@ -327,7 +327,7 @@ async fn a_link_on_another_site_opens_the_console_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn paging_through_leases_reveals_no_hidden_id() {
+async fn lease_paging_does_not_leak_ids_that_the_user_may_not_see() {
     let lone = Lone::new().await;
     for id in 10..260 {
         post(&lone, "", "lease/grant", &json!({"ID": id, "TTL": 600}));

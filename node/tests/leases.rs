@@ -63,7 +63,7 @@ async fn revoke_after_restart_deletes_only_the_attached_keys() {
 }
 
 #[tokio::test]
-async fn keep_alives_stay_in_order_and_repeated_ones_skip_the_log() {
+async fn keep_alive_responses_stay_in_order_and_repeats_skip_the_raft_log() {
     let lone = Lone::new().await;
     let (id, mut stub) = (grant(&lone, 600).await, client::lease(lone.channel.clone()));
     for ids in [vec![id], [id, 404].repeat(500)] {

@@ -155,7 +155,7 @@ async fn a_restored_store_has_the_keys_a_higher_revision_and_no_alarm() {
 }
 
 #[tokio::test]
-async fn a_damaged_file_is_refused_even_without_its_checksum() {
+async fn corrupt_snapshot_file_is_rejected_even_without_its_checksum() {
     let lone = Lone::new().await;
     lone.put("a", 1000, 0).await;
     let (file, dir) = (save(&lone).await, TempDir::new().unwrap());

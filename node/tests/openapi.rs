@@ -73,7 +73,7 @@ async fn routes_match_the_documented_parameters_and_fields() {
 }
 
 #[tokio::test]
-async fn only_pages_of_the_listed_origins_may_call() {
+async fn cors_allows_only_the_listed_origins() {
     let lone = Lone::configured(tempfile::TempDir::new().unwrap(), |config| {
         config.cors = vec!["https://app.example".to_owned()];
     });

@@ -41,7 +41,7 @@ async fn revision_records_its_time_and_author() {
 }
 
 #[tokio::test]
-async fn authors_can_be_left_out() {
+async fn revision_author_is_not_recorded_when_history_authors_is_off() {
     let data = TempDir::new().expect("room for a directory");
     let config = NodeConfig {
         history_authors: false,

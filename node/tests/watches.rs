@@ -79,7 +79,7 @@ pub async fn delete_all(lone: &Lone) {
 }
 
 #[tokio::test]
-async fn an_id_is_taken_until_its_watcher_is_canceled() {
+async fn watch_id_cannot_be_reused_until_its_watcher_is_canceled() {
     let lone = Lone::new().await;
     let one = || pb::WatchCreateRequest {
         watch_id: 1,
@@ -279,7 +279,7 @@ async fn keys_only_range_stream_page_is_sorted_by_value() {
 }
 
 #[tokio::test]
-async fn http_key_is_swapped_by_etag_and_watched_until_it_expires() {
+async fn http_api_supports_etag_compare_and_swap_and_watching_key_expiry() {
     let lone = Lone::new().await;
     let put = |condition| {
         lone.http(
@@ -325,7 +325,7 @@ async fn http_key_is_swapped_by_etag_and_watched_until_it_expires() {
 }
 
 #[tokio::test]
-async fn merged_revisions_stay_within_the_default_limit_of_grpc_clients() {
+async fn batched_watch_response_stays_within_the_default_grpc_message_limit() {
     let lone = Lone::new().await;
     let mut lagging = Watching::open(&lone, all_from(0)).await;
     for _ in 0..24 {
@@ -342,7 +342,7 @@ async fn merged_revisions_stay_within_the_default_limit_of_grpc_clients() {
 }
 
 #[tokio::test]
-async fn a_browser_that_resumes_before_a_compaction_is_told_not_to_reconnect() {
+async fn sse_watch_that_resumes_at_a_compacted_revision_gets_410_gone() {
     let lone = Lone::new().await;
     join_all([0; 3].map(|bytes| lone.put("a", bytes, 0))).await;
     lone.http("POST /v3/kv/compaction HTTP/1.0", r#"{"revision":4}"#);

@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 #[tokio::test]
-async fn a_watch_runs_over_a_websocket_and_ends_with_it() {
+async fn websocket_watch_delivers_events_and_ends_when_the_socket_closes() {
     let lone = Lone::new().await;
     let mut socket = TcpStream::connect(lone.node.client_addrs()[0])
         .await
@@ -77,7 +77,7 @@ async fn await_frame(socket: &mut TcpStream, kind: u8) -> std::io::Result<()> {
 }
 
 #[tokio::test]
-async fn late_data_of_many_rejected_requests_keeps_the_connection_open() {
+async fn data_frames_after_many_rejected_requests_do_not_close_the_connection() {
     let lone = Lone::configured(TempDir::new().unwrap(), |_| {}).await;
     let mut socket = TcpStream::connect(lone.node.client_addrs()[0])
         .await
@@ -109,7 +109,7 @@ async fn late_data_of_many_rejected_requests_keeps_the_connection_open() {
 }
 
 #[tokio::test]
-async fn client_sampled_call_is_exported_without_its_value() {
+async fn sampled_call_exports_a_trace_span_that_omits_the_value() {
     let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let lone = Lone::configured(TempDir::new().unwrap(), |config| {
         config.tracing = Some(Tracing {

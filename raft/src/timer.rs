@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_jitter_is_repeatable_and_spread_over_the_whole_range() {
+    fn election_jitter_is_deterministic_and_covers_its_whole_range() {
         let draw = |id: u64, attempt| jitter(7, MemberId(id), Term(3), attempt, 10);
         assert_eq!(draw(1, 0), draw(1, 0));
         let mut hits = [0u32; 10];

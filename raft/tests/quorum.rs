@@ -58,7 +58,7 @@ impl Lcg {
 }
 
 #[test]
-fn b02_reached_is_the_highest_value_that_a_quorum_has() {
+fn b02_quorum_index_is_the_highest_value_that_a_majority_has() {
     let mut rng = Lcg(2);
     for membership in memberships() {
         for _ in 0..8 {
@@ -81,7 +81,7 @@ fn b02_reached_is_the_highest_value_that_a_quorum_has() {
 }
 
 #[test]
-fn b02_tally_is_won_by_a_quorum_and_lost_when_none_is_possible() {
+fn b02_election_is_won_with_a_quorum_and_lost_once_none_is_possible() {
     let mut rng = Lcg(3);
     for membership in memberships() {
         for _ in 0..8 {

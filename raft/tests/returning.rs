@@ -137,7 +137,7 @@ fn repairing_member_receives_at_most_twice_the_missing_bytes() {
 /// A suspended member finds appends in its socket buffer, and the ones after them are lost with the
 /// connection. It acknowledges the former as its disk completes them, and refuses later ones.
 #[test]
-fn late_acks_between_rejections_do_not_resend_the_window() {
+fn late_acks_between_rejections_do_not_resend_in_flight_entries() {
     const BUFFERED: usize = 8;
     let mut run = Run::new();
     run.cluster.member_mut(AWAY).disk_held = true;
@@ -171,7 +171,7 @@ fn late_acks_between_rejections_do_not_resend_the_window() {
 
 /// The member still acknowledges the appends that its old connection has delivered.
 #[test]
-fn entries_that_follow_a_lost_connection_are_sent_once() {
+fn entries_proposed_after_a_lost_connection_are_sent_only_once() {
     let mut run = Run::new();
     run.cluster.member_mut(AWAY).disk_held = true;
     run.cluster.propose(LEADER, &["x"]).unwrap();

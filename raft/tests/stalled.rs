@@ -66,7 +66,7 @@ fn lag(cluster: &Cluster) -> u64 {
 }
 
 #[test]
-fn f16_stalled_follower_applies_and_reads_while_receipts_are_on() {
+fn f16_follower_with_a_stalled_disk_applies_and_reads_with_early_acks() {
     let mut cluster = after_handover();
     write(&mut cluster, 50);
     assert_eq!(lag(&cluster), 0);
@@ -90,7 +90,7 @@ fn f16_lost_appends_are_resent_without_heartbeat_responses() {
 }
 
 #[test]
-fn f16_receipts_do_not_commit_confirm_reads_or_keep_a_leader() {
+fn f16_unsynced_acks_do_not_count_for_commits_reads_or_check_quorum() {
     let mut cluster = after_handover();
     cluster.cut.insert((LEADER, HEALTHY));
     let committed = cluster.node(LEADER).commit();

@@ -64,7 +64,7 @@ fn a04_log_with_a_term_above_the_hard_state_is_rejected() {
 }
 
 #[test]
-fn a04_a_log_out_of_order_is_refused() {
+fn a04_restored_log_with_entries_out_of_order_is_rejected() {
     let found = refusal(restored(3, vec![entry(3, 1), entry(2, 2)]));
     assert_eq!(
         found,
@@ -98,7 +98,7 @@ fn a_commit_hint_beyond_the_log_is_clamped() {
 }
 
 #[test]
-fn d03_a_state_machine_that_does_not_fit_the_log_is_refused() {
+fn d03_applied_index_outside_the_restored_log_is_rejected() {
     let ahead = Restored {
         applied: LogIndex(2),
         ..restored(1, vec![entry(1, 1)])
@@ -121,7 +121,7 @@ fn d03_a_state_machine_that_does_not_fit_the_log_is_refused() {
 }
 
 #[test]
-fn an_impossible_membership_is_refused() {
+fn invalid_restored_membership_is_rejected_at_startup() {
     let mut both = restored(0, Vec::new());
     both.snapshot.membership.learners.insert(MemberId(1));
     assert_eq!(refusal(both), StartError::Membership(LogIndex(0)));

@@ -115,7 +115,7 @@ mod tests {
     use crate::mixture::Mixture;
 
     #[test]
-    fn simplifications_print_as_flags_and_apply_to_options() {
+    fn shrinker_result_prints_as_flags_and_applies_to_simulation_options() {
         let simpler = Simpler {
             without: vec!["loss".to_owned(), "crashes".to_owned()],
             voters: Some(2),

@@ -156,7 +156,7 @@ mod tests {
     use super::Trace;
 
     #[test]
-    fn tail_keeps_last_lines_and_disabled_trace_formats_none() {
+    fn bounded_trace_keeps_last_lines_and_disabled_trace_formats_none() {
         let mut trace = Trace::tail(2);
         for number in 1..=5 {
             trace.note(number * 1000, || format!("event {number}"));

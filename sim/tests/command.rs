@@ -16,7 +16,7 @@ fn sim(arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn a_traced_seed_prints_the_same_bytes_twice() {
+fn simulator_prints_an_identical_trace_when_a_seed_is_rerun() {
     for seed in ["3", "14"] {
         let (first, second) = (
             sim(&["--seed", seed, "--trace"]),
@@ -93,7 +93,7 @@ fn shrinker_keeps_only_the_fault_kind_that_causes_the_failure() {
 }
 
 #[test]
-fn mark_counts_accumulate_and_rare_marks_fail_marks_min() {
+fn coverage_counts_accumulate_and_fail_if_below_the_minimum() {
     let file = format!("{}/marks.txt", env!("CARGO_TARGET_TMPDIR"));
     std::fs::write(&file, "     500 repair: ends\n").unwrap();
     let output = sim(&["--seeds", "10", "--marks", &file, "--marks-min", "1"]);

@@ -47,7 +47,7 @@ fn same_seed_produces_identical_trace() {
 }
 
 #[test]
-fn tracing_does_not_change_a_run_and_seeds_differ() {
+fn simulation_result_depends_on_the_seed_but_not_on_tracing() {
     let traced = history(3, &mut Trace::tail(10));
     assert_eq!(traced, history(3, &mut Trace::Off));
     assert_ne!(traced.hash, history(4, &mut Trace::Off).hash);
@@ -55,7 +55,7 @@ fn tracing_does_not_change_a_run_and_seeds_differ() {
 }
 
 #[test]
-fn the_number_of_threads_changes_nothing() {
+fn simulation_results_do_not_depend_on_the_thread_count() {
     let seeds: Vec<u64> = (20..50).collect();
     let on = |jobs| {
         let jobs = NonZeroUsize::new(jobs).unwrap();

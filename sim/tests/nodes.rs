@@ -7,7 +7,7 @@ use quorate_sim::verdict::{batch, verdict};
 use std::num::NonZeroUsize;
 
 #[test]
-fn n01_w10_full_node_seeds_have_no_violations() {
+fn n01_w10_full_node_simulations_violate_no_invariant() {
     let seeds: Vec<u64> = (1..=6).collect();
     let batch = batch(&seeds, &Options::draw, NonZeroUsize::new(2).unwrap());
     let (options, violation) = match batch.failed.first() {

@@ -162,7 +162,7 @@ fn f09_twice_interrupted_segment_roll_is_not_reported_as_corrupt() {
 }
 
 #[test]
-fn the_same_seed_leaves_the_same_bytes() {
+fn wal_files_are_identical_for_the_same_seed() {
     let digest = |seed| {
         let (disk, _, _) = run(seed, 90);
         disk.crash();

@@ -89,7 +89,7 @@ fn settle(disk: &SimDisk) {
 }
 
 #[test]
-fn f05_f10_every_bit_flip_gives_a_legal_verdict_and_never_a_wrong_entry() {
+fn f05_f10_wal_recovery_returns_no_wrong_entry_after_any_bit_flip() {
     let (disk, entries) = small_log();
     settle(&disk);
     for name in disk.list(DIR).unwrap() {
@@ -116,7 +116,7 @@ fn f05_f10_every_bit_flip_gives_a_legal_verdict_and_never_a_wrong_entry() {
 }
 
 #[test]
-fn f05_f08_every_truncation_gives_a_legal_verdict() {
+fn f05_f08_wal_recovery_is_correct_after_truncation_at_any_offset() {
     let (disk, entries) = small_log();
     settle(&disk);
     for name in disk.list(DIR).unwrap() {
@@ -203,7 +203,7 @@ fn check_written(recovered: &Recovered, model: &Model, context: &str) {
 }
 
 #[test]
-fn f04_failed_sync_stops_the_log() {
+fn f04_wal_rejects_writes_after_a_failed_sync() {
     let disk = SimDisk::new(4);
     let (mut wal, _) = open(&disk, 1).unwrap();
     wal.append(&[persist(1, 1..=3)]).unwrap();
@@ -226,7 +226,7 @@ fn f04_failed_sync_stops_the_log() {
 }
 
 #[test]
-fn a03_failed_vote_write_stops_the_log() {
+fn a03_wal_rejects_writes_after_a_failed_vote_write() {
     for fault in [Fault::WriteFails, Fault::SyncFails] {
         let disk = SimDisk::new(4);
         let (mut wal, _) = open(&disk, 1).unwrap();

@@ -175,7 +175,7 @@ impl Build {
             return Ok((HISTORIES.to_owned(), seed));
         }
         if let Some(script) = test.strip_prefix("operator/tests/scripts/") {
-            let name = "tests::scripts::every_script_yields_its_recorded_plan".to_owned();
+            let name = "tests::scripts::planner_scripts_match_their_golden_output".to_owned();
             let script = script.trim_end_matches(".txt").to_owned();
             return Ok((name, Some(("QUORATE_SCRIPT", script))));
         }

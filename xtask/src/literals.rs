@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_and_characters_are_not_strings() {
+    fn string_literal_scanner_skips_comments_and_char_literals() {
         let code = r##"// "no"
             fn f<'a>() { ('"', '\"', "a \" // b", /* " */ r#"c " \"#, "d\\", "e \
                 f") }"##;

@@ -120,7 +120,7 @@ fn use_cluster(up: &mut Child, steps: &[Step]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_quickstarts_cover_the_readme() {
+    fn every_readme_command_is_tested_by_a_quickstart_or_ci() {
         super::check_readme().unwrap();
     }
 }

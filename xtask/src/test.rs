@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_finished_test_has_an_outcome_and_only_ok_passes() {
+    fn test_runner_records_only_finished_tests_and_passes_only_ok() {
         let read = |fields: &str| outcome("kv", &format!(r#"{{"name":"a",{fields}}}"#));
         let failure = |fields| read(fields).unwrap().failure;
         assert_eq!(read(r#""type":"test","event":"started""#), None);

@@ -249,13 +249,13 @@ mod tests {
     }
 
     #[test]
-    fn equal_contents_give_equal_bytes() {
+    fn image_archive_is_byte_for_byte_reproducible() {
         let (one, two) = (archive(&sample()), archive(&sample()));
         assert_eq!(one.expect("one"), two.expect("two"));
     }
 
     #[test]
-    fn the_config_names_the_digest_of_the_layer_inside() {
+    fn image_config_contains_the_digest_of_its_layer() {
         let bytes = archive(&sample()).expect("an archive");
         let layer = tar(&with_parents(&sample().files)).expect("a layer");
         let digest = hex(&Sha256::digest(&layer));

@@ -6,7 +6,7 @@ use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, STA
 use quorate_support::{notices, shell};
 
 #[test]
-fn the_dockerfile_builds_the_same_image() {
+fn dockerfile_matches_the_image_that_xtask_builds() {
     let read = |name| shell::read(&shell::root().join(name)).expect("a file of the repository");
     let (dockerfile, toolchain) = (read("Dockerfile"), read("rust-toolchain.toml"));
     let mut lines = toolchain.lines();

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn roots_are_joined_by_name_and_an_empty_directory_is_an_error() {
+    fn ca_bundle_is_sorted_by_file_name_and_must_not_be_empty() {
         let directory = tempfile::tempdir().expect("a directory");
         assert!(bundle(directory.path()).is_err());
         let pem = |body| format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----");

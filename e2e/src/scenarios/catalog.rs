@@ -357,7 +357,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn the_rotation_runs_every_scenario_and_names_no_other() {
+    fn ci_schedule_covers_every_scenario_and_has_no_unknown_names() {
         let existing: BTreeSet<&str> = all().map(|scenario| scenario.name).collect();
         let scheduled = [
             ALWAYS,

@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_case_parses_and_its_valid_and_invalid_objects_differ() {
+    fn cel_test_cases_parse_and_their_valid_and_invalid_objects_differ() {
         for case in cases() {
             let (accepted, refused) = (patched(case.accepted), patched(case.refused));
             assert_ne!(
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_rule_without_a_case_is_reported() {
+    fn nested_cel_rule_without_a_test_case_is_reported() {
         let crd = json!({"spec": {"versions": [{"schema": {"openAPIV3Schema": {
             "properties": {"spec": {"properties": {"things": {"items": {
                 "x-kubernetes-validations": [{"message": "planted", "rule": "true"}],

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn block_and_inline_commands_are_found_and_made_dry_runs() {
+    fn kubectl_commands_in_docs_are_extracted_and_turned_into_dry_runs() {
         let page = "Say `kubectl get kvc demo -o wide` or `kubectl describe`.\n\
                     ```\nkubectl get kvc -w\nkubectl scale kvc demo --replicas=5   # more\n\
                     kubectl port-forward svc/a 2379 &\nhelm list\n```\n";

@@ -82,7 +82,7 @@ fn wait_encrypted(cluster: &Cluster) -> Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn production_example_contains_every_text_to_replace() {
+    fn production_example_contains_every_string_that_the_test_overrides() {
         let manifest = super::manifest().unwrap();
         assert!(manifest.contains("namespace: production") && manifest.contains("20m"));
     }

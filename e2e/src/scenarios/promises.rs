@@ -194,7 +194,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn old_capacity_and_old_pod_are_reported() {
+    fn pvc_and_pod_that_lag_behind_the_spec_are_reported() {
         let cluster = json!({"kind": "KvCluster", "metadata": {"name": "a", "generation": 2},
             "spec": {"replicas": 1, "storage": {"size": "9Gi"}}});
         let live = |size: &str, revision: &str| {

@@ -451,7 +451,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_decoded_whatever_their_length() {
+    fn base64_secret_values_of_any_length_are_decoded() {
         for (text, wanted) in [("", ""), ("eA==", "x"), ("eHk=", "xy"), ("eHl6", "xyz")] {
             assert_eq!(decoded(text).unwrap(), wanted.as_bytes());
         }

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_missing_or_has_another_value_is_named() {
+    fn write_verification_reports_a_missing_key_or_wrong_value() {
         let both =
             r#"{"kvs":[{"key":"w1-000000000","value":"0"},{"key":"w1-000000001","value":"1"}]}"#;
         find_all(member(both), 1, 2).expect("nothing is lost");

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn w7_only_a_sealed_later_start_proves_a_directory_is_stale() {
+    fn w7_only_an_authentic_later_incarnation_proves_a_directory_is_stale() {
         const PEER: u64 = 2;
         let start = |incarnation, boot_nonce| OwnIncarnation::new([7; 16], incarnation, boot_nonce);
         let ours = start(5, 50);

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn client_requests_and_publishing_own_name_are_admitted() {
+    fn member_may_propose_puts_and_publish_only_its_own_name() {
         assert_eq!(admit(&put(), 3, 1000), Ok(256 + 3 + 5));
         let publish = |id| {
             command(Op::Member(MemberOp::Publish {

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn revision_spanning_two_blocks_survives_compaction() {
+    fn revision_spanning_two_journal_blocks_survives_compaction() {
         let mut journal = Journal::default();
         for at in 0..3 * BLOCK_ENTRIES as u32 {
             journal.push(Owner::None, i64::from(at / 3), at % 3, Location::SHARED);

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_and_author_share_eight_bytes() {
+    fn timestamp_and_author_id_round_trip_through_eight_bytes() {
         let made = Made {
             unix_ms: 1_800_000_000_123,
             author: u16::MAX,
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_finds_the_revision_that_was_written_at_that_time() {
+    fn lookup_by_time_returns_the_revision_current_at_that_time() {
         let mut timeline = timeline(&[(2, 5_100), (3, 5_900), (4, 7_000), (5, 7_999)]);
         let found = [5_099, 5_100, 5_899, 6_000, 7_999].map(|it| timeline.at(it, 9_000));
         assert_eq!(found, [1, 2, 2, 3, 5].map(Ok));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn future_timestamp_makes_only_affected_periods_uncertain() {
+    fn future_timestamp_fails_revision_lookups_only_for_affected_times() {
         let mut timeline = timeline(&[(2, 10_000), (3, 900_000), (4, 900_000)]);
         let uncertain = Err(Uncertain { first: 2, last: 4 });
         let found = [10_000, 10_001, 20_000].map(|it| timeline.at(it, 20_000));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn two_wrong_timestamps_do_not_hide_the_correct_ones_between_them() {
+    fn revision_lookup_by_time_works_between_two_wrong_timestamps() {
         let timeline = timeline(&[
             (2, 1_000),
             (3, 20_000),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_skew_within_tolerance_causes_no_uncertainty() {
+    fn revision_lookup_by_time_tolerates_small_clock_skew() {
         let timeline = timeline(&[(2, 10_000), (3, 9_000), (4, 11_000)]);
         let found = [9_500, 10_000, 11_000].map(|it| timeline.at(it, 11_000));
         assert_eq!(found, [1, 3, 4].map(Ok));

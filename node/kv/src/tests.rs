@@ -91,7 +91,7 @@ fn put(key: &str, value_bytes: usize) -> TxnOp {
 }
 
 #[test]
-fn txn_costs_its_larger_branch_and_full_store_admits_zero_cost() {
+fn quota_charges_larger_txn_branch_and_admits_zero_cost_requests() {
     let nested = Txn {
         success: vec![put("ab", 10)],
         ..Txn::default()
@@ -145,7 +145,7 @@ fn a_txn_nested_too_deeply_is_refused_before_it_becomes_a_command() {
 }
 
 #[test]
-fn a_small_command_cannot_expand_without_bound() {
+fn decoding_rejects_a_small_command_with_too_many_txn_operations() {
     // Each empty operation in this transaction takes one encoded byte, but hundreds in memory.
     let mut bytes = [&[3; 1][..], &[0; 10], &[3, 0]].concat();
     let count = super::command::TXN_ITEMS_MAX + 1;

@@ -117,7 +117,7 @@ fn shapes() -> impl Strategy<Value = Shape> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(3, 24), rng_seed: RngSeed::Fixed(28), ..ProptestConfig::default() })]
     #[test]
-    fn admitted_commands_apply_and_survive_a_restart(
+    fn commands_that_pass_admission_apply_and_survive_a_restart(
         shapes in prop::collection::vec(shapes(), 3),
         is_raised in any::<bool>(),
     ) {

@@ -484,7 +484,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(12, 96), ..ProptestConfig::default() })]
 
     #[test]
-    fn the_state_machine_agrees_with_the_plain_model(
+    fn state_machine_matches_the_reference_model(
         steps in prop::collection::vec(steps(), 1..60),
     ) {
         run(&steps);

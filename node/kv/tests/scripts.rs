@@ -701,7 +701,7 @@ fn error_messages_are_nonempty_and_have_no_trailing_period() {
 }
 
 #[test]
-fn scripts_of_the_key_value_semantics_hold() {
+fn key_value_golden_scripts_produce_their_expected_output() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts");
     let mut scripts: Vec<_> = std::fs::read_dir(directory)
         .expect("the scripts are part of the source")

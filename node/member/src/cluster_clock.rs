@@ -136,7 +136,7 @@ mod tests {
     const HOUR: u64 = 3_600_000;
 
     #[test]
-    fn a_step_back_is_ignored_until_it_has_lasted() {
+    fn backward_clock_jump_is_ignored_until_it_lasts_a_minute() {
         let (mut clock, wrong) = (ClusterClock::default(), NOON - HOUR);
         let mut read = |wall, now_ms| clock.read(wall + now_ms, now_ms).unix_ms - now_ms;
         assert_eq!(read(NOON, 0), NOON);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn lone_member_follows_a_step_forward_and_its_reversal_immediately() {
+    fn lone_member_accepts_a_forward_clock_jump_and_its_reversal_immediately() {
         let mut clock = ClusterClock::default();
         let mut read = |wall, now_ms| {
             let reading = clock.read(wall + now_ms, now_ms);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cautious_member_ignores_a_step_forward_until_it_has_lasted() {
+    fn cautious_mode_ignores_a_forward_clock_jump_until_it_lasts_a_minute() {
         let mut clock = ClusterClock {
             is_cautious: true,
             ..ClusterClock::default()
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn step_forward_is_ignored_until_a_peer_confirms_it() {
+    fn forward_clock_jump_is_ignored_until_a_peer_confirms_it() {
         let mut clock = ClusterClock::default();
         clock.read(NOON, 0);
         clock.hear(2, NOON, 0, 0);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_not_settled_while_the_wall_clock_contradicts_it() {
+    fn time_is_unreliable_for_a_minute_after_a_backward_clock_jump() {
         let mut clock = ClusterClock::default();
         let mut is_settled = |wall, now_ms| clock.read(wall + now_ms, now_ms).is_settled;
         assert!(!is_settled(NOON + HOUR, 0));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn two_peers_overrule_a_clock_and_one_does_not() {
+    fn two_agreeing_peers_overrule_the_local_clock_but_one_peer_does_not() {
         let mut clock = ClusterClock::default();
         clock.hear(2, NOON, 0, 0);
         let alone = clock.read(NOON + HOUR, 0);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_peer_does_not_move_a_clock() {
+    fn one_peer_with_a_wrong_clock_does_not_change_the_trusted_time() {
         let mut clock = ClusterClock::default();
         clock.hear(2, NOON + HOUR, 0, 0);
         clock.hear(3, NOON + 100, 0, 0);

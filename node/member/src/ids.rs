@@ -62,7 +62,7 @@ mod tests {
 
     // The values that etcd prints for these flags; its users compare them literally.
     #[test]
-    fn ids_are_those_of_etcd() {
+    fn derived_member_and_cluster_ids_match_etcd() {
         let id = |url: &str, token| initial_member_id(&[url.to_owned()], token);
         assert_eq!(
             id("http://localhost:2380", "etcd-cluster"),
@@ -72,13 +72,13 @@ mod tests {
     }
 
     #[test]
-    fn counters_of_incarnations_are_disjoint_and_leave_the_top_bit_free() {
+    fn request_counters_never_overlap_across_restarts_or_use_the_top_bit() {
         assert!(first_counter(8) - first_counter(7) > 1 << 39);
         assert!(first_counter(u64::MAX) + (1 << 40) < 1 << 63);
     }
 
     #[test]
-    fn order_of_urls_and_members_does_not_matter() {
+    fn derived_ids_do_not_depend_on_the_order_of_urls_or_members() {
         let urls = ["http://b:1".to_owned(), "http://a:1".to_owned()];
         let reversed = [urls[1].clone(), urls[0].clone()];
         assert_eq!(

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_gets_the_memory_that_the_buffers_leave() {
+    fn state_machine_budget_is_the_memory_limit_minus_the_buffers() {
         let state_mib = |mib: u64| Limits::of_memory(mib << 20).state_bytes >> 20;
         assert_eq!(
             [1, 128, 256, 1024, 2048, 16_384].map(state_mib),

@@ -405,7 +405,7 @@ mod tests {
     const FAMILIES: &str = include_str!("metrics/families.txt");
 
     #[test]
-    fn the_families_are_those_that_dashboards_know() {
+    fn metric_families_match_the_golden_file() {
         let groups = [
             ServerMetrics::ROWS,
             MemberMetrics::ROWS,
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fresh_node_shows_every_family_the_dashboards_read() {
+    fn new_node_exports_every_metric_that_etcd_dashboards_use() {
         let text = Metrics::default().render();
         for line in NEEDED {
             assert!(text.contains(line), "missing {line} in\n{text}");
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn a_method_has_series_at_zero_for_every_code_before_the_first_call() {
+    fn grpc_method_exports_zero_for_every_status_code_before_its_first_call() {
         let metrics = Metrics::default();
         let put = metrics
             .server
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_are_labelled_in_hex_by_direction() {
+    fn peer_metrics_are_labelled_with_direction_and_hex_member_id() {
         let metrics = Metrics::default();
         let peer = metrics.network.peer(0xa, 0xbeef);
         peer.sent_bytes.inc_by(7);

@@ -20,7 +20,7 @@ fn from_file(yaml: &str, env: &[(&str, &str)]) -> Result<Request, String> {
 }
 
 #[test]
-fn an_empty_variable_is_not_set() {
+fn empty_environment_variable_counts_as_unset() {
     let names = super::table::flags()
         .iter()
         .map(|it| it.name.to_uppercase().replace('-', "_"));
@@ -59,7 +59,7 @@ fn unrelated_variables_are_ignored_with_one_warning() {
 }
 
 #[test]
-fn our_own_flags_still_work_as_variables() {
+fn quorate_only_flags_can_be_set_by_etcd_environment_variables() {
     let short = [
         ("ETCD_ID", "a"),
         ("ETCD_PORT", "8001"),
@@ -77,7 +77,7 @@ fn our_own_flags_still_work_as_variables() {
 }
 
 #[test]
-fn a_config_file_has_nested_keys_and_keys_that_etcd_ignores() {
+fn config_file_accepts_nested_keys_and_keys_that_etcd_ignores() {
     let yaml = "name: a\nname: b\nproxy: off\nsocket-options: {reuse-port: true}\nlog-output: x\n\
                 discovery-config: {dial-timeout: 0}\nquota-backend-bytes: 8.589934592e+09\n\
                 listen-client-urls: http://127.0.0.1:1\nauth-token-ttl: 0\n";
@@ -114,7 +114,7 @@ fn a_config_file_has_nested_keys_and_keys_that_etcd_ignores() {
 }
 
 #[test]
-fn a_value_that_we_cannot_use_is_replaced_with_a_warning() {
+fn unsupported_flag_value_is_replaced_with_a_warning() {
     let line = "--max-request-bytes=32Mi --bcrypt-cost=99 --cors=a.example,http://b.example \
                 --auto-compaction-mode=revision --auto-compaction-retention=5m";
     let (config, warnings) = started(line, &[]);
@@ -130,7 +130,7 @@ fn a_value_that_we_cannot_use_is_replaced_with_a_warning() {
 }
 
 #[test]
-fn a_list_of_cipher_suites_is_narrowed_and_never_widened() {
+fn unsupported_cipher_suites_are_dropped_without_enabling_others() {
     let tls = |suites: &str| {
         let https = "--auto-tls --listen-client-urls=https://127.0.0.1:1 --advertise-client-urls=https://a:1";
         let tls = started(&format!("{https} --cipher-suites={suites}"), &[])
@@ -147,7 +147,7 @@ fn a_list_of_cipher_suites_is_narrowed_and_never_widened() {
 }
 
 #[test]
-fn the_initial_cluster_is_matched_by_address_and_ignored_at_a_restart() {
+fn initial_cluster_flag_is_matched_by_address_and_ignored_on_restart() {
     let (config, _) = started("--initial-cluster=default=http://127.0.0.1:2380,", &[]);
     assert_eq!(config.advertise_peer_urls, ["http://127.0.0.1:2380"]);
     let dir = tempfile::tempdir().unwrap();

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn this_host_is_spelled_like_its_peers() {
+    fn own_host_name_is_derived_from_the_peer_list() {
         for (peers, expected) in [
             (&[][..], Some("localhost")),
             (&[("127.0.0.1", 2), ("127.0.0.1", 3)], Some("127.0.0.1")),

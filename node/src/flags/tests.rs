@@ -47,7 +47,7 @@ fn without_flags_a_single_member_starts_as_etcd_does() {
 }
 
 #[test]
-fn limits_that_are_invalid_or_would_be_dropped_are_rejected() {
+fn invalid_or_unusable_memory_limit_and_disk_timeout_are_rejected() {
     for (line, reason) in [
         ("--memory-limit=127Mi", "at least 128Mi"),
         ("--disk-timeout=1s", "at least 5s"),
@@ -61,7 +61,7 @@ fn limits_that_are_invalid_or_would_be_dropped_are_rejected() {
 }
 
 #[test]
-fn every_spelling_of_a_flag_means_the_same() {
+fn flag_parses_with_one_or_two_dashes_and_optional_equals_sign() {
     for line in ["--name a", "-name a", "--name=a", "-name=a"] {
         assert_eq!(
             config(&format!("{line} --initial-cluster a=http://localhost:2380")).name,
@@ -75,7 +75,7 @@ fn every_spelling_of_a_flag_means_the_same() {
 }
 
 #[test]
-fn short_form_nodes_derive_the_same_peer_urls() {
+fn nodes_started_with_port_and_peers_flags_derive_the_same_peer_urls() {
     let urls = |line: &str| {
         let Start::Static {
             initial_cluster, ..
@@ -105,7 +105,7 @@ fn short_form_nodes_derive_the_same_peer_urls() {
 }
 
 #[test]
-fn the_environment_is_read_and_must_not_contradict_a_flag() {
+fn environment_variables_set_flags_and_conflicts_are_rejected() {
     let env = [
         ("ETCD_NAME", "e"),
         ("ETCD_INITIAL_CLUSTER", "e=http://localhost:2380"),
@@ -142,7 +142,7 @@ fn check_refusals(table: &[Refusal]) {
 }
 
 #[test]
-fn wrong_flags_and_values_are_named_with_their_remedy() {
+fn invalid_flag_error_names_the_flag_and_the_fix() {
     check_refusals(&[
         ("--data-dri /x", 2, "did you mean --data-dir?"),
         ("--zzzzzzzzzzzz", 2, "does not exist; see --help"),
@@ -182,7 +182,7 @@ fn wrong_flags_and_values_are_named_with_their_remedy() {
 }
 
 #[test]
-fn a_retention_counts_hours_time_or_revisions() {
+fn compaction_retention_parses_as_hours_duration_or_revisions() {
     let hours = |hours: u64| AutoCompaction::Periodic {
         retention_ms: hours * 3_600_000,
     };
@@ -267,7 +267,7 @@ fn invalid_retention_is_rejected_with_a_remedy() {
 }
 
 #[test]
-fn wrong_addresses_and_members_are_named_with_their_remedy() {
+fn invalid_url_or_member_list_error_names_the_value_and_the_fix() {
     check_refusals(&[
         (
             "--listen-client-urls http://localhost:1",
@@ -342,7 +342,7 @@ fn flag_without_effect_is_accepted_with_a_warning() {
 }
 
 #[test]
-fn help_and_version_win_over_everything_else() {
+fn help_and_version_flags_take_precedence_over_other_flags() {
     let Ok(Request::Print(help)) = request("--name --help --help", &[]) else {
         panic!()
     };
@@ -489,7 +489,7 @@ fn corruption_checks_are_enabled_by_flags_or_feature_gates() {
 }
 
 #[test]
-fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
+fn unsupported_feature_gates_and_flag_combinations_are_rejected() {
     for (line, part) in [
         ("--feature-gates=Fast=true", "is not a feature gate"),
         ("--enable-log-rotation", "needs a file"),
@@ -540,7 +540,7 @@ fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
 }
 
 #[test]
-fn a_config_file_takes_the_place_of_all_flags() {
+fn config_file_replaces_all_command_line_flags() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let yaml = "
         name: a

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_too_old_is_deleted() {
+    fn rotated_log_file_beyond_the_maximum_age_is_deleted() {
         let old = format!("log.{}", stamp(DAY_MS));
         let names = rotated(r#"{"maxsize":1,"maxage":1}"#, &[&old]);
         assert!(names.len() == 5 && !names.contains(&old), "{names:?}");

@@ -162,7 +162,7 @@ mod tests {
     use super::short_path;
 
     #[test]
-    fn the_caller_of_a_log_line_names_its_layer() {
+    fn logged_source_path_is_shortened_to_crate_or_module_and_file() {
         assert_eq!(short_path("node/kv/src/store.rs"), "kv/store.rs");
         assert_eq!(short_path("node/src/server/mod.rs"), "server/mod.rs");
         assert_eq!(short_path("/cargo/src/h2/src/proto/go.rs"), "proto/go.rs");

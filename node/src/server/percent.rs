@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_escape_is_located() {
+    fn malformed_percent_escape_error_reports_its_position() {
         for (text, position) in [("%", 0), ("ab%4", 2), ("%zz", 0), ("a%2", 1), ("%%41", 0)] {
             assert_eq!(decode(text), Err(Malformed { position }), "{text}");
         }

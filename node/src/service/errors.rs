@@ -490,7 +490,7 @@ Unauthenticated etcdserver: invalid auth token
 ";
 
     #[test]
-    fn codes_have_the_numbers_of_grpc() {
+    fn status_codes_match_grpc_numbers() {
         for (number, code) in Code::ALL.into_iter().enumerate() {
             assert_eq!(code as usize, number);
             assert_eq!(
@@ -502,7 +502,7 @@ Unauthenticated etcdserver: invalid auth token
     }
 
     #[test]
-    fn codes_and_texts_are_etcds() {
+    fn error_codes_and_messages_match_etcd() {
         let table: String = TABLE
             .iter()
             .map(|row| format!("{:?} {}\n", row.code, row.message))
@@ -573,7 +573,7 @@ Unauthenticated etcdserver: invalid auth token
     }
 
     #[test]
-    fn keyspace_limit_uses_etcds_error_but_is_distinguishable() {
+    fn keyspace_limit_error_equals_etcds_but_is_recognized_internally() {
         for (limit, etcds) in [
             (keyspace_full(), NO_SPACE),
             (keyspace_throttled(), TOO_MANY_REQUESTS),

@@ -104,7 +104,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn etcd_data_and_deleted_guard_are_rejected() {
+    fn directory_with_etcd_data_or_a_deleted_guard_file_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let (disk, guard) = (RealDisk::new(dir.path()), dir.path().join(GUARD));
         let rejection = || check(&disk).unwrap_err().to_string();

@@ -598,7 +598,7 @@ mod tests {
     }
 
     #[test]
-    fn new_directory_is_unjoined_until_assigned_to_a_member() {
+    fn new_directory_has_no_identity_until_assigned_to_a_member() {
         let root = directory();
         let (mut dir, opened) = open(root.path()).unwrap();
         assert_eq!(opened, Opened::Unjoined);
@@ -651,7 +651,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_epoch_survives_restarts_and_completes_once() {
+    fn quorum_recovery_flag_survives_restarts_until_it_is_cleared() {
         let root = directory();
         let (mut dir, _) = open(root.path()).unwrap();
         dir.become_member([5; 16], 55, MemberId(1), 1).unwrap();
@@ -699,7 +699,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_without_an_identity_is_refused() {
+    fn directory_with_a_wal_but_no_identity_file_is_rejected() {
         let root = directory();
         RealDisk::new(root.path()).create_dir("").unwrap();
         std::fs::create_dir(root.path().join("wal")).unwrap();
@@ -728,7 +728,7 @@ mod tests {
     }
 
     #[test]
-    fn displace_resets_the_directory_and_keeps_the_old_data() {
+    fn resetting_a_removed_members_directory_moves_its_data_aside() {
         let root = directory();
         let (mut dir, _) = open(root.path()).unwrap();
         dir.become_member([5; 16], 55, MemberId(0xab), 1).unwrap();

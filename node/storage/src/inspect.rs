@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn report_lists_identity_vote_segments_and_verdict() {
+    fn wal_inspect_reports_identity_vote_segments_and_log_health() {
         let (root, disk) = directory();
         let text = inspect(&*disk, "wal").unwrap().to_string();
         let text = text.replace(&root.path().display().to_string(), "DIR");

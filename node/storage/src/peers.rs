@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn n9_missing_peer_list_is_accepted_only_in_an_unjoined_directory() {
+    fn n9_missing_peer_list_is_accepted_only_before_joining_a_cluster() {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_peer_gets_its_decision() {
+    fn restarted_peer_is_accepted_but_rolled_back_or_copied_one_is_not() {
         let seen = life().start;
         let other = OwnIncarnation::new([2; 16], 6, 1).told_to(1);
         let older = PeerRefusal::OlderStart { seen, claimed: 4 };
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn unseen_peer_is_recorded_only_if_its_identity_is_known() {
+    fn new_peer_is_recorded_only_after_its_identity_is_verified() {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn n9_a_damaged_list_is_refused_and_never_taken_for_an_empty_one() {
+    fn n9_damaged_peer_list_is_rejected_instead_of_treated_as_empty() {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_list_has_room_again_once_former_members_are_forgotten() {
+    fn full_peer_list_accepts_new_peers_after_former_members_are_removed() {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();

@@ -362,7 +362,7 @@ mod tests {
     const BOTH: [bool; 2] = [false, true];
 
     #[test]
-    fn f05_every_combination_of_evidence_has_exactly_one_row() {
+    fn f05_every_wal_damage_case_matches_exactly_one_recovery_rule() {
         for place in [Place::Last, Place::Earlier] {
             for &flaw in ANY {
                 for later_record in BOTH {
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a04_every_combination_of_slots_has_exactly_one_row() {
+    fn a04_every_vote_file_state_matches_exactly_one_recovery_rule() {
         use SlotsFound::{BothBad, Different, Equal, Missing, OneBad};
         for found in [Equal, Different, OneBad, BothBad, Missing] {
             for log_exists in BOTH {
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a04_a_log_without_its_vote_is_refused_and_never_becomes_term_zero() {
+    fn a04_lost_vote_file_prevents_startup_instead_of_resetting_the_term() {
         for found in [SlotsFound::BothBad, SlotsFound::Missing] {
             for (log_exists, was_member) in [(true, false), (true, true), (false, true)] {
                 let evidence = SlotsEvidence {

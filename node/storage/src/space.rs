@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn volume_is_short_if_a_write_would_use_the_reserve() {
+    fn disk_counts_as_full_if_a_write_would_use_the_reserved_space() {
         let space = |free_bytes| Space {
             total_bytes: 64 << 20,
             free_bytes,

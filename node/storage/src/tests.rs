@@ -157,7 +157,7 @@ fn files(disk: &SimDisk) -> Vec<String> {
 }
 
 #[test]
-fn n9_fault_tests_cover_every_file_of_a_directory() {
+fn n9_fault_tests_cover_every_file_in_the_data_directory() {
     let mut expected: Vec<String> = SMALL_FILES.map(str::to_owned).into();
     expected.push(SEGMENT.to_owned());
     expected.sort();

@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bit_flip_and_truncation_of_a_copy_is_detected() {
+    fn every_bit_flip_and_truncation_of_a_state_file_is_detected() {
         let record = Record {
             owner: OWNER,
             generation: 300,
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_of_another_owner_is_a_damaged_one() {
+    fn state_file_from_another_data_directory_counts_as_damaged() {
         let disk = SimDisk::new(0);
         let mut other = Twin::new(disk.door(), NAME, [8; 16], Bytes::from_static(b"theirs"));
         other.mend().unwrap();
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_failed_halfway_does_not_endanger_the_good_copy() {
+    fn two_interrupted_writes_still_leave_one_valid_copy_of_a_record() {
         let (old, new) = (Bytes::from(vec![1; 200]), Bytes::from(vec![2; 200]));
         for first in 0..4 {
             for second in 0..4 {
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_claim_leaves_the_older_one() {
+    fn interrupted_unsynced_write_leaves_the_previous_value_readable() {
         let disk = SimDisk::new(0);
         let mut claim = Claim::open(&disk, NAME, OWNER, &found(&disk)).unwrap();
         let claims = [1, 2, 3].map(|number| Bytes::from(vec![number; 40]));

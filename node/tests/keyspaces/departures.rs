@@ -41,7 +41,7 @@ async fn end<T: std::fmt::Debug>(stream: &mut tonic::Streaming<T>) -> String {
 }
 
 #[tokio::test]
-async fn a_quiet_client_is_redirected_even_after_the_old_copy_is_removed() {
+async fn idle_client_is_redirected_after_its_moved_keyspace_is_removed() {
     let pool = Pool::new().await;
     pool.ok(&pool.shop, "lease/grant", json!({"ID": 1, "TTL": 600}));
     let requests = stream::iter([pb::LeaseKeepAliveRequest { id: 1 }]).chain(stream::pending());
@@ -116,7 +116,7 @@ async fn an_idle_watch_ends_when_its_client_joins_or_leaves_a_keyspace() {
 }
 
 #[tokio::test]
-async fn events_beyond_the_rate_wait_and_are_not_lost() {
+async fn watch_events_over_the_rate_limit_are_delayed_and_not_lost() {
     let pool = Pool::new().await;
     pool.save("shop", json!({"requests_per_second": 1}));
     let mut events = watch(&pool, "a").await;

@@ -279,7 +279,7 @@ async fn next_key(stream: &mut tonic::Streaming<pb::WatchResponse>) -> bytes::By
 }
 
 #[tokio::test]
-async fn root_and_a_tenant_watch_one_event_under_their_own_keys() {
+async fn watch_event_has_the_keyspace_prefix_for_root_but_not_for_the_tenant() {
     let pool = Pool::new().await;
     let (mut root, mut shop) = (
         watch_all(&pool, &pool.root, 0).await,
@@ -309,7 +309,7 @@ async fn root_and_a_tenant_watch_one_event_under_their_own_keys() {
 }
 
 #[tokio::test]
-async fn a_new_keyspace_and_its_predecessor_do_not_see_each_other() {
+async fn recreated_keyspace_is_isolated_from_the_removed_one_of_that_name() {
     let pool = Pool::new().await;
     pool.put(&pool.shop, SECRET, SECRET);
     let mut old = watch_all(&pool, &pool.shop, 0).await;

@@ -76,7 +76,7 @@ async fn a_full_keyspace_rejects_its_own_writes_until_it_deletes_keys() {
 }
 
 #[tokio::test]
-async fn a_rate_limit_rejects_a_flood_but_no_keep_alive_and_no_neighbor() {
+async fn rate_limit_rejects_a_flood_but_spares_keep_alives_and_other_tenants() {
     let pool = Pool::new().await;
     pool.ok(&pool.shop, "lease/grant", json!({"ID": 1, "TTL": 600}));
     for limit in [
@@ -106,7 +106,7 @@ async fn a_rate_limit_rejects_a_flood_but_no_keep_alive_and_no_neighbor() {
 }
 
 #[tokio::test]
-async fn a_request_is_charged_for_what_it_reads_copies_or_stores() {
+async fn rate_limit_counts_the_bytes_a_request_reads_copies_or_stores() {
     let pool = Pool::new().await;
     assert_eq!(pool.put(&pool.shop, "a", vec![0; 1 << 20]), "");
     let (key, keep) = (
@@ -139,7 +139,7 @@ async fn a_request_is_charged_for_what_it_reads_copies_or_stores() {
 }
 
 #[tokio::test]
-async fn concurrent_large_reads_are_limited_before_they_are_served() {
+async fn concurrent_large_reads_are_rate_limited_before_they_are_served() {
     let pool = Pool::new().await;
     for key in 0..4 {
         assert_eq!(
@@ -191,7 +191,7 @@ async fn one_large_put_does_not_fail_the_next_writes() {
 }
 
 #[tokio::test]
-async fn keyspace_that_fills_the_cluster_is_rejected_before_its_neighbor() {
+async fn nearly_full_cluster_rejects_writes_of_the_largest_keyspace_first() {
     let data = tempfile::tempdir().unwrap();
     let small = |config: &mut quorate_node::NodeConfig| {
         (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(4 << 20))
@@ -224,7 +224,7 @@ async fn keyspace_that_fills_the_cluster_is_rejected_before_its_neighbor() {
 }
 
 #[tokio::test]
-async fn the_quota_limits_the_leases_by_their_memory() {
+async fn keyspace_quota_limits_the_number_of_leases() {
     let pool = Pool::new().await;
     pool.save("shop", json!({"quota_bytes": 2048}));
     let is_granted =
@@ -234,7 +234,7 @@ async fn the_quota_limits_the_leases_by_their_memory() {
 }
 
 #[tokio::test]
-async fn the_limits_of_a_transaction_do_not_grow_with_a_neighbor() {
+async fn txn_size_limits_do_not_depend_on_another_keyspaces_data() {
     let pool = Pool::new().await;
     for token in [&pool.shop, &pool.neighbor] {
         assert_eq!(pool.put(token, "a", vec![0; 1 << 20]), "");

@@ -95,7 +95,7 @@ async fn a_request_for_another_partition_is_rejected_and_nothing_is_stored() {
 }
 
 #[tokio::test]
-async fn partition_releases_only_empty_prefixes_and_gains_them_at_commit() {
+async fn rerouting_requires_an_empty_prefix_and_serves_it_only_after_commit() {
     let pool = Pool::routed().await;
     assert_eq!(pool.put(&pool.shop, "carts/1", "x"), "");
     assert!(
@@ -118,7 +118,7 @@ async fn partition_releases_only_empty_prefixes_and_gains_them_at_commit() {
 }
 
 #[tokio::test]
-async fn rerouting_ends_an_idle_watch_and_a_move_closes_its_connection() {
+async fn rerouting_ends_an_idle_watch_and_keyspace_move_closes_its_connection() {
     let pool = Pool::routed().await;
     let create = pb::WatchCreateRequest {
         key: "users/1".into(),

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn authority_survives_a_round_trip() {
+    fn stored_ca_is_parsed_back_unchanged() {
         let made = Authority::create(&names(), Use::Peer, NOW_S, 1000 * DAY_S).unwrap();
         let read = Authority::read(made.kept().clone()).unwrap();
         assert_eq!(
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn leaf_tolerates_slow_clocks_and_is_not_immediately_due() {
+    fn leaf_certificate_is_backdated_but_not_yet_due_for_renewal() {
         for life_s in [600, 3_600, 90 * DAY_S] {
             let authority = Authority::create(&names(), Use::Peer, NOW_S, 40 * life_s).unwrap();
             let leaf = authority.issue(&names(), Holder::Member, NOW_S, life_s);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn leaf_names_its_holder_and_never_outlives_its_authority() {
+    fn leaf_certificate_has_holder_names_and_never_outlives_its_ca() {
         let authority = Authority::create(&names(), Use::Peer, NOW_S, 100 * DAY_S).unwrap();
         let leaf = authority
             .issue(&names(), Holder::Member, NOW_S, 90 * DAY_S)

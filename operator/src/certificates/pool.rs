@@ -59,7 +59,7 @@ mod tests {
     use Phase::{NewLeaves, Stable, TrustBoth, TrustNew};
 
     #[test]
-    fn the_signer_is_trusted_by_two_clusters_in_any_phases() {
+    fn chosen_ca_is_trusted_by_both_clusters_in_any_rotation_phase() {
         let names = ClusterNames {
             cluster: "pool".to_owned(),
             namespace: "data".to_owned(),

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn converted_key_belongs_to_the_same_certificate() {
+    fn key_converted_to_sec1_still_matches_its_certificate() {
         let made = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
         let pem = sec1_pem(&made.signing_key.serialize_pem()).unwrap();
         assert!(pem.starts_with("-----BEGIN EC "));

@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_rule_and_merge_key_names_an_existing_field() {
+    fn every_cel_rule_and_list_merge_key_names_an_existing_crd_field() {
         let mut crd = serde_json::to_value(KvCluster::crd()).expect("json");
         let schema = crd
             .pointer_mut("/spec/versions/0/schema/openAPIV3Schema")

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn record_survives_a_round_trip() {
+    fn operator_state_round_trips_through_the_cluster_status() {
         let status: KvClusterStatus = serde_json::from_value(written()).unwrap();
         let mut copy = KvClusterStatus::default();
         copy.set_record(&status.record());
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_field_of_the_record_is_an_error_that_names_it() {
+    fn unparsable_status_field_yields_an_error_naming_the_field() {
         for (field, value, said) in [
             ("/clusterUUID", json!("orders"), "clusterUUID: "),
             ("/epoch", json!(-1), "epoch: "),

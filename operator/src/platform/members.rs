@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn membership_answer_is_read_with_contact_lag_and_slots() {
+    fn membership_response_yields_each_members_contact_lag_and_ordinal() {
         let answer = pb::MembershipResponse {
             cluster_uuid: uuid::Uuid::nil().to_string(),
             leader: 1,
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictory_identity_answer_counts_as_unknown() {
+    fn inconsistent_node_identity_response_is_treated_as_unknown() {
         let joined = pb::IdentityResponse {
             state: pb::State::Joined.into(),
             ..pb::IdentityResponse::default()
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn change_answer_is_a_success_a_conflict_or_a_refusal() {
+    fn membership_change_response_maps_to_success_conflict_or_rejection() {
         let change = |outcome| settle(Slot(0), pb::ChangeResponse { outcome });
         assert!(change(Some(Outcome::Changed(pb::Changed::default()))).is_ok());
         let moved = Outcome::ConfigChanged(pb::ConfigChanged { config_index: 7 });
@@ -566,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn expired_certificate_error_with_a_valid_certificate_blames_the_clocks() {
+    fn expiry_error_for_a_locally_valid_certificate_reports_clock_skew() {
         let refusal = Status::unavailable("received fatal alert: CertificateExpired");
         let names = ClusterNames {
             cluster: "orders".to_owned(),

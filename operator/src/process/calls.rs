@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn calls_are_counted_by_status_and_set_the_clock() {
+    async fn api_responses_are_counted_by_status_and_update_the_clock_offset() {
         let server = tower::service_fn(|request: Request<Body>| async move {
             if request.uri().path().contains("gone") {
                 return Err(std::io::Error::other("no connection"));

@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn families_without_labels_are_exported_from_the_start() {
+    fn unlabeled_metrics_are_exported_from_startup() {
         let text = String::from_utf8(Metrics::new().unwrap().text().unwrap()).unwrap();
         for line in FAMILIES.lines().filter(|line| line.contains(" - ")) {
             let name = line.split(' ').next().unwrap();
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_series_follow_the_status_and_are_removed_with_it() {
+    fn cluster_metrics_track_the_status_and_are_removed_with_the_cluster() {
         let mut metrics = Metrics::new().unwrap();
         let key = Key {
             namespace: "data".to_owned(),

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_pass_delays_no_other_cluster_and_is_not_started_twice() {
+    fn stuck_reconcile_delays_no_other_cluster_and_is_not_started_twice() {
         let now = start();
         let mut queue = Queue::new(2);
         queue.touch(key("stuck"), now);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn passes_are_limited_and_the_longest_waiting_goes_first() {
+    fn concurrent_reconciles_are_limited_and_longest_waiting_runs_first() {
         let now = start();
         let mut queue = Queue::new(2);
         for (index, name) in ["c", "b", "a"].into_iter().enumerate() {
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn change_during_a_pass_triggers_another() {
+    fn change_during_a_reconcile_triggers_another_reconcile() {
         let now = start();
         let mut queue = Queue::new(1);
         queue.touch(key("a"), now);

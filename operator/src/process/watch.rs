@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn undecodable_object_hides_no_other_from_the_watch() {
+    async fn watch_reports_other_clusters_despite_an_undecodable_one() {
         let mut triggers = triggers(&client(), &["data".to_owned()], None);
         let mut found = Vec::new();
         while found.len() < 2 {

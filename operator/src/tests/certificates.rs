@@ -238,7 +238,7 @@ impl Runner for Model {
 }
 
 #[test]
-fn every_script_yields_its_recorded_rotation() {
+fn certificate_rotation_scripts_match_their_golden_output() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certificates");
     let entries = std::fs::read_dir(folder).expect("tests/certificates");
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("entry").path()).collect();
@@ -285,7 +285,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 
 proptest! {
     #[test]
-    fn no_order_of_events_makes_members_distrust_each_other(moves in moves()) {
+    fn members_trust_each_other_in_any_order_of_ca_rotation_events(moves in moves()) {
         let mut model = Model::default();
         while model.secret.leaf.is_none() {
             let step = next(&model.facts());

@@ -169,7 +169,7 @@ fn cluster_converges_after_any_mix_of_faults() {
 }
 
 #[test]
-fn every_size_can_be_scaled_to_every_other() {
+fn cluster_scales_between_any_two_replica_counts() {
     for from in 1..=7 {
         let mut world = World::new(from);
         world.converge(1_000).expect("the first size");

@@ -87,7 +87,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "backup.credentials.ambient",
         "kubernetes/objects.rs",
-        "cluster_with_backup_renders_as_committed",
+        "objects_of_cluster_with_backup_match_the_golden_file",
     ),
     (
         "backup.destination",
@@ -97,7 +97,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "backup.retention",
         "kubernetes/objects.rs",
-        "cluster_with_backup_renders_as_committed",
+        "objects_of_cluster_with_backup_match_the_golden_file",
     ),
     (
         "backup.suspend",
@@ -112,7 +112,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "bootstrap.new",
         "fields.rs",
-        "cluster_is_new_unless_the_spec_adopts_one",
+        "bootstrap_creates_a_new_cluster_unless_the_spec_requests_adoption",
     ),
     (
         "clientSecrets",
@@ -147,7 +147,7 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "tls.client.authoritySecretName",
         "kubernetes/keyspaces.rs",
-        "tenant_stays_ready_while_cluster_joins_a_pool_and_rotates_its_ca",
+        "keyspace_stays_ready_while_cluster_adopts_and_rotates_a_shared_ca",
     ),
     (
         "tls.client.extraNames",
@@ -247,7 +247,7 @@ fn every_field_of_the_spec_has_an_effect_or_is_refused_by_name() {
 }
 
 #[test]
-fn tests_named_in_the_elsewhere_table_exist() {
+fn tests_cited_as_covering_spec_fields_exist() {
     for (path, file, test) in ELSEWHERE {
         let file = format!("{}/src/tests/{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(&file).expect(&file);
@@ -256,7 +256,7 @@ fn tests_named_in_the_elsewhere_table_exist() {
 }
 
 #[test]
-fn cluster_is_new_unless_the_spec_adopts_one() {
+fn bootstrap_creates_a_new_cluster_unless_the_spec_requests_adoption() {
     let said = outcome(&json!({"bootstrap": {"new": {}}})).expect("valid");
     assert!(said == outcome(&json!({})).expect("valid"));
     let adopted = json!({"bootstrap": {"adopt": {"clusterUUID": TEXTS[0].1[0]}}});

@@ -366,7 +366,7 @@ fn a_keyspace_is_created_despite_a_crash_at_any_write() {
 }
 
 #[test]
-fn h83_a_move_ends_where_the_spec_says_despite_a_crash_at_any_write() {
+fn h83_keyspace_move_reaches_its_target_despite_a_crash_at_any_write() {
     let mut moving = serving_in_a();
     want(&mut moving, "b");
     for cluster in ["a", "b", "c"] {
@@ -379,7 +379,7 @@ fn h83_a_move_ends_where_the_spec_says_despite_a_crash_at_any_write() {
 }
 
 #[test]
-fn a_deletion_at_any_point_of_a_move_leaves_no_copy() {
+fn deleting_a_keyspace_at_any_point_of_a_move_leaves_no_copy() {
     let mut moving = serving_in_a();
     want(&mut moving, "b");
     moving.resource().spec.when_deleted = RetentionPolicy::Delete;

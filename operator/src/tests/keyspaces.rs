@@ -113,7 +113,7 @@ fn reasons(plan: &Plan) -> Vec<Reason> {
 }
 
 #[test]
-fn the_stored_keyspace_needs_no_step_and_keeps_its_status() {
+fn up_to_date_keyspace_plans_no_step_and_keeps_its_status() {
     let (keyspace, observed) = (stored_with(json!({})), serving());
     let plan = plan(&keyspace, &observed);
     assert_eq!(plan, Plan::default());
@@ -133,7 +133,7 @@ fn a_cluster_that_is_down_delays_only_its_own_partition() {
 }
 
 #[test]
-fn clusters_with_different_authorities_are_reported() {
+fn keyspace_across_clusters_with_different_client_cas_is_reported() {
     let observed = with_first(|it| it.authority = Some("other".to_owned()));
     let plan = plan(&stored_with(json!({})), &observed);
     assert_eq!(reasons(&plan), [Reason::ClusterNotInPool]);
@@ -141,7 +141,7 @@ fn clusters_with_different_authorities_are_reported() {
 }
 
 #[test]
-fn deletion_waits_for_a_cluster_that_may_return() {
+fn keyspace_deletion_waits_for_a_temporarily_unreachable_cluster() {
     let mut keyspace =
         stored_with(json!({"metadata": {"deletionTimestamp": "2026-12-28T05:00:00Z"}}));
     keyspace.spec.when_deleted = RetentionPolicy::Delete;
@@ -162,7 +162,7 @@ fn deletion_waits_for_a_cluster_that_may_return() {
 }
 
 #[test]
-fn an_invalid_spec_names_its_field_and_changes_nothing() {
+fn invalid_keyspace_spec_reports_the_field_and_changes_nothing() {
     let main = json!({"name": "main", "cluster": "pool-a"});
     let events = |more: Value| {
         let mut events = json!({"name": "events", "cluster": "pool-b"});
@@ -240,7 +240,7 @@ fn put(observed: &mut Observed, name: &str, stage: pb::Stage, move_id: u64) {
 }
 
 #[test]
-fn the_old_copy_is_removed_when_clients_and_the_backup_know_of_the_move() {
+fn source_copy_is_removed_once_clients_and_backup_have_followed_the_move() {
     let mut observed = serving();
     let (mut keyspace, id) = moving(&observed);
     put(&mut observed, "pool-a", pb::Stage::Moved, id);
@@ -276,7 +276,7 @@ fn the_old_copy_is_removed_when_clients_and_the_backup_know_of_the_move() {
 }
 
 #[test]
-fn a_move_is_recorded_until_its_target_has_no_copy() {
+fn canceled_move_stays_in_status_until_the_target_copy_is_removed() {
     let mut observed = serving();
     let (mut keyspace, id) = moving(&observed);
     put(&mut observed, "pool-c", pb::Stage::Filling, id);
@@ -303,7 +303,7 @@ fn a_move_is_recorded_until_its_target_has_no_copy() {
 }
 
 #[test]
-fn partitions_do_not_swap_clusters() {
+fn spec_that_swaps_the_clusters_of_two_partitions_starts_no_move() {
     let mut keyspace = stored_with(json!({}));
     let [main, events] = &mut keyspace.spec.partitions[..] else {
         panic!("it has two")
@@ -393,7 +393,7 @@ fn a_keyspace_that_rejects_writes_is_not_ready() {
 }
 
 #[test]
-fn a_move_rejects_a_deleted_target_and_warns_of_one_without_a_backup() {
+fn partition_move_rejects_deleted_target_and_warns_if_it_lacks_backup() {
     let (mut keyspace, mut observed) = (
         stored_with(json!({})),
         with_first(|it| it.archived = Some(1)),
@@ -433,7 +433,7 @@ fn move_waits_until_client_credentials_work_in_the_target() {
 }
 
 #[test]
-fn a_hibernated_cluster_hides_no_fault() {
+fn keyspace_status_reports_a_fault_before_a_hibernated_cluster() {
     let hibernate = |cluster: &mut Cluster| {
         (cluster.rest, cluster.listed) = (Some(Reason::Hibernated), Seen::Unknown(String::new()))
     };
@@ -451,7 +451,7 @@ fn a_hibernated_cluster_hides_no_fault() {
 }
 
 #[test]
-fn moved_copy_is_kept_if_the_serving_copy_is_older() {
+fn source_copy_of_a_moved_partition_is_kept_if_serving_copy_is_older() {
     let (mut observed, (mut keyspace, id)) = (serving(), moving(&serving()));
     put(&mut observed, "pool-a", pb::Stage::Moved, id);
     put(&mut observed, "pool-c", pb::Stage::Active, id);

@@ -80,7 +80,7 @@ fn omitted_fields_have_the_documented_defaults() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "one table, a row per mistake")]
-fn manifest_errors_name_the_place_and_the_remedy() {
+fn manifest_errors_state_the_location_and_the_remedy() {
     for (body, expected) in [
         (
             "spec: {replica: 3}",

@@ -43,7 +43,7 @@ fn next_step(pending: Pending) -> Option<Step> {
 }
 
 #[test]
-fn pod_that_missed_an_unstamped_volume_is_recreated() {
+fn pod_left_pending_because_scheduler_missed_its_pvc_is_recreated() {
     let step = next_step(Pending::VolumeMissing);
     assert!(
         matches!(step, Some(Step::StopSlot { slot: SLOT, .. })),
@@ -52,7 +52,7 @@ fn pod_that_missed_an_unstamped_volume_is_recreated() {
 }
 
 #[test]
-fn pod_that_finds_no_node_is_left_alone() {
+fn unschedulable_pod_is_not_recreated() {
     let step = next_step(Pending::Unschedulable);
     assert!(step.is_none(), "{step:?}");
 }

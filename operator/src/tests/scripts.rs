@@ -604,7 +604,7 @@ fn provided(missing: bool) -> Encryption {
 }
 
 #[test]
-fn every_script_yields_its_recorded_plan() {
+fn planner_scripts_match_their_golden_output() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts");
     let entries = std::fs::read_dir(folder).expect("tests/scripts");
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("entry").path()).collect();

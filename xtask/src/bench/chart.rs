@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn bars_and_spreads_are_proportional_to_the_line_for_etcd() {
+    fn chart_bars_and_error_bars_are_scaled_to_the_etcd_baseline() {
         let svg = chart("put", &[0.2, 0.25, 0.5]);
         assert!(svg.contains(r#"width="105.0" height="15""#), "{svg}");
         assert!(svg.contains("M414.0 79.5H540.0"), "{svg}");
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_bar_is_cut_off_and_keeps_its_label() {
+    fn overlong_chart_bar_is_clipped_but_its_label_shows_the_full_value() {
         let svg = chart("put", &[5.0]);
         assert!(svg.contains(r#"width="420.0" height="15""#), "{svg}");
         assert!(
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_without_ratios_has_no_chart() {
+    fn no_chart_is_drawn_if_no_result_is_compared_with_etcd() {
         assert_eq!(draw(&[], ""), None);
     }
 }

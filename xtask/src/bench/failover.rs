@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ratio_covers_all_kills_and_the_spread_compares_groups() {
+    fn failover_ratio_uses_all_samples_and_its_range_uses_sample_groups() {
         let ours = [10.0, 20.0, 90.0, 30.0, 40.0, 50.0];
         let found = ratio(&ours, &[100.0; 6], 2, median);
         assert_eq!((found.value, found.min, found.max), (0.35, 0.2, 0.4));

@@ -78,13 +78,13 @@ mod tests {
     use crate::bench::report::Report;
 
     #[test]
-    fn thousands_are_separated() {
+    fn numbers_are_formatted_with_thousands_separators() {
         assert_eq!(pair(1_234_567.0, 999.4, 0), "1,234,567 / 999");
         assert_eq!(pair(999.999, 0.5, 2), "1,000.00 / 0.50");
     }
 
     #[test]
-    fn rows_of_one_kind_share_a_table() {
+    fn benchmark_results_of_the_same_kind_share_a_markdown_table() {
         let mut report = Report::default();
         let cells = || ["1", "2", "3", "4"].map(String::from).to_vec();
         report.add(Table::Failover, "kill", cells(), None);

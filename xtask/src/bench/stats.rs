@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_spread_compares_figures_of_the_same_round() {
+    fn min_and_max_ratio_compare_samples_from_the_same_benchmark_round() {
         let ratio = Ratio::of(&[10.0, 60.0, 20.0], &[40.0, 120.0, 100.0]);
         assert_eq!((ratio.value, ratio.min, ratio.max), (0.2, 0.2, 0.5));
         assert_eq!(ratio.to_string(), "0.20 (0.20 to 0.50)");
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_goal_within_the_spread_is_a_tie() {
+    fn benchmark_goal_missed_by_the_median_but_met_once_is_a_tie() {
         let ratio = Ratio::of(&[20.0, 25.0, 90.0], &[100.0; 3]);
         let verdicts = [0.25, 0.24, 0.20, 0.19].map(|goal| ratio.verdict(goal));
         assert_eq!(
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_of_zero_has_a_verdict() {
+    fn ratio_to_a_zero_baseline_meets_its_goal_only_if_both_are_zero() {
         assert_eq!(Ratio::of(&[0.0], &[0.0]).verdict(1.0), Verdict::Met);
         assert_eq!(Ratio::of(&[1.0], &[0.0]).verdict(1.0), Verdict::Missed);
     }

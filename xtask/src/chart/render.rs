@@ -223,7 +223,7 @@ mod tests {
     use super::documents;
 
     #[test]
-    fn what_only_helm_needs_is_left_out() {
+    fn rendered_manifests_omit_helm_comments_and_labels() {
         let text = "---\n# Source: a\nkind: A\nmetadata:\n  labels:\n    helm.sh/chart: c-1\n---\n\n---\nkind: B\n";
         let found: Vec<String> = documents(text).collect();
         assert_eq!(found, ["kind: A\nmetadata:\n  labels:\n", "kind: B\n"]);

@@ -208,7 +208,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_comment_belongs_to_the_key_right_below_it() {
+    fn helm_values_comment_describes_the_key_directly_below_it() {
         let text = "# about the file\n\ngroup:\n  # one\n  # line\n  a: 1\n  b: 2\n# two\nc: 3\n";
         let found: Vec<(String, String)> = described(text)
             .into_iter()

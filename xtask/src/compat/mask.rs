@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_ids_are_masked() {
+    fn id_masking_leaves_other_output_unchanged() {
         assert_eq!(
             ids("8e9e05c52164694d, started, m0\n"),
             "<id>, started, m0\n"

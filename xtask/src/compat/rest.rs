@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unstarted_member_counts_for_the_quorum_and_is_not_asked() {
+    fn unstarted_member_counts_toward_quorum_size_but_is_not_queried() {
         let mut members: Vec<Member> = (0..4).map(member).collect();
         members[3].name.clear();
         let dead = BTreeSet::from(["h:2".to_owned()]);

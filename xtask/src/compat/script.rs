@@ -159,14 +159,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_keep_bytes_inside_quotes() {
+    fn script_parser_preserves_spaces_and_escaped_bytes_in_quotes() {
         let words = words("put 'a b' '\\x00\\n' '' x").unwrap();
         let bytes: Vec<&[u8]> = words.iter().map(|word| word.as_encoded_bytes()).collect();
         assert_eq!(bytes, [&b"put"[..], b"a b", b"\x00\n", b"", b"x"]);
     }
 
     #[test]
-    fn input_belongs_to_the_command_before_it() {
+    fn script_stdin_line_is_attached_to_the_preceding_command() {
         let text = "# a comment\n~put a\n< one\n<\n<'\\xff'\n<*3 ab\n\n@kill 2\n";
         let script = parse(text).unwrap();
         let command = Command {

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn global_options_are_not_repeated() {
+    fn command_reference_omits_global_options_from_subcommands() {
         let top = "About\n\nGlobal:\n  --user  A user\n  --cert  A file\n";
         let text = "Get\n\nOptions: \n  --limit\n\nTLS:\n  --cert\n      A file\n";
         assert_eq!(without_shared(text, top), "Get\n\nOptions:\n  --limit");

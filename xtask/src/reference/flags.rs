@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_are_sorted_into_three_tables() {
+    fn flag_reference_groups_flags_into_three_tables() {
         let source = r#"flag("a", "1", Number, Served,
             "Two \
              lines"), flag("b", "", Text, Accepted, ""), flag("c", "off", Text, Removed, ""),"#;

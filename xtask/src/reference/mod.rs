@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_are_escaped_outside_code() {
+    fn markdown_table_cells_are_escaped_except_inside_backticks() {
         assert_eq!(
             row(&["<a> `<b>*`", "c|d\ne"]),
             "| \\<a> `<b>*` | c\\|d e |\n"

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reasons_of_both_resources_are_entries() {
+    fn public_api_list_includes_condition_reasons_of_both_crds() {
         let entries = entries(&shell::root()).unwrap();
         assert!(entries.contains("condition reason KvKeyspace PartitionLost"));
         assert!(entries.contains("condition reason KvKeyspace WaitingForCA"));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_that_is_rejected_is_not_part_of_the_surface() {
+    fn public_api_list_omits_flags_that_the_node_rejects() {
         let table = r#"flag("a", "1", Number, Served, "x"), flag("b", "", Text, NotServed, "y"),"#;
         assert_eq!(
             Vec::from_iter(node_flags(table)),

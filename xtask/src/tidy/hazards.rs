@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_row_an_empty_cell_and_a_test_that_is_gone_are_found() {
+    fn fault_matrix_check_reports_missing_rows_cells_and_tests() {
         let row = |number, test: &str| format!("| H{number} | a | b | c | {test} | d | e |\n");
         let rows = (1..=HAZARDS).map(|number| row(number, "`x.rs::there`"));
         let whole: String = rows.collect();

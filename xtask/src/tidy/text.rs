@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_early_test_item_hides_no_product_code() {
+    fn stripping_tests_keeps_code_that_follows_a_cfg_test_item() {
         let product = "#[cfg(test)]\nmod tests;\n#[cfg(test)]\nfn helper() {}\nfn product() {}\n";
         let file = format!("{product}#[cfg(test)]\nmod tests {{}}\n");
         assert_eq!(without_tests(&file), product);

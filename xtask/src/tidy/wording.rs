@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terms_in_prose_are_reported_with_their_replacement() {
+    fn wording_lint_reports_banned_terms_with_their_replacement() {
         let text =
             "# Title\n\nMeanwhile the spec stays in\nforce.\n\n```sh\n\nsomebody\n```\nIt mends.";
         let expected = [
@@ -160,14 +160,14 @@ mod tests {
     }
 
     #[test]
-    fn similar_words_and_code_are_accepted() {
+    fn wording_lint_accepts_similar_words_and_code_spans() {
         let text = "We recommend Go on the PATH, the user `nobody`, and a flag in force-new mode.\n\
                     Files go one by one. Let it go. On Linux, amend it.";
         assert_eq!(check("a.md", text), [""; 0]);
     }
 
     #[test]
-    fn comments_and_sentences_outside_tests_are_checked_in_rust() {
+    fn wording_lint_checks_rust_comments_and_non_test_strings() {
         let code = "/// It is in\n/// force.\nf(\"nobody\", \"for {meanwhile} s\", \
                     \"done.\\nIt goes \\\n  on\");\n\
                     #[cfg(test)]\nmod tests { \"somebody else\" }";

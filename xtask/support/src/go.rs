@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_of_go_is_read() {
+    fn go_minor_version_is_parsed_from_the_version_string() {
         assert_eq!(minor_version("go1.26.8\n"), Some(26));
         assert_eq!(minor_version("go1.19"), Some(19));
         assert_eq!(minor_version("go1.27rc1"), Some(27));

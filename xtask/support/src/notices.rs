@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn linked_crates_have_notices_and_test_crates_do_not() {
+    fn license_notices_cover_linked_crates_but_not_test_dependencies() {
         let components = crates().unwrap();
         let (text, sbom) = (notices(&components), sbom(&components).to_string());
         for name in ["ring", "tokio", "kube"] {

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_span_lines_and_keep_exported_variables() {
+    fn doc_example_commands_can_span_lines_and_keep_exported_variables() {
         let page = "```sh\nexport A=1\necho ignored\n```\n```yaml\nnot: run\n```\n\
                     ```console\n$ cat <<'END'\nx\nEND\nx\n$ echo $A \\\n    2\n1 2\n```\n";
         assert_eq!(parse(page).unwrap().len(), 4);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_a_warning_and_other_output_are_errors() {
+    fn doc_example_fails_on_nonzero_exit_or_unexpected_output() {
         for block in [
             "sh\nfalse",
             "console\n$ echo warning >&2",
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn wildcards_match_within_one_line() {
+    fn expected_output_wildcards_match_only_within_one_line() {
         assert!(matches("a   ... ms", "a 12 ms\n"));
         assert!(matches("2026-01-31T14:30:00Z a", "2031-05-01T01:02:03Z a"));
         assert!(!matches("2026-01-31T14:30:00Z", "never"));

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn polling_ends_with_the_condition_an_error_or_the_timeout() {
+    fn polling_stops_on_success_error_or_timeout() {
         let (long, mut polls) = (Duration::from_secs(3600), 0);
         let third = || {
             polls += 1;

@@ -71,7 +71,7 @@ fn first_request(location: &Location) -> (String, BucketError) {
 }
 
 #[test]
-fn given_credentials_sign_the_first_request_which_goes_to_the_bucket() {
+fn explicit_credentials_sign_requests_without_a_metadata_lookup() {
     let aws = entries(&[("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "x")]);
     let azure = entries(&[
         ("AZURE_STORAGE_ACCOUNT_NAME", "me"),
@@ -111,7 +111,7 @@ fn given_credentials_sign_the_first_request_which_goes_to_the_bucket() {
 }
 
 #[test]
-fn settings_among_the_credentials_shape_the_request() {
+fn settings_stored_with_credentials_apply_to_bucket_requests() {
     let request =
         |url: &str, file: &str| first_request(&location(url, entries(&[("cloud", file)]))).0;
     let s3 = |more: &str| request("s3://b/p", &format!("access_key=id\nsecret_key=x\n{more}"));
@@ -147,7 +147,7 @@ fn settings_among_the_credentials_shape_the_request() {
 }
 
 #[test]
-fn an_expired_session_token_counts_as_denied() {
+fn expired_session_token_is_reported_as_access_denied() {
     let response =
         "status code: 400 Bad Request: <Code>ExpiredToken</Code><Message>expired</Message>";
     let error = object_store::Error::Generic {
@@ -161,7 +161,7 @@ fn an_expired_session_token_counts_as_denied() {
 }
 
 #[test]
-fn a_redirect_names_the_region_of_the_bucket() {
+fn s3_redirect_error_names_the_correct_bucket_region() {
     let problem = |status: u16| {
         let response = http::Response::builder().header("x-amz-bucket-region", "eu-west-1");
         wrong_region(&response.status(status).body(()).unwrap())
@@ -191,7 +191,7 @@ fn a_missing_credential_is_an_error_before_any_client_is_built() {
 }
 
 #[test]
-fn metadata_hosts_are_recognized_in_every_spelling() {
+fn cloud_metadata_addresses_are_recognized_in_every_notation() {
     for host in [
         "169.254.169.254",
         "[fd00:ec2::254]",

@@ -39,7 +39,7 @@ fn first() -> Vec<Timeline> {
 const COMPETING: &str = "competing histories";
 
 #[test]
-fn an_unrelated_cluster_competes_even_with_a_higher_revision() {
+fn restore_is_ambiguous_if_an_unrelated_cluster_shares_the_archive() {
     let mut all = first();
     start(&mut all, Kind::Created, None, 9, 20);
     assert!(planned(&all, Target::End).contains(COMPETING));
@@ -60,7 +60,7 @@ fn an_unrelated_cluster_competes_even_with_a_higher_revision() {
 }
 
 #[test]
-fn target_found_only_in_another_clusters_timeline_is_rejected() {
+fn restore_target_only_in_another_clusters_backup_is_rejected() {
     let mut all = first();
     start(&mut all, Kind::Created, None, 9, 20);
     assert_eq!(planned(&all, Target::Time(4000)), "1 [5]");
@@ -73,7 +73,7 @@ fn target_found_only_in_another_clusters_timeline_is_rejected() {
 }
 
 #[test]
-fn a_continuation_is_the_successor_only_while_its_parent_is_not_written() {
+fn child_timeline_stops_superseding_a_parent_that_gets_new_logs() {
     let mut all = first();
     start(&mut all, Kind::Continued, Some(0), 5, 7);
     assert_eq!(catalog(&all).successor(all[0].name), all[1].name);
@@ -82,7 +82,7 @@ fn a_continuation_is_the_successor_only_while_its_parent_is_not_written() {
 }
 
 #[test]
-fn a_recovered_cluster_claims_only_what_its_parent_has_written() {
+fn recovered_cluster_marks_old_timeline_ended_at_its_last_log() {
     let all = first();
     let origin = all[0].origin.map(|it| Origin {
         kind: Kind::Continued,
@@ -94,7 +94,7 @@ fn a_recovered_cluster_claims_only_what_its_parent_has_written() {
 }
 
 #[test]
-fn an_invalid_name_stops_a_restore_only_if_it_is_after_the_end() {
+fn misnamed_log_fails_a_restore_only_if_it_follows_the_last_log() {
     let mut all = first();
     let folder = all[0].name.to_string();
     all[0]
@@ -108,7 +108,7 @@ fn an_invalid_name_stops_a_restore_only_if_it_is_after_the_end() {
 }
 
 #[test]
-fn restored_timeline_replaces_related_ones_until_one_is_written() {
+fn restored_timeline_supersedes_older_ones_until_they_get_new_logs() {
     let mut all = first();
     start(&mut all, Kind::Restored, Some(0), 100, 101);
     start(&mut all, Kind::Restored, Some(0), 200, 201);
@@ -121,7 +121,7 @@ fn restored_timeline_replaces_related_ones_until_one_is_written() {
 }
 
 #[test]
-fn neither_a_diverged_timeline_nor_one_without_a_base_is_passed_over() {
+fn restore_fails_if_newest_timeline_diverged_or_has_no_snapshot() {
     let mut all = first();
     start(&mut all, Kind::Diverged, Some(0), 2, 3);
     assert!(planned(&all, Target::End).contains(COMPETING));
@@ -133,7 +133,7 @@ fn neither_a_diverged_timeline_nor_one_without_a_base_is_passed_over() {
 }
 
 #[test]
-fn times_after_a_jump_of_the_clock_come_from_the_records_or_are_rejected() {
+fn restore_to_a_time_after_a_clock_jump_is_exact_or_rejected() {
     let mut all = first();
     let ahead = |from, to| {
         let mut log = log(from, to);
@@ -154,7 +154,7 @@ fn times_after_a_jump_of_the_clock_come_from_the_records_or_are_rejected() {
 }
 
 #[test]
-fn a_small_clock_correction_is_remembered_after_the_time_has_passed() {
+fn restore_rejects_a_time_made_uncertain_by_a_small_clock_correction() {
     let mut all = first();
     let mut ahead = log(5, 7);
     ahead.to.unix_ms = 30_000;
@@ -165,7 +165,7 @@ fn a_small_clock_correction_is_remembered_after_the_time_has_passed() {
 }
 
 #[test]
-fn a_restore_passes_over_a_base_that_lacks_a_part() {
+fn restore_skips_a_base_snapshot_with_a_missing_part() {
     let mut broken = timeline(name(1, 1), &[2], &[(1, 4), (4, 7)]);
     let folder = broken.name.to_string();
     let objects = [
@@ -181,7 +181,7 @@ fn a_restore_passes_over_a_base_that_lacks_a_part() {
 }
 
 #[test]
-fn the_record_names_the_timeline_that_restored_data_comes_from() {
+fn backup_record_keeps_the_source_timeline_of_restored_data() {
     let own = Record {
         timeline: Some(name(1, 1)),
         origin: first()[0].origin,
@@ -215,7 +215,7 @@ fn deletion(revision: u64, unix_ms: u64) -> revision_log::Record<'static> {
 }
 
 #[test]
-fn a_timestamp_that_is_later_than_its_log_is_not_trusted() {
+fn restore_by_time_rejects_future_or_decreasing_record_timestamps() {
     let cut = |records: &[revision_log::Record<'_>]| {
         let mut log = log(10, 20);
         log.to.position.digest = *digests(&log, records).last().unwrap();
@@ -227,7 +227,7 @@ fn a_timestamp_that_is_later_than_its_log_is_not_trusted() {
 }
 
 #[test]
-fn a_side_branch_with_another_history_needs_a_choice() {
+fn forked_backup_history_is_rejected_until_a_branch_is_chosen() {
     let dir = tempfile::tempdir().unwrap();
     let archive = directory(&dir);
     let rng: Mutex<Box<dyn Rng>> = Mutex::new(Box::new(Tape::new(1)));
@@ -278,7 +278,7 @@ impl Bucket for Throttled {
 }
 
 #[test]
-fn a_download_outlasts_throttling_unless_it_is_interrupted() {
+fn throttled_download_is_retried_unless_interrupted() {
     let download = |observer: crate::restore::Observer<'_>| {
         let dir = tempfile::tempdir().unwrap();
         let mut archive = Archive::new(

@@ -111,7 +111,7 @@ fn planned(timelines: &[Timeline], target: Target) -> String {
 }
 
 #[test]
-fn every_name_has_one_spelling() {
+fn object_names_round_trip_and_noncanonical_forms_are_rejected() {
     let (timeline, log, base) = (name(1_800_000_000, 0xab), log(1, 2), base(3));
     let folder = timeline.to_string();
     assert_eq!(
@@ -137,7 +137,7 @@ fn every_name_has_one_spelling() {
 }
 
 #[test]
-fn any_change_to_an_object_or_its_name_is_damage() {
+fn modified_or_renamed_backup_object_is_reported_as_damaged() {
     for keys in [Keys::default(), keys(&[1])] {
         let object = envelope::seal("name", b"some content", &keys, [9; 32]);
         assert_eq!(
@@ -175,7 +175,7 @@ fn the_first_key_encrypts_and_every_key_decrypts() {
 }
 
 #[test]
-fn a_key_file_is_read_however_it_was_saved() {
+fn encryption_key_file_is_parsed_in_all_supported_encodings() {
     let base64 = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE=";
     let text = format!(
         "\u{feff}# current\r\n\r\n  \"{base64}\"  # since May\r\n{:064X}",
@@ -197,7 +197,7 @@ fn a_key_file_is_read_however_it_was_saved() {
 }
 
 #[test]
-fn a_route_skips_side_branches_and_enters_a_log_in_the_middle() {
+fn restore_log_chain_skips_dead_ends_and_can_start_inside_a_log() {
     let timeline = timeline(
         name(1, 1),
         &[],
@@ -209,7 +209,7 @@ fn a_route_skips_side_branches_and_enters_a_log_in_the_middle() {
 }
 
 #[test]
-fn restore_starts_at_the_latest_base_and_reads_only_needed_logs() {
+fn restore_starts_at_the_latest_snapshot_and_reads_only_needed_logs() {
     let all = [timeline(name(1, 1), &[2, 6], &[(1, 4), (4, 7), (7, 9)])];
     assert_eq!(planned(&all, Target::End), "6 [7, 9]");
     assert_eq!(planned(&all, Target::Revision(2)), "2 []");
@@ -236,7 +236,7 @@ fn restore_rejects_gaps_and_ambiguous_targets() {
 }
 
 #[test]
-fn retention_deletes_only_own_objects_that_are_old_by_both_clocks() {
+fn retention_deletes_only_own_backups_old_by_bucket_and_member_clock() {
     let dir = tempfile::tempdir().unwrap();
     let archive = directory(&dir);
     let names = [name(1, 1), name(2, 1), name(3, 1)];
@@ -287,7 +287,7 @@ fn retention_deletes_only_own_objects_that_are_old_by_both_clocks() {
 }
 
 #[test]
-fn retention_spares_the_original_cluster_right_after_a_forced_recovery() {
+fn retention_keeps_old_clusters_backups_right_after_forced_recovery() {
     for (recovered_ms, expected) in [(100 * HOUR_MS - 60_000, 0), (50 * HOUR_MS, 3)] {
         let dir = tempfile::tempdir().unwrap();
         let (archive, original) = (directory(&dir), name(1, 1));

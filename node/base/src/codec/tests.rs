@@ -34,7 +34,7 @@ fn a_length_beyond_the_input_is_refused_before_anything_is_allocated() {
 }
 
 #[test]
-fn items_are_counted_over_all_lists_of_a_value() {
+fn item_limit_applies_to_the_sum_of_all_nested_lists() {
     let lists = |len: u64| vec![vec![7_u64; 49], vec![7; len as usize]];
     assert_eq!(read(&bytes_of(&lists(49))), Ok(lists(49)));
     let refused = read::<Vec<Vec<u64>>>(&bytes_of(&lists(50)));
@@ -54,7 +54,7 @@ fn lists_nested_beyond_the_depth_limit_are_rejected() {
 }
 
 #[test]
-fn a_value_has_one_encoding() {
+fn decoder_rejects_unsorted_sets_duplicate_keys_and_invalid_bools() {
     let order = Err(DecodeError::Order { at: 0 });
     assert_eq!(read::<BTreeSet<u64>>(&[2, 5, 4]), order);
     assert_eq!(read::<BTreeSet<u64>>(&[2, 5, 5]), order);
@@ -63,7 +63,7 @@ fn a_value_has_one_encoding() {
 }
 
 #[test]
-fn numbers_and_texts_that_do_not_fit_are_refused() {
+fn decoder_rejects_overlong_numbers_and_invalid_utf8() {
     let overlong = DecodeError::Overlong { at: 0 };
     assert_eq!(read::<u64>(&[0xff; 11]), Err(overlong));
     assert_eq!(read::<u32>(&bytes_of(&(1_u64 << 32))), Err(overlong));

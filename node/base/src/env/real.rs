@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_are_for_their_owner_only() {
+    fn new_directories_are_accessible_only_to_their_owner() {
         let root = tempfile::tempdir().unwrap();
         let disk = RealDisk::new(root.path().join("deep/data"));
         disk.create_dir("").unwrap();
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn random_words_differ() {
+    fn system_rng_returns_distinct_values() {
         let mut rng = SystemRng::open().unwrap();
         let words: std::collections::BTreeSet<u64> = (0..1000).map(|_| rng.next_u64()).collect();
         assert_eq!(words.len(), 1000);

@@ -288,7 +288,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn declaration_converges_after_partly_applied_declarations(
+        fn auth_reaches_declared_state_after_partly_applied_changes(
             steps in vec((declarations(), 0..12_usize), 1..4),
             last in declarations(),
         ) {

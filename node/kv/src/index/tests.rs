@@ -179,7 +179,7 @@ fn compare_surveys(index: &Index, model: &Model, from: &[u8], end: Option<&[u8]>
 }
 
 #[test]
-fn survey_visits_only_range_edges_and_changed_keys() {
+fn counting_a_range_visits_only_its_edges_and_changed_keys() {
     let (mut index, mut model) = (Index::default(), Model::new());
     for main in 1..=20_000 {
         change(
@@ -329,7 +329,7 @@ fn many_keys_in_any_order_are_all_found_and_counted() {
 /// Adds and removes keys at the left edge of inner nodes. The lower bound of a first child is
 /// ignored, but it starts to matter when two inner nodes merge.
 #[test]
-fn keys_below_an_old_bound_are_found_after_inner_nodes_merge() {
+fn leftmost_keys_are_still_found_after_inner_tree_nodes_merge() {
     const KEYS: u64 = 40_000;
     let key = |n: u64| format!("{n:08}").into_bytes();
     let (mut index, mut model) = (Index::default(), Model::new());

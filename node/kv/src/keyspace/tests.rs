@@ -28,7 +28,7 @@ fn keys() -> impl Strategy<Value = Bytes> {
 
 proptest! {
     #[test]
-    fn the_owner_of_a_range_owns_every_key_in_it(start in keys(), end in keys(), key in keys()) {
+    fn range_attributed_to_a_keyspace_contains_only_its_keys(start in keys(), end in keys(), key in keys()) {
         let range = Interval::Between { start, end };
         match owner_of_range(&range) {
             Owner::One(name) if range.contains(&key) => prop_assert_eq!(owner_of(&key), Some(name)),
@@ -38,7 +38,7 @@ proptest! {
     }
 
     #[test]
-    fn a_covered_range_has_only_keys_of_the_keyspace(start in keys(), end in keys(), key in keys()) {
+    fn keyspace_never_covers_a_range_with_keys_outside_its_prefix(start in keys(), end in keys(), key in keys()) {
         let keyspace = keyspace("a");
         let is_own = keyspace.keys().contains(&key);
         prop_assert_eq!(keyspace.strip(&key).is_some(), is_own);
@@ -55,7 +55,7 @@ proptest! {
 }
 
 #[test]
-fn names_are_dns_labels_and_clients_are_bounded() {
+fn keyspace_name_must_be_a_dns_label_and_client_list_is_limited() {
     let check = |name: &str, clients: &[&str]| {
         let settings = Settings {
             clients: clients.iter().map(|it| Arc::from(*it)).collect(),

@@ -54,7 +54,7 @@ fn moved(source: &Cluster) -> Cluster {
 }
 
 #[test]
-fn two_moves_keep_the_identity_and_the_mod_revisions_that_clients_use() {
+fn keyspace_moved_twice_keeps_its_identity_and_mod_revisions() {
     let mut source = with_tenants();
     for key in [
         "keyspaces/a/y",
@@ -101,7 +101,7 @@ fn two_moves_keep_the_identity_and_the_mod_revisions_that_clients_use() {
 }
 
 #[test]
-fn a_former_client_never_gets_its_roles_back() {
+fn user_removed_from_a_keyspace_does_not_regain_its_roles() {
     let mut cluster = with_tenants();
     let become_root = |cluster: &mut Cluster, user: &str| {
         let (user, role) = (user.to_owned(), "root".to_owned());
@@ -187,7 +187,7 @@ fn a_keyspace_is_charged_for_its_history_until_the_cluster_compacts_it() {
 }
 
 #[test]
-fn the_cursor_of_a_keyspace_visits_no_revision_of_a_neighbor() {
+fn keyspace_event_cursor_skips_revisions_of_other_keyspaces() {
     let mut cluster = with_tenants();
     let (interval, prev_kv) = (Interval::prefix("keyspaces/".into()), false);
     let everything = Op::DeleteRange(DeleteRange { interval, prev_kv });
@@ -212,7 +212,7 @@ fn the_cursor_of_a_keyspace_visits_no_revision_of_a_neighbor() {
 }
 
 #[test]
-fn a_canceled_move_back_keeps_the_redirect() {
+fn clients_stay_redirected_if_moving_a_keyspace_back_is_canceled() {
     let mut cluster = with_tenants();
     let (below, endpoints) = (Revision(i64::MAX), Vec::new());
     cluster.step(MoveStep::Freeze).unwrap();
@@ -233,7 +233,7 @@ fn a_canceled_move_back_keeps_the_redirect() {
 }
 
 #[test]
-fn level_3_keyspace_identity_depends_on_the_cluster_id() {
+fn keyspace_identity_depends_on_the_cluster_id_at_feature_level_3() {
     let keyspace = Cluster::new().keyspace();
     assert_ne!(keyspace.identity(1), keyspace.identity(2));
 }

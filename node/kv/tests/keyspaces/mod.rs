@@ -279,7 +279,7 @@ fn a_compaction_hides_the_history_only_from_its_keyspace() {
 }
 
 #[test]
-fn a_keyspace_sees_nothing_of_an_earlier_one_with_its_name() {
+fn recreated_keyspace_sees_no_data_of_its_predecessor() {
     let mut cluster = Cluster::new();
     cluster.grant("a", 1);
     cluster.apply("a", put("keyspaces/a/k", 1)).unwrap();
@@ -303,7 +303,7 @@ fn a_keyspace_sees_nothing_of_an_earlier_one_with_its_name() {
 }
 
 #[test]
-fn keyspace_needs_feature_level_auth_empty_prefix_and_unique_clients() {
+fn creating_a_keyspace_fails_unless_its_preconditions_hold() {
     let mut old = Cluster::at(FeatureLevel::BOUNDED_AUTH);
     let level = KeyspaceError::Level(FeatureLevel::BOUNDED_AUTH);
     assert_eq!(old.save("a", &[], Serving::Active), Err(level.into()));

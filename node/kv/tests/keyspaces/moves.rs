@@ -61,7 +61,7 @@ fn copy(source: &Cluster, target: &mut Cluster, since: Revision) -> Result<Revis
 }
 
 #[test]
-fn move_copies_every_change_and_raised_revision_survives_restart() {
+fn keyspace_move_copies_every_change_and_survives_a_restart() {
     let (mut source, mut target) = (Cluster::new(), target().restarted());
     assert!(target.store.reader().revision() >= LEAP);
     source.grant("a", 5);
@@ -109,7 +109,7 @@ fn move_copies_every_change_and_raised_revision_survives_restart() {
 }
 
 #[test]
-fn nothing_changes_a_frozen_keyspace_and_a_thaw_renews_its_leases() {
+fn frozen_keyspace_rejects_writes_and_unfreezing_renews_its_leases() {
     let mut source = Cluster::new();
     source.grant("a", 5);
     source.apply("a", put("keyspaces/a/k", 5)).unwrap();

@@ -181,25 +181,25 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_member_hands_over_then_sheds_its_clients_and_then_exits() {
+    fn stalled_disk_causes_leader_transfer_then_client_shedding_then_exit() {
         assert_eq!(seconds(0, |_| Some(2)), [11, 30, 60].map(Some));
         assert_eq!(seconds(10, |_| Some(2)), [5, 8, 60].map(Some));
     }
 
     #[test]
-    fn a_member_keeps_its_duties_unless_the_others_are_a_healthy_quorum() {
+    fn stalled_leader_keeps_leading_unless_its_peers_form_a_healthy_quorum() {
         assert_eq!(seconds(10, |_| None), [None, None, Some(60)]);
         assert_eq!(seconds(10, Some), [None, None, Some(60)]);
     }
 
     #[test]
-    fn a_member_that_is_slow_only_briefly_keeps_its_duties() {
+    fn leader_keeps_leading_if_its_disk_is_only_briefly_slower_than_peers() {
         let others = |ms: u64| Some(if ms.is_multiple_of(2000) { 0 } else { ms });
         assert_eq!(seconds(10, others), [None, None, Some(60)]);
     }
 
     #[test]
-    fn a_disk_that_completes_writes_does_not_hang() {
+    fn completed_write_resets_the_disk_hang_timer() {
         let mut waits = Waits::default();
         let write = |id| Persist {
             id: PersistId(id),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_stays_slow_between_its_writes_and_then_recovers() {
+    fn slow_write_latency_is_reported_for_two_seconds_after_the_write() {
         let (mut waits, id) = (Waits::default(), PersistId(1));
         waits.begin(
             &[Persist {

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_follower_campaigns_immediately_and_the_others_take_turns() {
+    fn first_follower_campaigns_immediately_and_the_others_are_staggered() {
         assert!(failover(0).is_due(TERM, 0));
         assert!(!failover(2).is_due(TERM, 19_999));
         assert!(failover(2).is_due(TERM, 20_000));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_in_progress_is_not_interrupted() {
+    fn failover_campaign_waits_for_a_vote_in_progress() {
         let mut failover = failover(1);
         assert!(!failover.is_due(Term(5), 10_000));
         failover.overtake(11_000);

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_is_kept_alive_never_reaches_the_log() {
+    fn regularly_renewed_lease_causes_no_log_writes() {
         let mut timers = lease_of(9, None);
         for now_ms in (0..=900_000).step_by(3000) {
             assert_eq!(timers.pop_due(now_ms), None);

@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn old_proposal_expires_regardless_of_its_counter() {
+    fn proposals_expire_by_age_and_not_by_sequence_number() {
         let mut proposals = Proposals::default();
         let mut own = proposal(&mut proposals, u64::MAX, 0);
         let mut client = proposal(&mut proposals, 1, 90);
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn waiter_receives_only_the_first_response() {
+    fn proposal_caller_receives_only_the_first_result() {
         let mut proposals = Proposals::default();
         let mut answer = proposal(&mut proposals, 7, 0);
         let applied = Applied {

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn e02_a_retried_read_gets_a_fresh_round() {
+    fn e02_retried_read_gets_a_new_read_index_round() {
         let mut reads = Reads::default();
         let mut answer = read(&mut reads);
         let first = reads.next_round().unwrap();
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_reads_share_one_round_and_rounds_are_bounded() {
+    fn waiting_reads_share_one_read_index_round_and_rounds_are_limited() {
         let mut reads = Reads::default();
         let _answers: Vec<_> = (0..3).map(|_| read(&mut reads)).collect();
         let round = reads.next_round().unwrap();
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_age_of_a_round_counts_from_its_beginning() {
+    fn read_index_round_age_excludes_the_time_its_reads_were_queued() {
         let mut reads = Reads::new(0);
         let (reply, _answer) = Reply::channel();
         reads.add(reply, 10);

@@ -246,7 +246,7 @@ mod tests {
     use super::next_turn;
 
     #[test]
-    fn a_turn_passes_on_when_it_expires_or_is_returned() {
+    fn segment_rewrite_permit_moves_to_next_member_on_expiry_or_release() {
         assert_eq!(next_turn(None, &[], 10, 0), None);
         assert_eq!(next_turn(None, &[2, 3], 10, 0), Some((2, 10)));
         let turn = Some((2, 10));

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_that_a_peer_lacks_are_limited_only_by_bytes() {
+    fn entries_that_a_peer_lacks_are_retained_up_to_the_byte_limit() {
         let last = 3 * TRIM_STEP as u64;
         let mut retained = Retained::since(LogIndex(1), LogIndex(last));
         assert!(retained.is_beyond(10, 100));

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_settled_clock_overrules_a_future_timestamp() {
+    fn only_a_reliable_clock_overrides_a_stored_future_timestamp() {
         for (is_settled, last_change_ms, expected) in [
             (true, 5_000, 10_000),
             (true, 11_000, 11_000),

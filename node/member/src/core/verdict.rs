@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn removed_or_stale_verdict_needs_a_majority_or_a_proof() {
+    fn member_accepts_being_removed_or_stale_only_from_a_majority_or_proof() {
         use PeerResponse::{Accepted, LaterStart, Nothing, OtherDirectory, Removed};
         use Verdict::{Stale, StayOut, TakePart};
         let cases: [(&str, &[PeerResponse], Verdict); 17] = [

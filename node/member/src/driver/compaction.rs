@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rewriting_is_urgent_with_much_obsolete_data_or_little_space() {
+    fn segment_rewrite_is_urgent_with_much_obsolete_data_or_low_disk_space() {
         let is_urgent = |total, free_bytes| {
             let (in_use, dead_always, total_bytes) = (100, 10, 1600);
             is_urgent(

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_inbox_rejects_requests_but_accepts_completions() {
+    fn full_inbox_rejects_requests_but_accepts_io_completions() {
         let inbox = Inbox::default();
         inbox.push(1, 2).unwrap();
         inbox.push(2, 2).unwrap();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sleeping_owner_is_woken_by_a_push() {
+    fn push_wakes_a_sleeping_inbox_consumer() {
         let inbox = Inbox::default();
         let producer = inbox.clone();
         let thread = std::thread::spawn(move || producer.push(7, 10));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn non_urgent_input_does_not_wake_an_owner_waiting_for_urgent_input() {
+    fn non_urgent_input_does_not_wake_a_consumer_waiting_for_urgent_input() {
         let inbox = Inbox::default();
         inbox.wake_on(WakeOn::Urgent);
         inbox.leave(1, 10, Urgency::Later).unwrap();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn call_cancels_the_next_sleep() {
+    fn explicit_wake_up_makes_the_next_inbox_wait_return_immediately() {
         let inbox = Inbox::<()>::default();
         inbox.call();
         inbox.wait(Duration::from_secs(3600));

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pause_advances_own_time_by_at_most_the_maximum_gap() {
+    fn process_pause_advances_the_member_clock_by_a_bounded_amount() {
         let mut time = OwnTime::new(1000, 500);
         // (machine clock) -> (own time, paused time)
         let looks = [

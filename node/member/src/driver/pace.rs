@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn rests_double_while_syncs_are_slow_and_then_shrink_gradually() {
+    fn background_sleeps_double_while_syncs_are_slow_then_shrink_gradually() {
         let mut pace = Pace::default();
         let syncs_ms = [2.0, 2.9, 3.1, 9.0, 9.0, 9.0, 2.0, 2.0];
         let rests_ms = syncs_ms.map(|sync_ms| period(&mut pace, sync_ms, 100));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn work_does_not_rest_without_writes_and_always_outruns_them() {
+    fn background_work_is_unthrottled_when_idle_and_always_outpaces_writes() {
         let mut pace = Pace::default();
         let written = [0, 100, 25_000_000, 100_000_000, 0];
         let rests_ms = written.map(|bytes| period(&mut pace, 0.0, bytes));
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_jobs_share_the_budget_and_rest_at_most_a_second() {
+    fn background_jobs_share_one_throttle_and_sleep_at_most_a_second() {
         let mut pace = Pace::default();
         assert_eq!(period(&mut pace, 2.0, 100), 3);
         assert_eq!(pace.rest(STEP, 1_000_000, PERIOD), 6 * STEP);

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn producer_runs_the_turn_inline_instead_of_the_owner() {
+    fn event_producer_runs_the_event_loop_on_its_own_thread() {
         let (turns, hears, owner) = running(|runner, _| match runner {
             Runner::Owner => Ok(LONG),
             Runner::Inline => Err(Ended::Stopped),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn owner_immediately_continues_an_unfinished_inline_turn() {
+    fn member_thread_immediately_continues_work_left_by_another_thread() {
         let (turns, hears, owner) = running(|runner, events| match (runner, events) {
             (Runner::Inline, _) => Ok(Duration::ZERO),
             (Runner::Owner, 0) => Ok(LONG),
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn member_fails_after_a_turn_panics() {
+    fn member_fails_after_its_event_loop_panics() {
         let (turns, _hears, owner) = running(|runner, _| {
             assert_eq!(runner, Runner::Owner, "the panic that this test wants");
             Ok(LONG)
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn one_turn_serves_all_requests_of_the_tasks_that_are_ready() {
+    fn one_event_loop_iteration_serves_the_requests_of_all_ready_tasks() {
         let (turns, hears, owner) = running(|runner, _| match runner {
             Runner::Owner => Ok(LONG),
             Runner::Inline => Err(Ended::Stopped),

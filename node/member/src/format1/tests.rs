@@ -111,7 +111,7 @@ fn files(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn replaying_the_converted_log_matches_the_converted_history() {
+fn replaying_the_migrated_wal_matches_the_migrated_revision_log() {
     let (migrated, replayed) = (old_disk(), old_disk());
     replayed.remove_file("history/MANIFEST");
     let [migrated, replayed] = [migrated, replayed].map(|disk| {
@@ -174,7 +174,7 @@ fn a_crash_before_any_operation_of_the_migration_loses_nothing() {
 }
 
 #[test]
-fn damage_is_rejected_and_the_directory_stays_as_it_is() {
+fn migration_rejects_a_damaged_directory_and_leaves_it_unchanged() {
     let old = old_disk();
     for (damaged, named) in [
         (
@@ -227,7 +227,7 @@ fn a_full_disk_leaves_the_old_directory_and_the_next_start_migrates_it() {
 }
 
 #[test]
-fn a_newer_format_is_rejected_untouched_with_both_versions() {
+fn newer_disk_format_is_left_unchanged_and_the_error_names_both_versions() {
     let disk = old_disk();
     run(&disk).unwrap();
     let name = disk

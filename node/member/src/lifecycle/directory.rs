@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn f10_damaged_log_is_committed_only_as_far_as_log_or_state_confirms() {
+    fn f10_damaged_wal_restores_only_a_provable_commit_index() {
         let whole = [id(1, 1), id(1, 2), id(1, 3)];
         // (commit index in the log, last entry applied) -> (committed, applied) for the core
         let cases = [

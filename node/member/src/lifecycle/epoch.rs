@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_entry_follows_all_entries_and_uses_a_new_term() {
+    fn quorum_recovery_entry_is_appended_last_with_a_new_term() {
         let found = recovered(vec![entry(3, 1, &[1, 2, 3]), entry(4, 2, &[1, 2])], 9);
         assert_eq!(
             in_force(&found),

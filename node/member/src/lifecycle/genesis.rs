@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn another_token_or_list_is_another_cluster() {
+    fn different_token_or_member_list_yields_a_different_cluster() {
         let a = of("a", "http://h1:1", &list(), "t");
         assert_ne!(
             a.cluster.uuid,
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn list_without_this_member_or_with_a_duplicate_url_is_rejected() {
+    fn initial_cluster_without_self_or_with_a_duplicate_url_is_rejected() {
         let urls = ["http://h9:1".to_owned()];
         let error = from_static_list("a", &urls, &list(), "t")
             .unwrap_err()

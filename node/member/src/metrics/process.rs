@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_the_program_may_contain_anything() {
+    fn proc_stat_is_parsed_with_special_characters_in_the_process_name() {
         let line = "7 (a) b (c) S 1 7 7 0 -1 4194304 9 0 0 0 120 34 0 0 20 0 3 0 5550 1048576 77 1";
         let stat = parse(line).unwrap();
         let expected = Stat {

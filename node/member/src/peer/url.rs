@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_authority_needs_scheme_host_and_port() {
+    fn peer_url_needs_scheme_host_and_port() {
         assert_eq!(authority("http://a:1"), Ok("a:1"));
         assert_eq!(authority("http://[::1]:2380/"), Ok("[::1]:2380"));
         assert_eq!(authority("https://a:1"), Ok("a:1"));

@@ -127,7 +127,7 @@ fn new_leader_continues_the_compaction_schedule() {
 }
 
 #[test]
-fn settings_change_while_a_member_runs() {
+fn auto_compaction_settings_can_change_at_run_time() {
     let mut world = Compacted::new(AutoCompaction::Off);
     assert_eq!(world.look(0), None);
     world.put(30);

@@ -187,7 +187,7 @@ fn names_and_client_urls_are_published_by_every_member() {
 }
 
 #[test]
-fn a_learner_joins_is_promoted_and_a_removed_member_stays_out() {
+fn learner_joins_and_is_promoted_and_a_removed_member_cannot_return() {
     let mut cluster = TestCluster::bootstrapped();
     for key in 0..50 {
         cluster.put(0, &format!("key-{key}"), "x");
@@ -228,7 +228,7 @@ fn a_learner_joins_is_promoted_and_a_removed_member_stays_out() {
 }
 
 #[test]
-fn a_member_that_joins_while_no_seed_answers_reports_the_cluster_id() {
+fn member_that_joins_with_unreachable_peers_learns_the_cluster_id() {
     let mut cluster = TestCluster::bootstrapped();
     let expected = cluster.handle(0).status().cluster_id;
     let add = MemberAdd {
@@ -392,7 +392,7 @@ fn learner_killed_before_first_contact_catches_up_after_a_restart() {
 }
 
 #[test]
-fn c12_wiped_directory_under_an_old_id_stays_stale() {
+fn c12_wiped_member_that_reuses_its_id_is_permanently_rejected() {
     let mut cluster = TestCluster::of_static(3);
     cluster.put(0, "a", "1");
     let leader = cluster.await_leader();
@@ -439,7 +439,7 @@ fn c12_a_rolled_back_directory_is_refused_by_its_peers() {
 }
 
 #[test]
-fn w7_old_single_member_copy_learns_from_unknown_peers_that_it_is_stale() {
+fn w7_directory_copy_from_before_scale_up_is_found_stale_by_new_peers() {
     let mut cluster = TestCluster::bootstrapped();
     cluster.put(0, "a", "1");
     cluster.kill(0);
@@ -457,7 +457,7 @@ fn w7_old_single_member_copy_learns_from_unknown_peers_that_it_is_stale() {
 }
 
 #[test]
-fn exchanged_directories_are_refused_at_start() {
+fn swapped_data_directories_are_rejected_at_startup() {
     let mut cluster = TestCluster::of_static(3);
     cluster.put(0, "a", "1");
     for member in 0..3 {
@@ -621,7 +621,7 @@ fn n1_acknowledged_writes_survive_killing_each_member_and_then_all() {
 }
 
 #[test]
-fn follower_accepts_membership_calls_and_the_leader_can_be_removed() {
+fn follower_accepts_membership_changes_including_leader_removal() {
     let cluster = TestCluster::of_static(3);
     let leader = cluster.await_leader();
     let follower = (leader + 1) % 3;
@@ -680,7 +680,7 @@ fn strict_check_rejects_voter_removal_while_connections_are_new() {
 }
 
 #[test]
-fn c11_the_leader_of_two_or_four_is_removed_by_its_successor() {
+fn c11_leader_of_two_or_four_voters_is_removed_by_the_next_leader() {
     for voters in [2, 4] {
         let cluster = TestCluster::of_static(voters);
         let leader = cluster.await_leader();

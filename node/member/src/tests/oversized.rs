@@ -22,7 +22,7 @@ fn txn_of(items: usize) -> Op {
 }
 
 #[test]
-fn too_many_items_are_rejected_before_the_proposal_on_every_member() {
+fn every_member_rejects_an_oversized_transaction_before_proposing_it() {
     let cluster = TestCluster::of_static(3);
     for member in 0..3 {
         let response = cluster.block_on(cluster.handle(member).propose(txn_of(TXN_ITEMS_MAX + 1)));

@@ -45,7 +45,7 @@ fn survive(cluster: &mut TestCluster, survivor: usize) {
 }
 
 #[test]
-fn p39_survivor_keeps_its_log_in_the_new_epoch_and_the_cluster_regrows() {
+fn p39_survivor_keeps_its_log_after_quorum_recovery_and_adds_members() {
     let mut cluster = three();
     let leader = cluster.await_leader();
     for slot in (0..3).filter(|slot| *slot != leader) {
@@ -136,7 +136,7 @@ fn p39_returning_old_majority_is_fenced_and_serves_no_requests() {
 }
 
 #[test]
-fn p39_recover_is_refused_with_the_reason_and_changes_nothing() {
+fn p39_invalid_quorum_recovery_is_rejected_and_changes_nothing() {
     let mut cluster = three();
     let healthy = recover(&cluster, 1, 2).unwrap_err().to_string();
     assert!(healthy.contains("is running in epoch 1"), "{healthy}");
@@ -247,7 +247,7 @@ fn install_half(cluster: &TestCluster, from: usize, to: usize) {
 }
 
 #[test]
-fn p39_d03_interrupted_installation_completes_before_the_epoch_starts() {
+fn p39_d03_interrupted_snapshot_install_completes_before_quorum_recovery() {
     let mut cluster = three();
     cluster.kill(2);
     cluster.put(0, "late", "y");
@@ -267,7 +267,7 @@ fn p39_d03_interrupted_installation_completes_before_the_epoch_starts() {
 }
 
 #[test]
-fn p39_directory_of_the_old_epoch_is_moved_aside_for_a_new_member() {
+fn p39_data_from_before_quorum_recovery_is_moved_aside_on_rejoin() {
     let mut cluster = three();
     let old = cluster.id(1);
     survive(&mut cluster, 0);

@@ -158,7 +158,7 @@ fn f10_member_with_a_damaged_log_is_repaired_by_the_leader() {
 }
 
 #[test]
-fn f10_a_member_with_a_damaged_history_rebuilds_it_from_its_log() {
+fn f10_damaged_revision_log_is_rebuilt_from_the_wal() {
     let mut cluster = TestCluster::of_static(3);
     cluster.put_many(0, 50);
     for (round, (what, harm)) in HISTORY_DAMAGE.iter().enumerate() {
@@ -167,7 +167,7 @@ fn f10_a_member_with_a_damaged_history_rebuilds_it_from_its_log() {
 }
 
 #[test]
-fn f10_member_with_damaged_history_and_trimmed_log_gets_a_snapshot() {
+fn f10_member_with_damaged_revision_log_and_trimmed_wal_gets_a_snapshot() {
     let mut cluster = TestCluster::of_static(3);
     let some = [HISTORY_DAMAGE[2], LOG_DAMAGE[0], LOG_DAMAGE[6]];
     for (round, (what, harm)) in some.iter().enumerate() {
@@ -219,7 +219,7 @@ fn n6_a_single_voter_with_a_damaged_log_halts_and_touches_nothing() {
 }
 
 #[test]
-fn a_single_voter_with_a_damaged_history_rebuilds_it_or_halts() {
+fn sole_voter_rebuilds_a_damaged_revision_log_or_exits() {
     for (number, (what, harm)) in HISTORY_DAMAGE.iter().enumerate() {
         let mut cluster = TestCluster::bootstrapped();
         cluster.put_many(0, 50);

@@ -30,7 +30,7 @@ fn await_handover(cluster: &TestCluster, slot: usize) {
 }
 
 #[test]
-fn f16_a_stalled_leader_hands_over_and_keeps_serving() {
+fn f16_leader_with_a_stalled_disk_transfers_leadership_and_keeps_serving() {
     let cluster = with_limits(Limits::default());
     let stalled = cluster.await_leader();
     stall(&cluster, stalled, "wal/");
@@ -128,7 +128,7 @@ fn f12_a_member_exits_after_the_disk_timeout_and_loses_nothing() {
 }
 
 #[test]
-fn every_member_knows_the_smallest_memory_limit_until_that_is_raised() {
+fn every_member_tracks_the_smallest_memory_limit_in_the_cluster() {
     let mut cluster = TestCluster::of_static(3);
     let id = cluster.id(2);
     for memory_bytes in [256 << 20, 512 << 20] {
@@ -143,7 +143,7 @@ fn every_member_knows_the_smallest_memory_limit_until_that_is_raised() {
 }
 
 #[test]
-fn members_rewrite_segments_in_turns_and_a_stalled_one_loses_its_turn() {
+fn members_rewrite_segments_one_at_a_time_and_skip_a_stalled_member() {
     let cluster = with_limits(Limits {
         segment_bytes: 64 << 10,
         ..Limits::default()

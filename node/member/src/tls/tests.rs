@@ -225,7 +225,7 @@ fn port_enforces_its_client_certificate_policy() {
 }
 
 #[test]
-fn versions_that_do_not_overlap_are_incompatible() {
+fn handshake_fails_without_a_common_tls_version() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let mut new = peer(dir.path(), "new", &ca.leaf("new", LOCAL), &ca.pem);

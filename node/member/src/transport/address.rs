@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn known_ip_gets_port_and_host_of_each_url_and_skips_invalid_urls() {
+    fn known_peer_ip_is_combined_with_the_port_and_host_of_each_valid_url() {
         let urls = ["https://a.b:1", "nonsense", "http://[::1]:2/"].map(str::to_owned);
         let at = IpAddr::from([10, 0, 0, 7]);
         let found = places_at(&urls, at);

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_frame_are_fixed() {
+    fn frame_encoding_matches_the_golden_bytes() {
         assert_eq!(
             frame(b"\x03hi"),
             [3, 0, 0, 0, 0x56, 0x71, 0xe9, 0xed, 3, b'h', b'i'],
@@ -262,7 +262,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_survive_any_cut_of_the_stream(
+        fn frames_are_reassembled_wherever_the_stream_is_split(
             messages in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..300), 1..20),
             step in 1usize..97,
         ) {
@@ -275,7 +275,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_is_never_delivered(
+        fn frame_with_a_flipped_bit_is_never_delivered(
             message in prop::collection::vec(any::<u8>(), 1..200),
             bit in any::<prop::sample::Index>(),
         ) {

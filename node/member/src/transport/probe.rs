@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_refusal_shows_that_a_peer_is_down() {
+    fn probe_reports_a_peer_down_only_if_the_connection_is_refused() {
         let io = |kind: ErrorKind| judge(&ConnectError::Io(kind.into()));
         assert_eq!(io(ErrorKind::ConnectionRefused), Some(true));
         assert_eq!(io(ErrorKind::ConnectionReset), None);

@@ -249,7 +249,7 @@ impl Drop for Peer {
 }
 
 #[test]
-fn a_leader_is_reported_down_after_its_last_message() {
+fn leader_is_reported_down_once_its_transport_stops() {
     let (mut leader, mut follower) = (Peer::start(), Peer::start());
     leader.identify(1, 7);
     follower.identify(2, 7);
@@ -404,7 +404,7 @@ fn message_with_a_forged_sender_is_not_delivered() {
 }
 
 #[test]
-fn garbage_closes_its_connection_and_nothing_else() {
+fn malformed_input_closes_only_the_offending_connection() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     b.identify(2, 7);
@@ -438,7 +438,7 @@ fn a_node_without_identity_may_ask_for_the_membership() {
 }
 
 #[test]
-fn second_snapshot_is_rejected_until_the_first_releases_its_turn() {
+fn second_incoming_snapshot_is_rejected_until_the_first_is_released() {
     let (mut a, mut b) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     b.identify(2, 7);

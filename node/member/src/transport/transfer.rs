@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_chunks_are_named_by_ranges() {
+    fn missing_snapshot_chunks_are_encoded_as_ranges() {
         assert_eq!(ranges([].into_iter()), []);
         assert_eq!(
             ranges([0, 1, 2, 5, 7, 8].into_iter()),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn f14_the_number_of_ranges_is_bounded() {
+    fn f14_number_of_requested_chunk_ranges_is_limited() {
         let every_second = (0..1_000_000).step_by(2);
         assert_eq!(ranges(every_second).len(), WANTED_RANGES_MAX);
     }

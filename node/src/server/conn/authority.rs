@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_malformed_authorities_change_however_the_bytes_arrive() {
+    async fn only_malformed_authority_headers_are_rewritten_at_any_read_size() {
         // The examples of RFC 7541, appendix C: https://www.example.com and www.example.com.
         let url = b"\x91\x9d\x29\xad\x17\x18\x63\xc7\x8f\x0b\x97\xc8\xe9\xae\x82\xae\x43\xd3";
         let host = b"\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";

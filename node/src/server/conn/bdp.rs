@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_pongs_pass_and_so_does_a_value_that_looks_like_one() {
+    async fn non_bdp_ping_acks_and_lookalike_payloads_are_not_delayed() {
         let other = [&PONG[..HEAD_BYTES], &[0; 8]].concat();
         let head = data_head(PONG.len());
         let writes = [&other, &head[..2], &head[2..], PONG];

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_of_any_size_join_to_the_body_within_the_counted_memory() {
+    fn body_chunks_of_any_size_are_reassembled_within_reserved_memory() {
         let body = Vec::from_iter((0..=250).cycle().take(3 * BLOCK_BYTES + 5));
         for size in [7, 1000, BLOCK_BYTES, BLOCK_BYTES + 1, body.len()] {
             let mut blocks = Blocks::default();

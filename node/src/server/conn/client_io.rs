@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_of_a_long_response_share_a_write_although_each_is_flushed() {
+    async fn long_response_frames_are_coalesced_despite_per_frame_flushes() {
         let mut io = client_io(Bytes::new(), Recorder::default()).postponing_flushes();
         for _ in 0..5 {
             io.write_all(&[1; 9]).await.unwrap();

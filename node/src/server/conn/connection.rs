@@ -524,7 +524,7 @@ mod tests {
 
     /// Every request copies this future twice, so rare branches must be boxed.
     #[test]
-    fn the_future_of_a_request_stays_small() {
+    fn request_future_stays_below_its_size_limit() {
         fn bytes<A, B, C, F>(_: impl Fn(A, B, C) -> F) -> usize {
             size_of::<F>()
         }
@@ -546,7 +546,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_protocol_is_known_from_the_first_bytes_however_they_arrive() {
+    async fn http_version_is_detected_from_the_first_bytes_at_any_read_size() {
         let (protocol, read) = sniffed(&[b"P", b"RI * HTTP/2.0\r\n\r\n", b"SM\r\n\r\n"])
             .await
             .unwrap();

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_shared_only_on_request() {
+    fn port_can_be_bound_twice_only_with_reuse_port() {
         for is_shared in [false, true] {
             let (_first, address) = listen(([127, 0, 0, 1], 0).into(), &[], is_shared).unwrap();
             assert_eq!(listen(address, &[], is_shared).is_ok(), is_shared);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_accepts_both_address_families() {
+    fn wildcard_listener_accepts_ipv4_and_ipv6() {
         let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             let (_listener, bound) = listen(wildcard.parse().unwrap(), &[], false).unwrap();

@@ -519,7 +519,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn malformed_identities_name_the_field_and_the_remedy() {
+    fn malformed_uuid_or_member_id_error_names_the_field() {
         for bad in [
             "",
             "x",
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn expected_rejections_are_responses_and_others_are_errors() {
+    fn expected_admin_rejection_is_a_response_field_not_a_grpc_error() {
         let answer = refused(AdminError::LearnerNotReady).unwrap();
         assert_eq!(answer.reason(), pb::Refusal::NotReady);
         assert!(answer.message.contains("has not caught up"));

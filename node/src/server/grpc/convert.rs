@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operand_of_another_kind_reads_as_zero_or_empty() {
+    fn compare_operand_that_mismatches_its_target_is_zero_or_empty() {
         assert_eq!(
             compared(0, Some(TargetUnion::Version(7))),
             CompareTarget::Version(7)
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_within_a_txn_carry_only_a_revision_and_nested_ones_zero() {
+    fn txn_op_headers_have_only_a_revision_which_is_zero_for_nested_txns() {
         let put = TxnOpResult::Put {
             revision: Revision(5),
             result: PutResult::default(),

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_for_trailers_are_printable_ascii() {
+    fn grpc_status_message_is_escaped_to_printable_ascii() {
         assert_eq!(escape("100 % ü\n"), "100 %25 %C3%BC%0A");
         let status = Status::new(Code::Unavailable, "ü");
         assert_eq!(trailers(&status).get("grpc-message").unwrap(), "%C3%BC");

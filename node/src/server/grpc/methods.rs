@@ -335,7 +335,7 @@ mod tests {
     use prost::Message;
 
     #[test]
-    fn every_rpc_of_the_descriptors_has_a_row_of_the_same_kind() {
+    fn method_table_lists_every_proto_rpc_with_its_streaming_type() {
         let set = prost_types::FileDescriptorSet::decode(quorate_api::DESCRIPTORS).unwrap();
         let mut found = 0;
         for file in set
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_path_says_which_part_is_unknown() {
+    fn unknown_grpc_path_error_distinguishes_service_from_method() {
         let text = |path| unknown(path).message.into_owned();
         assert_eq!(
             text("/etcdserverpb.KV/Nope"),

@@ -416,7 +416,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_are_read_as_grpc_writes_them() {
+    fn grpc_timeout_header_is_parsed_with_its_unit() {
         let read = |text| parse_timeout(&HeaderValue::from_static(text));
         assert_eq!(read("5S"), Some(Duration::from_secs(5)));
         assert_eq!(read("4999m"), Some(Duration::from_millis(4999)));

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn no_nesting_of_unknown_groups_overflows_the_stack() {
+    fn deeply_nested_protobuf_groups_are_rejected_without_stack_overflow() {
         // Each byte is the start-group tag of the unknown field 9, and no group is closed.
         let bytes = vec![9 << 3 | 3; 1 << 20];
         assert!(decode(bytes.clone().into()).is_err());

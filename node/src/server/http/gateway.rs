@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_ends_at_its_own_brace_however_it_arrives() {
+    fn json_object_end_is_found_however_the_input_is_split() {
         let (json, mut scan) = (br#" {"a":{"b":"}\"}\\"}}{}"#, ObjectScan::default());
         let found = (0..=json.len()).find_map(|len| scan.first_len(&json[..len]));
         assert_eq!(found, Some(json.len() - 2));

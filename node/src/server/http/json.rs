@@ -94,7 +94,7 @@ mod tests {
     use crate::server::grpc::methods::DESCRIPTORS;
 
     #[test]
-    fn a_flood_of_empty_values_is_refused_before_it_is_converted() {
+    fn json_request_with_too_many_values_is_rejected_before_conversion() {
         let txn = DESCRIPTORS.get_message_by_name("etcdserverpb.TxnRequest");
         let json = format!(r#"{{"success":[{}{{}}]}}"#, "{},".repeat(VALUES_MAX));
         let refusal = from_json(txn.unwrap(), json.as_bytes()).unwrap_err();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn base64_may_have_line_breaks_at_any_depth() {
+    fn base64_with_line_breaks_is_accepted_in_nested_json_fields() {
         let txn = DESCRIPTORS
             .get_message_by_name("etcdserverpb.TxnRequest")
             .unwrap();

@@ -38,7 +38,7 @@ fn range(key: &'static [u8]) -> pb::RangeRequest {
 }
 
 #[tokio::test]
-async fn writes_and_reads_carry_etcds_headers_and_revisions() {
+async fn kv_responses_have_the_same_headers_and_revisions_as_in_etcd() {
     let served = Served::joined();
     let mut kv = client::kv(channel(served.address()).await);
     let header = kv
@@ -136,7 +136,7 @@ async fn f12_nearly_full_disk_rejects_puts_and_accepts_deletes() {
 }
 
 #[tokio::test]
-async fn a_txn_runs_one_branch_and_a_read_only_one_takes_no_revision() {
+async fn txn_runs_one_branch_and_read_only_txn_keeps_the_revision() {
     let served = Served::joined();
     let mut kv = client::kv(channel(served.address()).await);
     let op = |request| pb::RequestOp {
@@ -185,7 +185,7 @@ async fn served_metrics(served: &Served) -> String {
 }
 
 #[tokio::test]
-async fn refusals_have_etcds_code_and_text() {
+async fn rejected_requests_get_etcds_error_code_and_message() {
     let served = Served::joined();
     let mut kv = client::kv(channel(served.address()).await);
     let cases = [
@@ -449,7 +449,7 @@ async fn health_and_reflection_answer_on_the_same_port() {
 }
 
 #[tokio::test]
-async fn an_unjoined_node_answers_its_admin_service_and_refuses_clients() {
+async fn unjoined_node_serves_admin_calls_and_rejects_client_calls() {
     let served = Served::unjoined();
     let mut admin = AdminClient::new(channel(served.running.admin_addr.unwrap()).await);
     let identity = admin
@@ -542,7 +542,7 @@ pub(super) async fn frames(
 const RANGE: &str = "/etcdserverpb.KV/Range";
 
 #[tokio::test]
-async fn hostile_frames_end_their_call_and_nothing_else() {
+async fn malformed_grpc_frames_fail_only_their_own_call() {
     let served = Served::joined();
     let internal = Code::Internal as i32;
     let cases: &[(&[&[u8]], i32, &str)] = &[

@@ -132,7 +132,7 @@ async fn learner_rejects_http_writes_and_linearizable_reads() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_not_text_travel_as_base64() {
+async fn non_utf8_keys_and_values_are_returned_as_base64() {
     let served = Served::joined();
     let put = send(
         &served,
@@ -470,7 +470,7 @@ async fn invalid_requests_get_a_message_and_a_remedy() {
 }
 
 #[tokio::test]
-async fn a_value_beyond_the_limit_is_refused_with_the_limit() {
+async fn oversized_value_is_rejected_and_the_error_states_the_limit() {
     let served = Served::joined();
     let body = format!(r#"{{"value":"{}"}}"#, "x".repeat(70_000));
     let reply = send(&served, "PUT", "/key/big", &body).await;
@@ -522,7 +522,7 @@ async fn cross_origin_and_dns_rebinding_requests_are_rejected() {
 }
 
 #[tokio::test]
-async fn nonsense_on_the_port_closes_that_connection_only() {
+async fn non_http_input_closes_only_its_own_connection() {
     let served = Served::joined();
     for nonsense in [
         &b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 and more\r\n\r\n"[..],
@@ -604,7 +604,7 @@ async fn probes_name_their_checks_and_honour_verbose_and_exclude() {
 }
 
 #[tokio::test]
-async fn metrics_show_the_state_and_what_was_served() {
+async fn metrics_report_the_member_state_and_request_counts() {
     let served = Served::joined();
     send(&served, "PUT", "/key/a", r#"{"value":"x"}"#).await;
     let text = get(&served, "/metrics").await.body;
@@ -718,7 +718,7 @@ async fn requests_over_the_gateway_and_plain_http_count_as_grpc_calls() {
 }
 
 #[tokio::test]
-async fn a_member_without_a_state_exports_no_index_or_size() {
+async fn index_and_size_metrics_are_omitted_until_the_state_is_open() {
     let (empty, joined) = (Served::unjoined(), Served::joined());
     for name in [
         "etcd_server_proposals_committed_total",

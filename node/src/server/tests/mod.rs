@@ -103,7 +103,7 @@ impl Drop for Served {
 }
 
 #[test]
-fn a_port_in_use_is_refused_with_its_address() {
+fn bind_error_for_a_port_in_use_names_the_address() {
     let served = Served::joined();
     let shutdown = CancellationToken::new();
     let node = NodeConfig::managed("second", "unused");

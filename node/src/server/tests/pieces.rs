@@ -188,7 +188,7 @@ async fn responses(served: &Served) -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn a_response_in_pieces_has_the_bytes_of_the_whole_response() {
+async fn chunked_response_is_byte_identical_to_the_unchunked_one() {
     let whole = responses(&filled(usize::MAX).await).await;
     for piece_bytes in [1, 5000] {
         let pieces = responses(&filled(piece_bytes).await).await;
@@ -201,7 +201,7 @@ async fn a_response_in_pieces_has_the_bytes_of_the_whole_response() {
 }
 
 #[tokio::test]
-async fn an_error_aborts_a_response_whose_line_was_partly_sent() {
+async fn error_in_the_middle_of_a_line_aborts_the_streamed_response() {
     for (sent, end) in [
         ("data: {}\n\n", Ok("error".into())),
         ("data: {", Err(errors::STOPPED)),

@@ -64,7 +64,7 @@ async fn full_memory_rejects_growth_until_keys_are_deleted_and_compacted() {
 }
 
 #[tokio::test]
-async fn a_burst_waits_for_its_turn_and_cannot_overfill_the_memory() {
+async fn write_burst_is_queued_and_stays_within_the_memory_limit() {
     let solo = Solo::joined();
     let service = service(&solo, None, |it| it.limits.state_bytes = STATE_BYTES as u64);
     let served = Served::with_service(solo, service, |_| {});

@@ -32,7 +32,7 @@ async fn standing(served: &Served) -> StatusResponse {
 }
 
 #[tokio::test]
-async fn changed_quota_is_in_effect_once_its_digest_is_reported() {
+async fn new_quota_applies_once_the_settings_file_digest_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("settings");
     write(&file, "");

@@ -191,7 +191,7 @@ async fn plainly(address: SocketAddr, request: &str) -> String {
 const GET: &str = "GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
 #[tokio::test]
-async fn clients_with_a_certificate_are_served_as_without_tls() {
+async fn tls_client_with_a_valid_certificate_is_served() {
     let secure = Secure::start();
     let options = Options {
         endpoints: vec![secure.address().to_string()],
@@ -234,7 +234,7 @@ async fn clients_with_a_certificate_are_served_as_without_tls() {
 }
 
 #[tokio::test]
-async fn plaintext_is_rejected_on_both_ports_with_a_reason() {
+async fn plaintext_is_rejected_with_a_reason_on_client_and_admin_tls_ports() {
     let secure = Secure::start();
     for address in [secure.address(), secure.admin()] {
         let answer = plainly(address, GET).await;
@@ -318,7 +318,7 @@ async fn disabling_client_plaintext_closes_only_plaintext_connections() {
 }
 
 #[tokio::test]
-async fn callers_without_a_good_certificate_are_refused_on_both_ports() {
+async fn invalid_client_certificate_is_rejected_on_client_and_admin_ports() {
     let secure = Secure::start();
     let foreign = TestCa::new("foreign").leaf("root", &[]);
     let expired = secure.ca.leaf_of_years("root", &[], 2001..2020);

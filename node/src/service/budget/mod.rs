@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_may_hold_as_much_as_is_left_for_all_others() {
+    fn connection_may_reserve_at_most_half_of_the_available_memory() {
         let budget = budget(1000);
         let connections: Vec<_> = (0..3).map(|_| Share::new(&budget)).collect();
         let mut held: Vec<Held> = Vec::new();
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_of_connections_may_hold_as_much_as_one() {
+    fn connection_group_shares_the_memory_limit_of_one_connection() {
         let (budget, group) = (budget(1000), Arc::default());
         let connections = [(); 10].map(|()| Share::new(&budget));
         let mut early = connections[0].hold(10).unwrap();
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn connection_keeps_its_allowance_when_the_budget_is_exhausted() {
+    fn connection_can_reserve_its_minimum_when_the_memory_budget_is_full() {
         let budget = budget(256 << 20);
         let hoarded = [(); 2].map(|()| Share::new(&budget).count(vec![0; 128 << 20].into()));
         let connection = Share::new(&budget);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_waiting_request_evicts_a_stalled_transfer() {
+    async fn request_waiting_for_memory_evicts_a_stalled_transfer() {
         let budget = budget(1000);
         let hoarder = Share::new(&budget);
         let held = hoarder.hold(500).unwrap();
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_counted_until_its_last_piece_is_dropped() {
+    fn response_memory_is_reserved_until_its_last_slice_is_dropped() {
         let budget = budget(1000);
         let connection = Share::new(&budget);
         let mut answer = connection.count(Bytes::from(vec![7; 300]));
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_oversized_reservation_at_a_time_fits_beside_small_ones() {
+    async fn oversized_memory_reservations_are_serialized_but_admit_small_ones() {
         let budget = budget(1000);
         let [small, first, second] = [(); 3].map(|()| Share::new(&budget));
         let _small = small.hold(100).unwrap();

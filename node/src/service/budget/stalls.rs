@@ -135,7 +135,7 @@ mod tests {
     use quorate_base::env::real::SystemClock;
 
     #[test]
-    fn the_longest_delay_is_evicted_first_and_a_trickle_does_not_reset_it() {
+    fn longest_stalled_transfer_is_evicted_first_even_if_it_trickles_data() {
         let budget = Budget::new(1000, Arc::new(SystemClock::new()));
         let share = Share::new(&budget);
         let (_held, task) = (share.hold(1), Context::from_waker(Waker::noop()));

@@ -72,7 +72,7 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     #[test]
-    fn a_burst_passes_then_requests_wait_and_then_they_are_rejected() {
+    fn rate_limiter_admits_a_burst_then_delays_and_then_rejects_requests() {
         let mut bucket = Bucket::default();
         let waits = Vec::from_iter((0..25).map(|_| bucket.take(1, 10, 5000 * MS)));
         assert_eq!(waits[..=10], [Some(0); 11]);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_larger_than_the_bucket_passes_and_delays_the_next() {
+    fn request_larger_than_the_token_bucket_passes_and_delays_the_next() {
         let mut bucket = Bucket::default();
         assert_eq!(bucket.take(5000, 1000, 0), Some(0));
         assert_eq!(bucket.take(1, 1000, 2000 * MS), None);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_the_extra_size_delays_no_other_one() {
+    fn request_within_the_burst_allowance_does_not_delay_the_next() {
         let mut bucket = Bucket::with_extra(1_000_000);
         assert_eq!(bucket.take(1_000_000, 1000, 0), Some(0));
         assert_eq!(bucket.take(1000, 1000, 0), Some(0));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_limit_applies_immediately() {
+    fn changed_rate_limit_applies_immediately() {
         let mut bucket = Bucket::default();
         bucket.charge(1000, 1, 0);
         assert_eq!(bucket.take(1, 1, 0), None);

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_watchers_share_one_match_until_the_last_one_leaves() {
+    fn identical_watchers_share_one_group_until_the_last_is_removed() {
         let (mut groups, watch) = (Groups::default(), Watch::new(Interval::prefix("s/".into())));
         let mut number = 0;
         for watcher in 0..5000 {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_matches_of_distinct_watchers_are_bounded() {
+    fn event_matching_gives_up_beyond_the_limit_of_watcher_event_pairs() {
         let mut groups = Groups::default();
         for watcher in 0..100 {
             let number = groups.join(&Watch::new(Interval::From(format!("a{watcher}").into())));

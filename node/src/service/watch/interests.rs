@@ -74,7 +74,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_watcher_is_found_for_each_of_its_keys(start in key(), end in key(), key in key()) {
+        fn watcher_index_finds_a_watcher_by_every_key_in_its_range(start in key(), end in key(), key in key()) {
             let (mut interests, interval) = (Interests::default(), Interval::from_wire(start, end));
             interests.add(&interval, 7);
             prop_assert!(!interval.contains(&key) || interests.candidates(&key).eq([7]));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn watcher_of_another_prefix_is_not_a_candidate() {
+    fn watcher_index_omits_watchers_of_other_prefixes() {
         let mut interests = Interests::default();
         interests.add(&Interval::prefix("pods/a".into()), 1);
         interests.add(&Interval::prefix("pods/b".into()), 2);

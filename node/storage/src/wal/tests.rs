@@ -107,7 +107,7 @@ fn appended_entries_are_recovered() {
 }
 
 #[test]
-fn a_spare_file_is_prepared_in_pieces_and_an_append_can_complete_it() {
+fn next_wal_segment_is_preallocated_in_steps_or_finished_by_an_append() {
     let (home, piece) = (Home::new(), crate::space::UNSYNCED_BYTES_MAX);
     let options = |incarnation| WalOptions {
         segment_bytes: 3 * piece as u32,
@@ -156,7 +156,7 @@ fn log_truncation_survives_a_restart() {
 }
 
 #[test]
-fn commit_mark_applies_only_to_the_entry_it_names() {
+fn commit_hint_is_ignored_unless_its_term_and_index_match_an_entry() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(2, entries(1, 1..=4, 10))]).unwrap();
@@ -184,7 +184,7 @@ fn note_commit_panics_for_an_entry_not_in_the_log() {
 }
 
 #[test]
-fn an_entry_larger_than_a_segment_gets_a_longer_one() {
+fn entry_larger_than_the_segment_size_is_stored_in_a_longer_segment() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     let mut written = entries(1, 1..=2, 100_000);
@@ -209,7 +209,7 @@ fn f14_oversized_entry_is_rejected_and_nothing_is_written() {
 }
 
 #[test]
-fn released_segments_are_recycled_and_the_log_knows_where_it_begins() {
+fn released_wal_segments_are_recycled_and_the_log_start_is_recovered() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     let membership = Membership::of_voters([MemberId(1), MemberId(2)]);
@@ -250,7 +250,7 @@ fn released_segments_are_recycled_and_the_log_knows_where_it_begins() {
 }
 
 #[test]
-fn a_snapshot_ahead_of_the_log_restarts_it_and_one_inside_leaves_it() {
+fn snapshot_resets_the_wal_only_if_the_wal_lacks_its_last_entry() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(2, entries(1, 1..=10, 10))]).unwrap();
@@ -283,7 +283,7 @@ fn a_snapshot_ahead_of_the_log_restarts_it_and_one_inside_leaves_it() {
 }
 
 #[test]
-fn f05_damage_before_the_watermark_is_repaired_not_truncated() {
+fn f05_damage_to_synced_wal_data_is_repaired_not_truncated() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(1, entries(1, 1..=3, 10))]).unwrap();
@@ -353,7 +353,7 @@ fn a02_damaged_or_missing_vote_copy_is_restored_from_the_other() {
 }
 
 #[test]
-fn an_incarnation_that_does_not_grow_is_refused() {
+fn opening_the_wal_without_a_higher_incarnation_is_rejected() {
     let mut home = Home::new();
     drop(home.open());
     home.starts = 0;
@@ -382,7 +382,7 @@ fn hex(bytes: &[u8]) -> Vec<String> {
 /// A change of these bytes is a change of the format: it needs a new magic, an upgrade function and
 /// a line in `docs/internals/on-disk-format.md`.
 #[test]
-fn the_bytes_on_disk_are_golden() {
+fn wal_encoding_matches_the_golden_bytes() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();
     wal.append(&[persist(

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn throttled_call_is_not_retried_within_a_pass() {
+    async fn throttled_api_request_is_not_retried_by_the_client() {
         let asked = Arc::new(AtomicUsize::new(0));
         let client = client(busy(asked.clone()).await).unwrap();
         let pods: kube::Api<Pod> = kube::Api::namespaced(client, "data");

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn stamp_survives_a_round_trip_through_annotations() {
+    fn volume_owner_round_trips_through_pvc_annotations() {
         let (expected, claim) = stamped();
         assert_eq!(stamp(&claim), Some(expected));
         assert_eq!(claim.metadata.name.as_deref(), Some("data-orders-2"));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_of_a_resize_is_read_from_the_claim() {
+    fn resize_progress_is_read_from_the_pvc_status() {
         let condition = |type_: &str| {
             serde_json::json!([{"type": type_, "status": "True", "message": "the pool is full",
                 "lastTransitionTime": "1970-01-01T00:00:05Z"}])
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_or_damaged_stamp_is_ignored() {
+    fn incomplete_or_invalid_pvc_ownership_annotations_are_ignored() {
         for key in [CLUSTER_UUID, OWNER_UID, ORDINAL, MEMBER_ID, INCARNATION] {
             let (_, mut claim) = stamped();
             let annotations = claim.metadata.annotations.as_mut().unwrap();

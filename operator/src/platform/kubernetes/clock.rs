@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn http_date_sets_the_clock() {
+    fn http_date_header_sets_the_clock_offset() {
         let clock = Clock::default();
         clock.learn(b"yesterday", io::now());
         assert_eq!(clock.ahead_ms.load(Ordering::Relaxed), 0);

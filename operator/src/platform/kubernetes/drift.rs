@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn only_quantities_are_compared_by_value() {
+    fn drift_check_normalizes_only_resource_quantities() {
         let ours = json!({"requests": {"cpu": "0.5", "memory": "1024Mi"}, "args": ["1000m"]});
         let live = json!({"requests": {"cpu": "500m", "memory": "1Gi"}, "args": ["1000m"]});
         assert!(holds(&live, &ours, false));

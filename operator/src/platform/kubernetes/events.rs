@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn event_is_sent_once_when_a_condition_begins() {
+    fn condition_change_emits_its_event_only_once() {
         let (well, lost) = (
             status("QuorumHealthy", "True", "QuorumPresent"),
             status("QuorumHealthy", "False", "QuorumLost"),

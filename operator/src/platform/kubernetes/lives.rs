@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn running_pod_is_seen_with_its_claim_and_revision() {
+    fn running_pod_is_reported_with_its_pvc_and_template_revision() {
         let running = json!({"running": {}});
         let seen = of(&container(&running, 0, &json!({})));
         assert_eq!(
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn pod_older_than_its_claim_holds_another_volume() {
+    fn pod_older_than_its_pvc_is_not_treated_as_using_that_pvc() {
         let status = container(&json!({"running": {}}), 0, &json!({}));
         let seen = view(
             &pod(&status),
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn out_of_memory_names_the_limit_and_no_log_line() {
+    fn oom_kill_message_names_the_memory_limit_and_quotes_no_log_line() {
         let waiting = json!({"waiting": {"reason": "CrashLoopBackOff"}});
         for last in [
             json!({"exitCode": 137, "reason": "OOMKilled", "message": "certificate loaded"}),

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn slot_is_parsed_only_from_names_of_this_cluster() {
+    fn ordinal_is_parsed_only_from_object_names_of_this_cluster() {
         let names = names();
         assert_eq!(names.slot_of_pod("orders-10"), Some(Slot(10)));
         assert_eq!(names.slot_of_claim("data-orders-2"), Some(Slot(2)));
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn peer_url_maps_back_to_its_slot_with_and_without_a_domain() {
+    fn peer_url_maps_back_to_its_pod_ordinal_with_and_without_a_domain() {
         let mut addresses = PodAddresses {
             names: names(),
             ips: BTreeMap::new(),

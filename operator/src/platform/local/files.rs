@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_file_is_named() {
+    fn error_for_a_damaged_state_file_names_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state.json");
         fs::write(&path, b"{").unwrap();

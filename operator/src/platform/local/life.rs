@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn exit_code_and_last_log_line_are_kept() {
+    fn exited_process_is_recorded_with_exit_code_and_last_log_line() {
         let fixture = Fixture::new();
         let mut keeper = fixture.keeper();
         assert_eq!(keeper.life(), None);
@@ -535,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_executable_is_named() {
+    fn error_for_a_missing_executable_names_its_path() {
         let fixture = Fixture::new();
         let mut keeper = fixture.keeper();
         let program = Program {

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_of_an_earlier_release_selects_this_binary() {
+    fn older_version_in_local_manifest_is_raised_to_the_binary_version() {
         let version = |wanted: &str| {
             let text = format!(
                 "{{apiVersion: quorate.dev/v1alpha1, kind: KvCluster, metadata: {{name: a}}, \

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_slot_has_three_ports_of_its_own() {
+    fn each_local_member_has_its_own_client_peer_and_admin_ports() {
         let ports = Ports::from_base(2379).unwrap();
         assert_eq!(ports.client(Slot(0)).to_string(), "127.0.0.1:2379");
         assert_eq!(ports.peer(Slot(1)).to_string(), "127.0.0.1:2390");
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn base_port_without_room_for_all_slots_is_refused() {
+    fn base_port_too_high_to_fit_all_members_is_rejected() {
         assert_eq!(Ports::from_base(0), None);
         assert_eq!(Ports::from_base(65_500), None);
         assert!(Ports::from_base(65_000).is_some());

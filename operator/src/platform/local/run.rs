@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn retryable_step_is_progress_and_a_refusal_is_an_error() {
+    fn retryable_failure_is_shown_as_waiting_and_rejection_as_an_error() {
         let early = Error::NotYet("wait until it has caught up".to_owned());
         let (doing, error) = told("Promote: slot 3".to_owned(), Some(&early));
         assert_eq!(doing, "Promote: slot 3 (wait until it has caught up)");

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_private_and_follow_the_manifest() {
+    fn secret_files_are_owner_only_and_track_the_manifest() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("credentials");
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn key_that_is_not_a_file_name_is_rejected() {
+    fn secret_key_that_is_not_a_valid_file_name_is_rejected() {
         let root = tempfile::tempdir().unwrap();
         let error = apply(root.path(), "{../outside: x}").unwrap_err();
         assert!(error.contains("Secret s3 has an invalid key"), "{error}");

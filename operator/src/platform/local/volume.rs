@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn volume_is_created_once_and_another_in_its_place_is_a_conflict() {
+    fn volume_creation_is_idempotent_and_fails_for_a_different_owner() {
         let dir = tempfile::tempdir().unwrap();
         let volume = Volume::of(dir.path());
         assert_eq!(volume.view().unwrap(), None);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn deletion_waits_for_the_process_and_names_one_volume() {
+    fn volume_deletion_is_deferred_and_requires_a_matching_uid() {
         let dir = tempfile::tempdir().unwrap();
         let volume = Volume::of(dir.path());
         volume.ensure(&stamp(1)).unwrap();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn unstamped_volume_can_be_adopted() {
+    fn volume_without_a_recorded_owner_can_be_adopted() {
         let dir = tempfile::tempdir().unwrap();
         let volume = Volume::of(dir.path());
         volume.ensure(&stamp(1)).unwrap();

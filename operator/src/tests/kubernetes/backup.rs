@@ -67,7 +67,7 @@ fn pod_uids(around: &Around) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn h80_ready_waits_only_for_the_first_base() {
+async fn h80_ready_condition_waits_only_for_the_first_full_backup() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     assert_eq!(
@@ -108,7 +108,7 @@ async fn h80_ready_waits_only_for_the_first_base() {
 }
 
 #[tokio::test]
-async fn h81_elections_and_writes_do_not_rewrite_the_status() {
+async fn h81_elections_and_client_writes_do_not_rewrite_the_backup_status() {
     let around = Around::new().await;
     let mut operator = backed_up(&around, 3).await;
     let busy = State {
@@ -131,7 +131,7 @@ async fn h81_elections_and_writes_do_not_rewrite_the_status() {
 }
 
 #[tokio::test]
-async fn gap_is_reported_once_and_outlasts_the_leader_that_found_it() {
+async fn backup_gap_is_reported_once_and_stays_in_status_after_leader_change() {
     let around = Around::new().await;
     let mut operator = backed_up(&around, 1).await;
     let next = || State {
@@ -148,7 +148,7 @@ async fn gap_is_reported_once_and_outlasts_the_leader_that_found_it() {
 }
 
 #[tokio::test]
-async fn base_at_an_earlier_url_does_not_count() {
+async fn full_backup_at_a_previous_url_does_not_count_for_the_new_url() {
     let around = Around::new().await;
     let mut operator = backed_up(&around, 1).await;
     edit(
@@ -161,7 +161,7 @@ async fn base_at_an_earlier_url_does_not_count() {
 }
 
 #[tokio::test]
-async fn failed_verification_is_reported_until_one_succeeds() {
+async fn failed_backup_verification_is_reported_until_one_succeeds() {
     let around = Around::new().await;
     let mut operator = backed_up(&around, 1).await;
     let cron_job = around.api.store().all("cronjobs")["orders-verify"].clone();
@@ -207,7 +207,7 @@ async fn failed_verification_is_reported_until_one_succeeds() {
 }
 
 #[tokio::test]
-async fn verification_is_suspended_until_the_first_base() {
+async fn backup_verification_is_suspended_until_the_first_full_backup() {
     let around = Around::new().await;
     let mut operator = serving(&around, 1).await;
     enable(&around);

@@ -201,7 +201,7 @@ async fn ca_keys_are_not_mounted_in_pods() {
 }
 
 #[tokio::test]
-async fn requested_leaf_is_issued_once_and_loaded_by_every_member() {
+async fn requested_certificate_renewal_runs_once_and_reaches_every_member() {
     let around = Around::new().await;
     let mut operator = serving_with(&around, 3, &managed()).await;
     let before = leaf(&around, "orders-peer-tls");
@@ -293,7 +293,7 @@ async fn ca_rotation_has_three_phases_that_every_member_confirms() {
 }
 
 #[tokio::test]
-async fn member_that_ignores_new_certificates_holds_the_phase_and_is_named() {
+async fn member_that_ignores_new_certificates_blocks_rotation_and_is_reported() {
     let around = Around::new().await;
     let mut operator = serving_with(&around, 3, &peers_only()).await;
     around.group().stale.insert(1);
@@ -363,7 +363,7 @@ async fn secrets_of_another_cluster_are_neither_used_nor_touched() {
 }
 
 #[tokio::test]
-async fn encryption_between_members_cannot_be_switched() {
+async fn peer_tls_cannot_be_enabled_or_disabled_after_creation() {
     for (before, after) in [
         ("Disabled", "OperatorManaged"),
         ("OperatorManaged", "Disabled"),
@@ -481,7 +481,7 @@ async fn client_tls_can_be_switched_only_while_plaintext_is_allowed() {
 }
 
 #[tokio::test]
-async fn silent_member_is_not_reported_as_encrypted() {
+async fn unresponsive_member_is_not_reported_as_using_tls() {
     let around = Around::new().await;
     let mut operator = serving_with(&around, 3, &peers_only()).await;
     edit(
@@ -516,7 +516,7 @@ async fn certificates_tolerate_clocks_that_differ() {
 }
 
 #[tokio::test]
-async fn tls_condition_says_why_no_member_can_be_asked() {
+async fn tls_condition_explains_why_no_member_is_reachable() {
     let around = Around::new().await;
     let mut operator = serving_with(&around, 1, &managed()).await;
     around.group().mute.insert(0);

@@ -65,7 +65,7 @@ async fn grown(size: u32) -> Around {
 }
 
 #[tokio::test]
-async fn lost_status_is_restored_from_the_volumes() {
+async fn lost_cluster_status_is_rebuilt_from_pvc_annotations() {
     let mut found = 0;
     let moments = Vec::from_iter((0..24).step_by(quorate_support::effort::choose(6, 2)));
     for &passes in &moments {
@@ -198,7 +198,7 @@ async fn spec_changed_at_any_moment_converges_to_the_last_one() {
 }
 
 #[tokio::test]
-async fn claim_outlives_its_pod_when_the_cluster_shrinks() {
+async fn scale_down_deletes_the_pvc_only_after_its_pod() {
     let around = grown(3).await;
     around.group().linger = 4;
     edit(&around, &replicas(1));
@@ -278,7 +278,7 @@ async fn late_deletion_does_not_touch_the_next_cluster_of_that_name() {
 }
 
 #[tokio::test]
-async fn unchecked_stop_is_rejected_if_the_pod_became_ready() {
+async fn deleting_an_unready_pod_is_rejected_if_it_has_become_ready() {
     for becomes_ready in [true, false] {
         let around = grown(3).await;
         let set_ready = |status| {
@@ -383,7 +383,7 @@ async fn failed_read_changes_nothing_and_makes_conditions_unknown() {
 }
 
 #[tokio::test]
-async fn silent_nodes_delay_a_pass_only_briefly() {
+async fn unresponsive_nodes_delay_a_reconcile_only_briefly() {
     let around = grown(3).await;
     let before = around.group().config_index;
     around.group().deaf.extend([0, 1, 2]);
@@ -405,7 +405,7 @@ async fn silent_nodes_delay_a_pass_only_briefly() {
 }
 
 #[tokio::test]
-async fn unreadable_object_reports_its_field_and_hides_no_other() {
+async fn undecodable_kvcluster_reports_the_field_and_blocks_no_other() {
     let around = Around::new().await;
     apply_cluster(&around, 1);
     let broken = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "KvCluster",
@@ -428,7 +428,7 @@ async fn unreadable_object_reports_its_field_and_hides_no_other() {
 }
 
 #[tokio::test]
-async fn order_of_members_in_an_answer_does_not_matter() {
+async fn order_of_members_in_a_membership_response_does_not_matter() {
     let around = grown(3).await;
     let mut operator = Operator::new(&around);
     let seen = |around: &Around| {

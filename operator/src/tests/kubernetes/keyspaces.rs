@@ -172,7 +172,7 @@ async fn a_keyspace_is_created_and_deleted_despite_a_fault_at_any_write() {
 }
 
 #[tokio::test]
-async fn retained_keys_have_no_client_until_a_new_resource_adopts_them() {
+async fn retained_keyspace_is_inaccessible_until_a_new_resource_adopts_it() {
     let around = Around::new().await;
     pool(&around).await;
     apply(&around, json!({}));
@@ -198,7 +198,7 @@ async fn retained_keys_have_no_client_until_a_new_resource_adopts_them() {
 }
 
 #[tokio::test]
-async fn copies_follow_the_spec_and_foreign_secrets_are_not_touched() {
+async fn credential_copies_track_the_spec_and_foreign_secrets_are_untouched() {
     let around = Around::new().await;
     pool(&around).await;
     let copy = |name: &str| json!({"clientSecrets": [{"name": name, "format": "HyperShift"}]});
@@ -234,7 +234,7 @@ async fn a_deleted_cluster_serves_until_its_keyspaces_are_deleted() {
 }
 
 #[tokio::test]
-async fn tenant_stays_ready_while_cluster_joins_a_pool_and_rotates_its_ca() {
+async fn keyspace_stays_ready_while_cluster_adopts_and_rotates_a_shared_ca() {
     let around = Around::new().await;
     let mut operator = serving(&around, json!({})).await;
     apply(&around, json!({}));
@@ -304,7 +304,7 @@ async fn keyspace_keeps_its_certificate_when_its_cluster_is_replaced() {
 }
 
 #[tokio::test]
-async fn h85_a_tenant_that_a_restore_revives_is_revoked() {
+async fn h85_tenant_certificate_revived_by_a_restore_is_revoked() {
     let around = Around::new().await;
     pool(&around).await;
     apply(&around, json!({"whenDeleted": "Delete"}));
@@ -327,7 +327,7 @@ async fn h85_a_tenant_that_a_restore_revives_is_revoked() {
 }
 
 #[tokio::test]
-async fn a_higher_credentials_revision_replaces_the_only_client() {
+async fn raising_credentials_revision_revokes_the_previous_certificate() {
     let around = Around::new().await;
     pool(&around).await;
     apply(&around, json!({}));
@@ -378,7 +378,7 @@ async fn h86_a_rotation_keeps_the_old_ca_while_a_tenant_depends_on_it() {
 }
 
 #[tokio::test]
-async fn h87_leaving_a_pool_neither_drops_tenants_nor_reveals_the_ca_key() {
+async fn h87_leaving_a_shared_ca_neither_drops_tenants_nor_reveals_its_key() {
     let around = Around::new().await;
     let mut operator = pool(&around).await;
     apply(&around, json!({}));

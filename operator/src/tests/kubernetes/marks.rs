@@ -18,7 +18,7 @@ fn labels(around: &Around, resource: &str, name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn h61_removed_labels_and_stamps_are_restored() {
+async fn h61_removed_labels_and_pvc_ownership_annotations_are_restored() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let before = around.group().members.clone();
@@ -84,7 +84,7 @@ async fn h61_removed_finalizer_is_restored() {
 }
 
 #[tokio::test]
-async fn h62_members_with_terminating_claims_are_replaced_one_by_one() {
+async fn h62_members_with_terminating_pvcs_are_replaced_one_by_one() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let uids = |around: &Around| {
@@ -171,7 +171,7 @@ async fn h63_retained_volumes_are_adopted_with_one_spec_change() {
 }
 
 #[tokio::test]
-async fn h63_claim_that_never_had_a_volume_blocks_nothing() {
+async fn h63_leftover_unprovisioned_pvc_does_not_block_a_new_cluster() {
     let around = Around::new().await;
     apply_cluster(&around, 1);
     around.group().unscheduled.insert(0);
@@ -191,7 +191,7 @@ async fn h63_claim_that_never_had_a_volume_blocks_nothing() {
 }
 
 #[tokio::test]
-async fn h65_refused_object_blocks_neither_repair_nor_scaling() {
+async fn h65_object_rejected_by_api_server_blocks_neither_repair_nor_scaling() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     around.api.store().refused = Some("networkpolicies");
@@ -217,7 +217,7 @@ async fn h65_refused_object_blocks_neither_repair_nor_scaling() {
 }
 
 #[tokio::test]
-async fn h65_no_voter_is_added_while_its_budget_is_refused() {
+async fn h65_no_voter_is_added_while_the_disruption_budget_is_rejected() {
     let around = Around::new().await;
     let mut operator = serving(&around, 1).await;
     around.api.store().refused = Some("poddisruptionbudgets");

@@ -80,12 +80,12 @@ fn check(name: &str, found: &str) {
 }
 
 #[test]
-fn default_cluster_renders_as_committed() {
+fn default_cluster_objects_match_the_golden_file() {
     check("defaults.yaml", &yaml(&cluster(&json!({})), 3));
 }
 
 #[test]
-fn cluster_with_every_field_set_renders_as_committed() {
+fn objects_of_cluster_with_every_field_set_match_the_golden_file() {
     let spec = json!({
         "replicas": 5,
         "version": "0.3.1",
@@ -115,7 +115,7 @@ fn cluster_with_every_field_set_renders_as_committed() {
 }
 
 #[test]
-fn cluster_with_backup_renders_as_committed() {
+fn objects_of_cluster_with_backup_match_the_golden_file() {
     let spec = json!({
         "tls": {"peer": {"mode": "Disabled"}, "client": {"mode": "Disabled"}},
         "version": "0.3.1",
@@ -174,7 +174,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
 }
 
 #[test]
-fn budget_is_the_quorum_of_the_larger_of_current_and_wanted_size() {
+fn disruption_budget_is_quorum_of_larger_of_current_and_desired_size() {
     let names = names();
     // Columns: current voters, desired voters, expected `minAvailable`.
     let table = [
@@ -217,7 +217,7 @@ fn budget_is_the_quorum_of_the_larger_of_current_and_wanted_size() {
 }
 
 #[test]
-fn the_pod_keeps_to_the_restricted_profile() {
+fn member_pod_meets_the_restricted_pod_security_standard() {
     let cluster = cluster(&json!({}));
     let names = names();
     let inputs = Inputs {
@@ -290,7 +290,7 @@ fn pods_start_in_parallel_and_liveness_needs_no_quorum() {
 }
 
 #[test]
-fn the_disruption_budget_does_not_count_a_stalled_member() {
+fn disruption_budget_does_not_count_a_member_with_a_stalled_disk() {
     let inputs = Inputs {
         names: &names(),
         spec: &cluster(&json!({"replicas": 3})).spec,
@@ -306,7 +306,7 @@ fn the_disruption_budget_does_not_count_a_stalled_member() {
 }
 
 #[test]
-fn evictions_depend_on_voters_size_and_health() {
+fn allowed_evictions_depend_on_cluster_size_and_ready_voters() {
     // Columns: cluster size, ready voters, allowed evictions of ready pods.
     let table = [
         (1, 1, 0),
@@ -362,7 +362,7 @@ fn member_names_end_in_the_configured_domain() {
 }
 
 #[test]
-fn image_reference_is_not_parsed() {
+fn image_repository_is_used_verbatim_in_the_image_reference() {
     let image = |image: Value| {
         let (set, _) = rendered(&json!({"version": "1.2.3", "image": image}), &names());
         set["spec"]["template"]["spec"]["containers"][0]["image"].clone()

@@ -332,7 +332,7 @@ async fn changed_template_restarts_every_pod_leader_last() {
 }
 
 #[tokio::test]
-async fn member_with_a_deleted_claim_is_replaced() {
+async fn member_with_a_deleted_pvc_is_replaced() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let before = around.group().voters();
@@ -387,7 +387,7 @@ async fn h03_two_lost_disks_of_three_are_reported_and_nothing_is_done() {
 }
 
 #[tokio::test]
-async fn silent_quorum_is_not_reported_as_lost() {
+async fn unresponsive_majority_is_not_reported_as_a_lost_quorum() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     around.group().mute.extend([0, 1, 2]);
@@ -432,7 +432,7 @@ async fn unused_config_maps_are_deleted_and_used_ones_stay() {
 }
 
 #[tokio::test]
-async fn manual_edits_are_reverted() {
+async fn manual_edits_of_managed_objects_are_reverted() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let path = format!("{}/orders", collection("statefulsets"));
@@ -610,7 +610,7 @@ pub(super) fn delete(around: &Around) {
 }
 
 #[tokio::test]
-async fn retained_claims_are_not_touched_by_the_next_cluster_of_that_name() {
+async fn retained_pvcs_are_not_touched_by_a_new_cluster_of_the_same_name() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     delete(&around);
@@ -742,7 +742,7 @@ async fn cluster_survives_a_fault_at_any_call_to_a_member() {
 }
 
 #[tokio::test]
-async fn stale_reads_lead_to_the_same_cluster() {
+async fn cluster_converges_despite_stale_api_server_reads() {
     for lag in [1, 2, 5] {
         let around = Around::new().await;
         apply_cluster(&around, 3);

@@ -109,7 +109,7 @@ async fn recovered(
 }
 
 #[tokio::test]
-async fn survivor_of_three_becomes_a_cluster_of_three_again() {
+async fn quorum_recovery_from_one_member_rebuilds_a_three_member_cluster() {
     let around = lost().await;
     let lost = ("False".to_owned(), "QuorumLost".to_owned());
     assert_eq!(condition(&around, "QuorumHealthy"), lost);

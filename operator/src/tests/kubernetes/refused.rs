@@ -26,7 +26,7 @@ fn settings(value: &str) -> Value {
 }
 
 #[tokio::test]
-async fn h43_invalid_spec_reaches_no_object() {
+async fn h43_invalid_spec_changes_no_kubernetes_object() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let (before, pods) = (rendered(&around), around.api.store().all("pods"));
@@ -87,7 +87,7 @@ async fn h27_cluster_with_an_invalid_spec_can_be_deleted() {
 }
 
 #[tokio::test]
-async fn warnings_are_shown_as_long_as_the_spec_has_them() {
+async fn spec_warnings_stay_in_status_until_the_spec_is_fixed() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let warned = || message(&around, "Ready").contains("whenDeleted");

@@ -97,7 +97,7 @@ async fn node_receives_every_field_and_secret_of_the_restore() {
 }
 
 #[tokio::test]
-async fn warning_about_the_restored_data_is_kept_and_announced() {
+async fn restore_warning_is_stored_in_status_and_emitted_as_an_event() {
     let around = Around::new().await;
     apply_restore(&around, 1, &json!({}));
     around.group().archive_warning = "a later timeline has no base";
@@ -163,7 +163,7 @@ async fn standby_is_ready_but_not_available_until_it_is_promoted() {
 }
 
 #[tokio::test]
-async fn forced_promotion_needs_the_uuid_and_is_then_removed() {
+async fn forced_standby_promotion_needs_the_uuid_and_clears_its_annotation() {
     let around = Around::new().await;
     let mut operator = standby(&around).await;
     let uuid = status(&around).cluster_uuid.expect("a UUID");

@@ -23,7 +23,7 @@ async fn until_ready(operator: &mut Operator<'_>, around: &Around) {
 }
 
 #[tokio::test]
-async fn h74_ready_waits_for_the_whole_generation() {
+async fn h74_ready_condition_waits_until_every_spec_change_is_in_effect() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let spec = json!({
@@ -64,7 +64,7 @@ async fn h68_routine_operations_raise_no_warning() {
 }
 
 #[tokio::test]
-async fn h69_cluster_without_a_quorum_names_the_cause_and_hibernates() {
+async fn h69_cluster_without_quorum_reports_the_cause_and_can_hibernate() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     lose(&around, &[1, 2]);

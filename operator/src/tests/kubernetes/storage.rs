@@ -23,7 +23,7 @@ fn pvcs(around: &Around, pointer: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn h67_node_of_a_volume_is_found_by_its_selector() {
+async fn h67_node_of_a_local_volume_is_found_by_its_node_affinity() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let unschedulable = json!({"status": {"phase": "Pending", "podIP": null, "containerStatuses": null,
@@ -106,7 +106,7 @@ async fn pvc_metadata_follows_the_spec_and_keeps_foreign_keys() {
 }
 
 #[tokio::test]
-async fn h71_unmarked_pvcs_are_adopted_by_asking_their_members() {
+async fn h71_unannotated_pvcs_are_adopted_by_querying_their_members() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let (members, uuid) = (around.group().members.clone(), status(&around).cluster_uuid);
@@ -187,7 +187,7 @@ async fn h73_members_move_to_another_storage_class_one_at_a_time() {
 }
 
 #[tokio::test]
-async fn h73_no_member_moves_unless_it_is_safe() {
+async fn h73_storage_class_change_replaces_no_member_unless_it_is_safe() {
     for (replicas, has_class, parted, reason) in [
         (3, false, None, "StorageClassBlocked"),
         (1, true, None, "StorageClassBlocked"),

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use rows::{HAZARDS, ROWS, SEEDS, Test};
 
 #[test]
-fn every_hazard_has_a_row_with_a_test() {
+fn every_hazard_has_a_fault_matrix_row_with_a_test() {
     let numbers: Vec<u8> = ROWS.iter().map(|row| row.hazard).collect();
     let all: Vec<u8> = (1..=HAZARDS).collect();
     assert_eq!(numbers, all, "one row for each hazard, in order");

@@ -188,7 +188,7 @@ const TWO_OPERATORS: &str = "two_concurrent_operators_create_one_cluster";
 const LATE: &str = "outdated_decision_of_another_operator_is_refused";
 const ANY_WRITE: &str = "cluster_survives_a_fault_at_any_write";
 const ANY_CALL: &str = "cluster_survives_a_fault_at_any_call_to_a_member";
-const MARKS_COME_BACK: &str = "h61_removed_labels_and_stamps_are_restored";
+const MARKS_COME_BACK: &str = "h61_removed_labels_and_pvc_ownership_annotations_are_restored";
 const READ_FAILS: &str = "failed_read_changes_nothing_and_makes_conditions_unknown";
 
 /// The first seed of the random tests that finds each injected bug. Any change to the tests' random
@@ -220,18 +220,18 @@ pub const ROWS: &[Row] = &[
         "changes require a quorum of members that have their data; peers compare identities",
         &[Fault::Wipe, Fault::MemberUnreachable], &[
         script("replace_no_quorum", "RemoveWithoutQuorum"),
-        elsewhere(REPLICA, "c12_wiped_directory_under_an_old_id_stays_stale"),
+        elsewhere(REPLICA, "c12_wiped_member_that_reuses_its_id_is_permanently_rejected"),
     ]),
     row(4, "A voter that lost its vote and its log returns under its old ID",
         "a new disk gets a new member ID; an old copy of a data directory is rejected",
         &[Fault::ClaimLost, Fault::LocalDisk], &[
-        test(PASSES, "member_with_a_deleted_claim_is_replaced", "SameIdOnNewDisk"),
+        test(PASSES, "member_with_a_deleted_pvc_is_replaced", "SameIdOnNewDisk"),
         elsewhere(REPLICA, "c12_a_rolled_back_directory_is_refused_by_its_peers"),
     ]),
     row(5, "A cluster that is recreated with the same name mounts the old cluster's PVCs",
         "PVCs are annotated with their cluster and owner; a foreign PVC halts the plan",
         &[Fault::Recreated], &[
-        test(PASSES, "retained_claims_are_not_touched_by_the_next_cluster_of_that_name", "ForeignStampIsOurs"),
+        test(PASSES, "retained_pvcs_are_not_touched_by_a_new_cluster_of_the_same_name", "ForeignStampIsOurs"),
     ]),
     row(6, "A member list in the pod template is outdated before a pod reads it",
         "no template, setting or flag lists members or their number; `Join` carries seeds",
@@ -264,13 +264,13 @@ pub const ROWS: &[Row] = &[
     row(11, "The operator crashes before the first status write and cannot handle the empty status",
         "an empty status is valid; annotated PVCs without a record halt the plan",
         &[Fault::StatusLost, Fault::CrashAtEffect], &[
-        elsewhere(HAZARD, "lost_status_is_restored_from_the_volumes"),
+        elsewhere(HAZARD, "lost_cluster_status_is_rebuilt_from_pvc_annotations"),
     ]),
     row(12, "An add request times out but succeeds, and the retry adds an extra member",
         "the caller chooses the ID and specifies the config index; repeating the request succeeds",
         &[Fault::ReplyLost, Fault::MemberSlow, Fault::MemberUnreachable], &[
         test(PASSES, ANY_CALL, "FreshIdOnRetry"),
-        elsewhere(REPLICA, "a_learner_joins_is_promoted_and_a_removed_member_stays_out"),
+        elsewhere(REPLICA, "learner_joins_and_is_promoted_and_a_removed_member_cannot_return"),
     ]),
     row(13, "Several learners block each other",
         "the planner and the leader allow one learner at a time; changes specify the config index",
@@ -307,7 +307,7 @@ pub const ROWS: &[Row] = &[
     row(19, "The StatefulSet shrinks before the membership does, which stops voters",
         "the StatefulSet is scaled down only after a linearizable read shows that the member is removed",
         &[Fault::SpecFlip], &[
-        test(CONVERGENCE, "every_size_can_be_scaled_to_every_other", "SlotsBeforeMembership"),
+        test(CONVERGENCE, "cluster_scales_between_any_two_replica_counts", "SlotsBeforeMembership"),
     ]),
     row(20, "A removed member adds itself again when its pod restarts",
         "nodes never add themselves; no process is restarted on the volume of a removed member",
@@ -368,7 +368,7 @@ pub const ROWS: &[Row] = &[
     row(30, "A PVC is deleted while its pod runs",
         "scale-down waits until the pod is deleted",
         &[Fault::SlowStop, Fault::SpecFlip], &[
-        test(HAZARD, "claim_outlives_its_pod_when_the_cluster_shrinks", "ClaimBeforePod"),
+        test(HAZARD, "scale_down_deletes_the_pvc_only_after_its_pod", "ClaimBeforePod"),
     ]),
     row(31, "Every drain loses a member, because stopping a pod removes it",
         "the membership never follows pods; a stopping pod only transfers leadership",
@@ -407,7 +407,7 @@ pub const ROWS: &[Row] = &[
     row(37, "The disruption budget shrinks as members fail",
         "the budget is an integer: the quorum of the current or the desired size, whichever is larger",
         &[Fault::Rendered], &[
-        test(OBJECTS, "budget_is_the_quorum_of_the_larger_of_current_and_wanted_size", "BudgetFollowsTheLiving"),
+        test(OBJECTS, "disruption_budget_is_quorum_of_larger_of_current_and_desired_size", "BudgetFollowsTheLiving"),
     ]),
     row(38, "The budget counts learners and removed members",
         "it selects by a label that follows the membership",
@@ -417,7 +417,7 @@ pub const ROWS: &[Row] = &[
     row(39, "The budget keeps a broken pod on a node that is being drained",
         "`IfHealthyBudget`",
         &[Fault::Rendered], &[
-        test(OBJECTS, "evictions_depend_on_voters_size_and_health", "BudgetBlocksTheBroken"),
+        test(OBJECTS, "allowed_evictions_depend_on_cluster_size_and_ready_voters", "BudgetBlocksTheBroken"),
     ]),
     row(40, "A lost quorum makes the kubelet kill every member",
         "liveness checks the process, and readiness checks the quorum",
@@ -434,13 +434,13 @@ pub const ROWS: &[Row] = &[
         "the StatefulSet carries a digest of its spec; the template changes only when that digest does",
         &[Fault::ForeignEdit, Fault::Rendered], &[
         test(HAZARD, "new_operator_version_restarts_no_cluster", "OperatorChangeRolls"),
-        elsewhere(OBJECTS, "default_cluster_renders_as_committed"),
+        elsewhere(OBJECTS, "default_cluster_objects_match_the_golden_file"),
     ]),
     row(43, "Settings change under running pods",
         "startup settings are in an immutable ConfigMap that is named after its content",
         &[Fault::SpecFlip, Fault::SpecRefused], &[
         test(PASSES, "changed_template_restarts_every_pod_leader_last", "ConfigInPlace"),
-        test(REFUSED, "h43_invalid_spec_reaches_no_object", "RefusedSpecRendered"),
+        test(REFUSED, "h43_invalid_spec_changes_no_kubernetes_object", "RefusedSpecRendered"),
         test(SETTINGS, "settings_reach_every_member_without_a_restart", "HotSettingsInTemplate"),
         script("settings_pushed", "SettingsUnconfirmed"),
     ]),
@@ -467,14 +467,14 @@ pub const ROWS: &[Row] = &[
         &[Fault::CrashAtEffect, Fault::Conflict, Fault::TooMany, Fault::DoneAnd503, Fault::StaleFiles, Fault::BadSecret, Fault::SpecFlip, Fault::MemberSlow, Fault::ClocksDiffer], &[
         test(CERTIFICATES, "certificates_exist_before_the_first_pod_starts", "BeginWithoutCertificates"),
         test(CERTIFICATES, "provided_certificates_are_checked_before_members_use_them", "BroughtUnseen"),
-        test(CERTIFICATES, "member_that_ignores_new_certificates_holds_the_phase_and_is_named", "LeafBeforeTrust"),
+        test(CERTIFICATES, "member_that_ignores_new_certificates_blocks_rotation_and_is_reported", "LeafBeforeTrust"),
         test(CERTIFICATES, "client_tls_can_be_switched_only_while_plaintext_is_allowed", "SwitchCutsOff"),
         test(CERTIFICATES, "members_switch_to_another_ca_once_all_trust_both", "PeersRefuseEachOther"),
-        test(CERTIFICATES, "silent_member_is_not_reported_as_encrypted", "SilentIsEncrypted"),
+        test(CERTIFICATES, "unresponsive_member_is_not_reported_as_using_tls", "SilentIsEncrypted"),
         test(CERTIFICATES, "certificates_tolerate_clocks_that_differ", "ValidFromNow"),
         elsewhere(CERTIFICATES, "ca_rotation_has_three_phases_that_every_member_confirms"),
         elsewhere(CERTIFICATES, "rotation_survives_a_fault_at_any_write"),
-        elsewhere("node/src/server/tests/tls.rs", "plaintext_is_rejected_on_both_ports_with_a_reason"),
+        elsewhere("node/src/server/tests/tls.rs", "plaintext_is_rejected_with_a_reason_on_client_and_admin_tls_ports"),
     ]),
     row(48, "The cluster's domain is not cluster.local",
         "names end in a suffix that every resolver completes, or in the domain from the spec",
@@ -485,7 +485,7 @@ pub const ROWS: &[Row] = &[
         "names are deterministic, and every change carries the version that was observed",
         &[Fault::StaleRead, Fault::TwoOperators], &[
         test(HAZARD, LATE, "SizeWithoutVersion"),
-        elsewhere(PASSES, "stale_reads_lead_to_the_same_cluster"),
+        elsewhere(PASSES, "cluster_converges_despite_stale_api_server_reads"),
     ]),
     row(50, "An incomplete list makes objects appear missing",
         "watches only trigger passes; every pass reads live, and a failed read is `Unknown`",
@@ -502,20 +502,20 @@ pub const ROWS: &[Row] = &[
     row(52, "The client retries a request that succeeded, or hangs in its backoff",
         "each request is sent once, with a timeout; an object that already exists counts as success",
         &[Fault::TooMany, Fault::DoneAnd503, Fault::CrashAtEffect, Fault::Conflict], &[
-        test(ACCESS, "throttled_call_is_not_retried_within_a_pass", "ClientRetries"),
+        test(ACCESS, "throttled_api_request_is_not_retried_by_the_client", "ClientRetries"),
         elsewhere(PASSES, ANY_WRITE),
     ]),
     row(53, "One object that cannot be decoded stops the watch for all",
         "watches carry only metadata; the error is reported on that object",
         &[Fault::ForeignEdit], &[
-        test(HAZARD, "unreadable_object_reports_its_field_and_hides_no_other", "UnreadableIsIgnored"),
-        elsewhere(WATCH, "undecodable_object_hides_no_other_from_the_watch"),
+        test(HAZARD, "undecodable_kvcluster_reports_the_field_and_blocks_no_other", "UnreadableIsIgnored"),
+        elsewhere(WATCH, "watch_reports_other_clusters_despite_an_undecodable_one"),
     ]),
     row(54, "One cluster that never becomes ready delays all others",
         "a pass never waits; each cluster runs one pass at a time and gets a bounded share",
         &[Fault::MemberSlow], &[
-        test(QUEUE, "endless_pass_delays_no_other_cluster_and_is_not_started_twice", "OneClusterAtATime"),
-        elsewhere(HAZARD, "silent_nodes_delay_a_pass_only_briefly"),
+        test(QUEUE, "stuck_reconcile_delays_no_other_cluster_and_is_not_started_twice", "OneClusterAtATime"),
+        elsewhere(HAZARD, "unresponsive_nodes_delay_a_reconcile_only_briefly"),
     ]),
     row(55, "The operator's own writes trigger passes forever",
         "the status is written only when it changes",
@@ -530,12 +530,12 @@ pub const ROWS: &[Row] = &[
     row(57, "Health is matched to members by list position",
         "maps are keyed by member ID",
         &[Fault::Shuffled], &[
-        test(HAZARD, "order_of_members_in_an_answer_does_not_matter", "HealthByPosition"),
+        test(HAZARD, "order_of_members_in_a_membership_response_does_not_matter", "HealthByPosition"),
     ]),
     row(58, "A registry port is mistaken for an image tag",
         "image references are never parsed; the version is a separate field",
         &[Fault::Rendered], &[
-        test(OBJECTS, "image_reference_is_not_parsed", "ImageTakenApart"),
+        test(OBJECTS, "image_repository_is_used_verbatim_in_the_image_reference", "ImageTakenApart"),
     ]),
     row(59, "Automatic recovery during a temporary partition loses data",
         "recovery starts only on request and after a sustained outage; every pod of the old epoch stops first",
@@ -550,7 +550,7 @@ pub const ROWS: &[Row] = &[
     row(60, "A user scales or edits the StatefulSet manually",
         "the template is replaced entirely; the size is raised immediately and lowered only by the removal protocol",
         &[Fault::ForeignEdit], &[
-        test(PASSES, "manual_edits_are_reverted", "ForeignTemplateStays"),
+        test(PASSES, "manual_edits_of_managed_objects_are_reverted", "ForeignTemplateStays"),
         script("h33_lost_slots_are_raised", "SlotsAreNotRaised"),
     ]),
     row(61, "A removed label or annotation makes a member look lost",
@@ -566,7 +566,7 @@ pub const ROWS: &[Row] = &[
         "they are reported immediately, and their members are replaced one at a time while there is a quorum",
         &[Fault::ClaimLost], &[
         script("h62_volumes_going", "GoingIsWell"),
-        test(MARKS, "h62_members_with_terminating_claims_are_replaced_one_by_one", "GoingIsWell"),
+        test(MARKS, "h62_members_with_terminating_pvcs_are_replaced_one_by_one", "GoingIsWell"),
     ]),
     row(63, "The volumes of a deleted cluster cannot be adopted",
         "the identity is recorded before pods start, so that everything they need exists",
@@ -582,7 +582,7 @@ pub const ROWS: &[Row] = &[
         "a failed step waits for its retry, and independent steps continue",
         &[Fault::Refused], &[
         script("h65_repair_beside_a_refused_object", "FailureStopsAll"),
-        test(MARKS, "h65_refused_object_blocks_neither_repair_nor_scaling", "FailureStopsAll"),
+        test(MARKS, "h65_object_rejected_by_api_server_blocks_neither_repair_nor_scaling", "FailureStopsAll"),
     ]),
     row(66, "A failed read is reported as a lost quorum",
         "a quorum is reported lost only on evidence; otherwise the status and metrics show `Unknown`",
@@ -592,7 +592,7 @@ pub const ROWS: &[Row] = &[
     row(67, "A drained node counts as deleted because its name differs from its hostname label",
         "nodes are found by the volume's selector, and an unreadable node counts as existing",
         &[Fault::NodeGone, Fault::ReadFails], &[
-        elsewhere("operator/src/tests/kubernetes/storage.rs", "h67_node_of_a_volume_is_found_by_its_selector"),
+        elsewhere("operator/src/tests/kubernetes/storage.rs", "h67_node_of_a_local_volume_is_found_by_its_node_affinity"),
     ]),
     row(68, "A routine step raises a warning that invites a harmful response",
         "a linearizable read proves the quorum, and expected states are not reported as failures",
@@ -603,7 +603,7 @@ pub const ROWS: &[Row] = &[
     row(69, "A cluster without a quorum cannot be stopped",
         "hibernation needs no quorum",
         &[Fault::ClaimLost], &[
-        elsewhere("operator/src/tests/kubernetes/status.rs", "h69_cluster_without_a_quorum_names_the_cause_and_hibernates"),
+        elsewhere("operator/src/tests/kubernetes/status.rs", "h69_cluster_without_quorum_reports_the_cause_and_can_hibernate"),
     ]),
     row(70, "Argo CD prunes the PVCs",
         "every PVC has annotations that forbid pruning and deletion",
@@ -613,7 +613,7 @@ pub const ROWS: &[Row] = &[
     row(71, "Retained volumes cannot be used after their namespace is deleted",
         "adoption starts the members and asks a quorum of them for the identity",
         &[Fault::Recreated], &[
-        elsewhere("operator/src/tests/kubernetes/storage.rs", "h71_unmarked_pvcs_are_adopted_by_asking_their_members"),
+        elsewhere("operator/src/tests/kubernetes/storage.rs", "h71_unannotated_pvcs_are_adopted_by_querying_their_members"),
         elsewhere("e2e/src/scenarios/namespace.rs", "protect_and_recover"),
     ]),
     row(72, "Restarts over a pod's lifetime count as a crash loop",
@@ -625,12 +625,12 @@ pub const ROWS: &[Row] = &[
         "members are replaced one at a time, and only while all voters are ready",
         &[Fault::SpecFlip, Fault::CrashAtEffect, Fault::Partition], &[
         elsewhere("operator/src/tests/kubernetes/storage.rs", "h73_members_move_to_another_storage_class_one_at_a_time"),
-        elsewhere("operator/src/tests/kubernetes/storage.rs", "h73_no_member_moves_unless_it_is_safe"),
+        elsewhere("operator/src/tests/kubernetes/storage.rs", "h73_storage_class_change_replaces_no_member_unless_it_is_safe"),
     ]),
     row(74, "Ready is true before the spec is in effect",
         "Ready waits for every object, volume and certificate of the generation",
         &[Fault::SpecFlip], &[
-        elsewhere("operator/src/tests/kubernetes/status.rs", "h74_ready_waits_for_the_whole_generation"),
+        elsewhere("operator/src/tests/kubernetes/status.rs", "h74_ready_condition_waits_until_every_spec_change_is_in_effect"),
         elsewhere("e2e/src/scenarios/promises.rs", "watch_ready"),
     ]),
     row(75, "The kubelet applies `fsGroup`, and the member rejects its data directory",
@@ -665,12 +665,12 @@ pub const ROWS: &[Row] = &[
     row(80, "A failing backup makes the cluster unready or blocks a repair",
         "backup Secrets are optional volumes, and Ready waits only for the first base",
         &[Fault::BucketFails, Fault::BadSecret], &[
-        test(BACKUP, "h80_ready_waits_only_for_the_first_base", "ReadyFollowsBackup"),
+        test(BACKUP, "h80_ready_condition_waits_only_for_the_first_full_backup", "ReadyFollowsBackup"),
     ]),
     row(81, "BackupReady changes with every election",
         "the last report stays until the new leader has read the archive",
         &[Fault::LeaderMoves], &[
-        test(BACKUP, "h81_elections_and_writes_do_not_rewrite_the_status", "BackupForgotten"),
+        test(BACKUP, "h81_elections_and_client_writes_do_not_rewrite_the_backup_status", "BackupForgotten"),
     ]),
     row(82, "An operator that cannot manage CronJobs stops managing clusters",
         "only clusters with a backup read a CronJob, and it is applied last",
@@ -681,8 +681,8 @@ pub const ROWS: &[Row] = &[
     row(83, "A crash during a move leaves a copy that no status names, or clients without a Service",
         "the status names the target first, and the Service follows in the pass that activates it",
         &[Fault::CrashAtEffect, Fault::SpecFlip], &[
-        test(MOVES, "h83_a_move_ends_where_the_spec_says_despite_a_crash_at_any_write", "MoveUnrecorded"),
-        test(MOVES, "h83_a_move_ends_where_the_spec_says_despite_a_crash_at_any_write", "ServiceWaits"),
+        test(MOVES, "h83_keyspace_move_reaches_its_target_despite_a_crash_at_any_write", "MoveUnrecorded"),
+        test(MOVES, "h83_keyspace_move_reaches_its_target_despite_a_crash_at_any_write", "ServiceWaits"),
     ]),
     row(84, "A partition switches to a restored copy while its cluster still accepts writes",
         "the old cluster must be deleted, hibernated, or known not to serve the partition",
@@ -692,7 +692,7 @@ pub const ROWS: &[Row] = &[
     row(85, "A restore gives a deleted tenant its access back",
         "certificates that no KvKeyspace has are revoked in every cluster of a pool",
         &[Fault::Wipe], &[
-        test(TENANTS, "h85_a_tenant_that_a_restore_revives_is_revoked", "StraysKept"),
+        test(TENANTS, "h85_tenant_certificate_revived_by_a_restore_is_revoked", "StraysKept"),
     ]),
     row(86, "A cluster drops a CA that a tenant still uses",
         "each phase of a rotation waits for the CAs that the keyspaces report",
@@ -702,6 +702,6 @@ pub const ROWS: &[Row] = &[
     row(87, "A cluster leaves its pool, and cuts off its tenants or reveals the pool's key",
         "the spec is invalid while the cluster has partitions, and a shared key is never copied",
         &[Fault::SpecFlip], &[
-        test(TENANTS, "h87_leaving_a_pool_neither_drops_tenants_nor_reveals_the_ca_key", "PoolLeftWithTenants"),
+        test(TENANTS, "h87_leaving_a_shared_ca_neither_drops_tenants_nor_reveals_its_key", "PoolLeftWithTenants"),
     ]),
 ];

@@ -210,7 +210,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_wrong_value_a_missing_series_and_an_extra_one_are_faults() {
+    fn panel_check_reports_wrong_values_and_missing_or_extra_series() {
         let facts = Facts::from([("puts".to_owned(), 100.0)]);
         let shown = BTreeMap::from([("m0".to_owned(), vec![48.0, 52.0])]);
         let faults = |wanted| wrong_series(&shown, &wanted, &facts).unwrap().len();

@@ -118,7 +118,7 @@ impl Node {
 }
 
 #[test]
-fn a_snapshot_file_is_not_reported_as_empty() {
+fn snapshot_file_restore_rejects_target_and_follow_options() {
     let node = Node::new();
     for (target, follows, field) in [
         (Target::Revision(7), false, "at"),
@@ -137,7 +137,7 @@ fn a_snapshot_file_is_not_reported_as_empty() {
 }
 
 #[test]
-fn the_progress_can_be_read_while_take_deletes_old_copies() {
+fn restore_progress_is_readable_while_old_copies_are_deleted() {
     let node = Node::new();
     let restored = node.restore(Target::End, false).restored.unwrap();
     let old = node.dir.path().join("restore.old");

@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_limit_of_the_groups_and_the_machine_applies() {
+    fn memory_limit_is_the_minimum_of_cgroup_limits_and_machine_memory() {
         let nested = [
             ("sys/fs/cgroup/pod/memory.max", "700\n"),
             ("sys/fs/cgroup/pod/node/memory.max", "max\n"),

@@ -90,7 +90,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_narrowed_range_agrees_with_a_search_over_all_keys(
+        fn search_narrowed_by_key_hints_matches_a_full_binary_search(
             changes in prop::collection::vec(key(), 0..KEYS_MAX),
             probes in prop::collection::vec(key(), 8),
         ) {

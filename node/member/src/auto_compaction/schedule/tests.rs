@@ -135,7 +135,7 @@ fn periodic_mode_starts_after_the_retention_and_repeats_every_period() {
 }
 
 #[test]
-fn a_period_that_does_not_divide_evenly_is_not_stretched() {
+fn compaction_period_holds_when_not_a_multiple_of_the_check_interval() {
     let mut world = World::new(periodic(1_005));
     for _ in 0..1_000 {
         world.write(1);
@@ -162,7 +162,7 @@ fn revision_mode_compacts_every_five_minutes() {
 }
 
 #[test]
-fn nothing_is_proposed_when_off_or_without_new_revisions() {
+fn no_compaction_when_disabled_or_without_new_revisions() {
     let mut world = World::new(AutoCompaction::Off);
     world.write_for(2 * HOUR);
     assert_eq!((world.proposed(), world.look_at_ms), (vec![], None));
@@ -197,7 +197,7 @@ fn failed_compaction_is_retried_at_the_next_check() {
 }
 
 #[test]
-fn follower_proposes_nothing_and_uses_its_samples_once_it_leads() {
+fn new_leader_compacts_using_revisions_it_sampled_as_a_follower() {
     let mut world = World::new(periodic(HOUR));
     world.facts.leads = false;
     world.write_for(100 * MINUTE);
@@ -212,7 +212,7 @@ fn follower_proposes_nothing_and_uses_its_samples_once_it_leads() {
 }
 
 #[test]
-fn nothing_is_proposed_below_a_manual_compaction() {
+fn auto_compaction_skips_revisions_already_compacted_manually() {
     for settings in [periodic(10 * MINUTE), AutoCompaction::Revision { keep: 10 }] {
         let mut world = World::new(settings);
         for _ in 0..60 {
@@ -254,7 +254,7 @@ fn changed_settings_take_effect_immediately() {
 }
 
 #[test]
-fn early_check_changes_nothing() {
+fn checking_before_the_due_time_does_not_change_the_schedule() {
     let mut world = World::new(periodic(HOUR));
     let mut patient = World::new(periodic(HOUR));
     for minute in 0..200 {
@@ -275,7 +275,7 @@ fn early_check_changes_nothing() {
 }
 
 #[test]
-fn a_clock_that_goes_back_only_delays() {
+fn backward_clock_jump_only_delays_compaction() {
     let mut world = World::new(periodic(10 * MINUTE));
     world.write_for(25 * MINUTE);
     world.proposed();
@@ -293,7 +293,7 @@ fn a_clock_that_goes_back_only_delays() {
 }
 
 #[test]
-fn no_compaction_from_another_historys_samples_or_without_a_store() {
+fn compaction_waits_after_the_store_is_replaced_or_while_it_is_missing() {
     let mut world = World::new(periodic(10 * MINUTE));
     world.facts.leads = false;
     world.write_for(30 * MINUTE);

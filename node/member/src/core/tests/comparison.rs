@@ -54,7 +54,7 @@ fn raises_the_alarm(own: &[u8], others: [&[u8]; 2]) -> bool {
 }
 
 #[test]
-fn comparison_is_repeated_until_the_responses_settle_it() {
+fn state_digest_comparison_is_retried_until_enough_peers_respond() {
     for (is_equal, questions) in [(true, 0), (false, 2)] {
         let mut asker = follower(b"a");
         asker.tick();
@@ -69,14 +69,14 @@ fn comparison_is_repeated_until_the_responses_settle_it() {
 }
 
 #[test]
-fn only_a_member_that_is_outvoted_raises_the_alarm() {
+fn only_a_member_that_differs_from_the_majority_raises_the_corrupt_alarm() {
     assert!(!raises_the_alarm(b"a", [b"a", b"a"]));
     assert!(!raises_the_alarm(b"a", [b"a", b"b"]));
     assert!(raises_the_alarm(b"b", [b"a", b"a"]));
 }
 
 #[test]
-fn member_that_lags_behind_the_kept_digests_gets_a_request_in_return() {
+fn peer_asking_about_a_discarded_digest_is_sent_the_latest_to_compare() {
     let is_question = |sent: &PeerMessage| matches!(sent, PeerMessage::Compare { .. });
     let mut ahead = follower(b"a");
     ahead.core.comparison = Comparison::new(false);

@@ -14,7 +14,7 @@ fn acknowledge(lone: &mut TestCore, by: u64) {
 }
 
 #[test]
-fn leader_sends_a_repair_snapshot_only_if_the_member_can_be_spared() {
+fn repair_snapshot_is_sent_only_if_quorum_holds_without_the_recipient() {
     let asked = |lone: &mut TestCore| {
         let at_least = LogIndex(0);
         lone.core.input(Input::Messages {

@@ -236,7 +236,7 @@ fn rejected_forwarded_command_is_reported_to_its_sender() {
 }
 
 #[test]
-fn g16_call_reply_is_accepted_only_from_the_member_that_was_called() {
+fn g16_membership_reply_is_accepted_only_from_the_member_that_was_asked() {
     let mut lone = TestCore::of(3, 1 << 20);
     let (leader, other) = (lone.peers[0], lone.peers[1]);
     append(&mut lone, leader, 1, Vec::new(), 1);
@@ -405,7 +405,7 @@ fn follower_rejects_too_many_or_too_long_urls_without_forwarding() {
 }
 
 #[test]
-fn a_call_with_malformed_addresses_never_reaches_the_log() {
+fn membership_change_with_malformed_urls_never_reaches_the_log() {
     let mut lone = TestCore::leading(1 << 20);
     let last = lone.core.raft.status().last;
     lone.take_sent();

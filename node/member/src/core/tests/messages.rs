@@ -44,7 +44,7 @@ fn confirm(lone: &mut TestCore, term: u64, read: ReadId) {
 }
 
 #[test]
-fn read_during_a_round_starts_as_soon_as_that_round_completes() {
+fn queued_read_starts_as_soon_as_the_current_read_index_round_completes() {
     let mut lone = follower();
     let _first = read(&mut lone);
     let round = asked_round(&mut lone).unwrap();
@@ -71,14 +71,14 @@ fn renewed() -> (TestCore, Answer<Option<u64>>, ReadId) {
 }
 
 #[test]
-fn a_renewal_counts_once_its_leader_is_confirmed() {
+fn lease_renewal_succeeds_once_a_read_barrier_confirms_the_leader() {
     let (mut lone, mut answer, round) = renewed();
     confirm(&mut lone, 2, round);
     assert_eq!(answer.try_recv(), Ok(Some(9000)));
 }
 
 #[test]
-fn a_renewal_does_not_count_when_a_later_leader_is_confirmed() {
+fn lease_renewal_is_not_acknowledged_if_the_leader_has_changed() {
     let (mut lone, mut answer, _) = renewed();
     let (commit, round) = (LogIndex(1), 1);
     lone.hear_raft(lone.peers[1], 3, Message::Heartbeat { commit, round });

@@ -37,7 +37,7 @@ fn removal_reported_by_a_minority_does_not_stop_the_member() {
 }
 
 #[test]
-fn w7_only_a_rejection_with_a_valid_seal_makes_a_member_stale() {
+fn w7_peer_needs_valid_proof_to_declare_a_data_directory_stale() {
     let mut lone = TestCore::of(3, 1 << 20);
     let (me, peer) = (lone.core.id(), lone.peers[0]);
     let forged = OwnIncarnation::new([9; 16], 1 << 40, 1).told_to(peer).start;
@@ -51,7 +51,7 @@ fn w7_only_a_rejection_with_a_valid_seal_makes_a_member_stale() {
 }
 
 #[test]
-fn n9_doubted_member_neither_sends_nor_processes_peer_messages() {
+fn n9_member_with_unrecognized_directory_exchanges_no_peer_messages() {
     let mut lone = TestCore::of(3, 1 << 20);
     let (me, peers) = (lone.core.id(), lone.peers.clone());
     refuse(&mut lone, me, peers[0], HelloRefusal::OtherDirectory);

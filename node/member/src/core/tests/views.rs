@@ -3,7 +3,7 @@
 use super::fixture::{TestCore, raft_config};
 
 #[test]
-fn a_member_without_a_membership_does_not_call_itself_a_learner() {
+fn member_with_an_empty_member_list_is_not_reported_as_a_learner() {
     let mut lone = TestCore::of(3, 1 << 20);
     let config = raft_config(lone.core.id());
     lone.core.raft = quorate_raft::Node::new(config, Default::default()).unwrap();

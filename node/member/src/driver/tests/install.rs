@@ -417,7 +417,7 @@ fn d03_d08_interrupted_installation_leaves_all_old_or_all_new_data() {
 }
 
 #[test]
-fn a_member_answers_only_its_leader_while_it_opens_a_received_state() {
+fn member_responds_only_to_its_leader_while_installing_a_snapshot() {
     let new = member();
     let disk = follower(&new).0;
     let (snapshot, meta, digest) = snapshot(&new);
@@ -488,7 +488,7 @@ fn snapshot_installs_even_if_its_entries_arrive_in_the_meantime() {
 }
 
 #[test]
-fn f10_damage_that_blocks_log_replay_abandons_the_revision_log() {
+fn f10_revision_log_is_discarded_if_its_damage_blocks_wal_replay() {
     let new = member();
     let (disk, _) = follower(&new);
     let mut driver = driver(&disk, &new);
@@ -595,7 +595,7 @@ fn a_snapshot_that_is_installed_already_is_confirmed_to_its_sender() {
 }
 
 #[test]
-fn installed_segments_are_trusted_only_while_behind_and_intact() {
+fn snapshot_segments_skip_verification_until_catch_up_or_damage() {
     let new = member();
     let (snapshot, meta, _) = snapshot(&new);
     let catch_up = |driver: &mut Driver, _: &SimDisk| {
@@ -644,7 +644,7 @@ fn d05_snapshot_from_a_non_leader_is_rejected_and_changes_nothing() {
 }
 
 #[test]
-fn d05_a_snapshot_is_offered_in_the_term_in_which_its_sender_led() {
+fn d05_deposed_leader_offers_its_snapshot_with_its_old_term() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let ports = [1, listener.local_addr().unwrap().port(), 3];
     let (leader, behind) = (member_at(ports, 0), member_at(ports, 1));

@@ -46,7 +46,7 @@ fn restarted_peer_replaces_old_connection() {
 }
 
 #[test]
-fn new_incarnation_calling_during_the_old_ones_handshake_is_dialed() {
+fn peer_that_restarts_during_a_handshake_is_redialed_at_its_new_address() {
     let (mut a, mut new) = (Peer::start(), Peer::start());
     a.identify(1, 7);
     let old = std::net::TcpListener::bind(("127.0.0.9", new.address.port())).unwrap();

@@ -174,14 +174,14 @@ fn call(change: MemberChange) -> PeerMessage {
 }
 
 #[test]
-fn every_message_survives_the_wire() {
+fn every_peer_message_round_trips_through_the_codec() {
     for message in every_message() {
         assert_eq!(PeerMessage::decode(&bytes_of(&message)), Ok(message));
     }
 }
 
 #[test]
-fn a_message_cut_anywhere_or_with_bytes_left_over_is_refused() {
+fn truncated_message_or_trailing_bytes_are_rejected() {
     for message in every_message() {
         let bytes = bytes_of(&message);
         for len in 0..bytes.len() {
@@ -200,7 +200,7 @@ fn a_message_cut_anywhere_or_with_bytes_left_over_is_refused() {
 }
 
 #[test]
-fn the_bytes_of_an_append_are_fixed() {
+fn append_message_encoding_matches_the_golden_bytes() {
     let message = PeerMessage::Raft(Envelope {
         from: MemberId(1),
         to: MemberId(2),
@@ -260,7 +260,7 @@ fn a_membership_larger_than_the_log_can_hold_is_refused() {
 }
 
 #[test]
-fn snapshot_messages_survive_the_wire() {
+fn snapshot_messages_round_trip_through_the_codec() {
     let meta = SnapshotMeta {
         last: id(3, 9),
         membership: membership(),
@@ -352,7 +352,7 @@ fn too_many_or_too_long_peer_urls_are_rejected() {
 }
 
 #[test]
-fn a_hello_and_its_answer_survive_the_wire() {
+fn handshake_hello_and_reply_round_trip_through_the_codec() {
     let hello = hello(vec!["http://a:1".to_owned(); 2]);
     assert_eq!(heard(&hello), Ok(Some(hello)));
     let refusals = [

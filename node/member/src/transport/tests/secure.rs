@@ -53,7 +53,7 @@ fn refusals(metrics: &Metrics, reason: &str) -> usize {
 }
 
 #[test]
-fn messages_pass_encrypted_in_order_and_whole() {
+fn messages_over_tls_arrive_intact_and_in_order() {
     let ca = TestCa::new("ca");
     let (mut a, b) = (member(&ca, 1), member(&ca, 2));
     a.dial(&b, 2);
@@ -100,7 +100,7 @@ fn a_peer_without_tls_and_one_with_it_refuse_each_other() {
 }
 
 #[test]
-fn a_member_with_tls_dials_plaintext_only_after_that_peer_has_called() {
+fn tls_member_dials_a_plaintext_url_only_after_that_peer_has_connected() {
     let ca = TestCa::new("ca");
     let (mut secure, mut plain) = (member(&ca, 1), Peer::start());
     secure.dial(&plain, 2);
@@ -169,7 +169,7 @@ fn both_ends_report_why_a_certificate_was_rejected() {
 }
 
 #[test]
-fn garbage_at_the_handshake_closes_its_connection_and_nothing_else() {
+fn malformed_tls_handshake_closes_only_the_offending_connection() {
     let ca = TestCa::new("ca");
     let (good, metrics) = port(&ca.leaf("good", LOCAL), &ca);
     let mut b = Peer::start_with(Some(Arc::clone(&good)));

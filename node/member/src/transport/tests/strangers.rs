@@ -27,7 +27,7 @@ fn call(peer: &Peer, hello: &Hello) -> HelloReply {
 }
 
 #[test]
-fn two_members_that_never_met_find_each_other_at_their_known_addresses() {
+fn members_verify_each_other_at_known_addresses_on_first_contact() {
     let (mut a, mut b) = (wary(1), wary(2));
     a.dial(&b, 2);
     b.dial(&a, 1);

@@ -18,7 +18,7 @@ fn churn(machine: &mut Machine, rounds: u8) {
 }
 
 #[test]
-fn obsolete_versions_free_their_space_and_the_rest_stays() {
+fn compaction_frees_obsolete_versions_and_keeps_live_ones() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.put("forever", b"here");
@@ -64,7 +64,7 @@ fn a_paused_compactor_reports_its_work_and_writes_nothing() {
 }
 
 #[test]
-fn a_large_index_is_synced_in_pieces_only_in_the_background() {
+fn segment_index_is_synced_incrementally_by_compaction_but_not_by_flush() {
     let (disk, segment_bytes) = (SimDisk::new(0), 16 << 20);
     let mut machine = Machine::open_with(
         &disk,
@@ -136,7 +136,7 @@ fn f03_a_compaction_that_is_not_durable_removes_nothing() {
 }
 
 #[test]
-fn tombstone_outlives_the_put_that_it_hides() {
+fn tombstone_is_kept_while_an_older_segment_still_has_the_key() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     // Put a key in a segment that stays too live to be worth rewriting.
@@ -172,7 +172,7 @@ fn tombstone_outlives_the_put_that_it_hides() {
 }
 
 #[test]
-fn compaction_keeps_latest_rows_and_deleted_rows_stay_deleted() {
+fn compaction_keeps_latest_metadata_and_does_not_revive_deleted_rows() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.row(MetaKind::Membership, "", b"first");
@@ -193,7 +193,7 @@ fn compaction_keeps_latest_rows_and_deleted_rows_stay_deleted() {
 }
 
 #[test]
-fn a_row_whose_successor_is_not_durable_stays() {
+fn compaction_keeps_old_metadata_until_its_replacement_is_durable() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.row(MetaKind::Membership, "", b"durable");
@@ -212,7 +212,7 @@ fn a_row_whose_successor_is_not_durable_stays() {
 }
 
 #[test]
-fn pin_keeps_locations_readable_during_compaction() {
+fn pinned_reader_can_still_read_records_that_compaction_moved() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     let location = machine.put("key-0", b"looked up under the pin");
@@ -275,7 +275,7 @@ fn reads_succeed_while_segments_are_rewritten() {
 }
 
 #[test]
-fn no_space_for_the_new_segment_changes_nothing() {
+fn compaction_on_a_full_disk_leaves_the_log_unchanged() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     churn(&mut machine, 20);

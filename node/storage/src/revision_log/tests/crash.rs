@@ -63,7 +63,7 @@ fn check(disk: &SimDisk, states: &States, synced: u64, what: &str) {
 }
 
 #[test]
-fn f07_f09_n10_crash_at_any_write_recovers_the_state_at_a_mark() {
+fn f07_f09_n10_crash_at_any_write_recovers_to_a_batch_boundary() {
     let (whole, mut states, mut synced) = (SimDisk::new(0), States::new(), 0);
     work(&whole, &mut states, &mut synced).unwrap();
     for stop in 0..whole.operations() {

@@ -54,7 +54,7 @@ fn files(disk: &SimDisk) -> Vec<String> {
 }
 
 #[test]
-fn n08_neighbors_share_one_read_and_each_of_them_is_verified() {
+fn n08_adjacent_records_are_read_together_and_each_is_verified() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     let [a, b, c] = ["a", "b", "c"].map(|key| machine.put(key, key.as_bytes()));
@@ -172,7 +172,7 @@ fn f05_flipped_bit_in_the_unsynced_tail_truncates_it() {
 }
 
 #[test]
-fn f05_the_unsynced_tail_may_end_anywhere() {
+fn f05_log_recovers_from_truncation_anywhere_in_the_unsynced_tail() {
     let (disk, expected, synced) = with_unsynced_tail();
     let bytes = disk.bytes("log/00000001.rev");
     let mut marks = Vec::new();
@@ -204,7 +204,7 @@ fn f06_truncated_records_never_reappear() {
 }
 
 #[test]
-fn a_later_mark_proves_that_earlier_damage_was_synced() {
+fn damage_that_a_later_batch_shows_was_synced_is_reported_as_corrupt() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     for key in ["a", "b", "c"] {
@@ -264,7 +264,7 @@ fn f11_misdirected_write_is_detected() {
 }
 
 #[test]
-fn f14_a_huge_length_allocates_nothing_and_is_damage() {
+fn f14_huge_record_length_is_reported_as_corrupt_without_allocating() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.row(MetaKind::Lease, "a", b"b");
@@ -281,7 +281,7 @@ fn f14_a_huge_length_allocates_nothing_and_is_damage() {
 }
 
 #[test]
-fn recovery_after_damage_of_the_unsynced_tail_keeps_the_synced_mark() {
+fn losing_the_unsynced_tail_recovers_to_the_last_synced_batch() {
     let (disk, _, synced) = with_unsynced_tail();
     disk.lose_power(Loss::Unsynced);
     let machine = Machine::open(&disk).unwrap();

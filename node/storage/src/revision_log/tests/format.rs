@@ -48,14 +48,14 @@ fn one_of_each(disk: &SimDisk) -> Machine {
 }
 
 #[test]
-fn bytes_of_a_sealed_segment_are_golden() {
+fn sealed_segment_encoding_matches_the_golden_file() {
     let disk = SimDisk::new(0);
     one_of_each(&disk);
     check("segment.txt", &disk.bytes("log/00000001.rev"));
 }
 
 #[test]
-fn bytes_of_manifest_and_watermark_are_golden() {
+fn manifest_and_watermark_encodings_match_the_golden_files() {
     let disk = SimDisk::new(0);
     one_of_each(&disk);
     check("manifest.txt", &disk.bytes("log/MANIFEST"));
@@ -63,7 +63,7 @@ fn bytes_of_manifest_and_watermark_are_golden() {
 }
 
 #[test]
-fn bytes_of_a_snapshot_manifest_are_golden() {
+fn snapshot_manifest_encoding_matches_the_golden_file() {
     let machine = one_of_each(&SimDisk::new(0));
     let snapshot = machine
         .log

@@ -118,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(30, 200), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_sequence_of_operations_recovers_the_state_at_a_mark(steps in steps()) {
+    fn random_operations_and_crashes_recover_to_a_batch_boundary(steps in steps()) {
         let mut model = Model::new();
         for step in &steps {
             model.step(step);

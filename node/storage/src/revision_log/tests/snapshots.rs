@@ -56,7 +56,7 @@ fn send_missing(receiver: &mut SnapshotReceiver, snapshot: &Snapshot) {
 }
 
 #[test]
-fn a_snapshot_becomes_the_log_with_its_mark_and_meta() {
+fn installed_snapshot_replaces_the_data_applied_state_and_metadata() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (machine, snapshot) = large(&source);
     drop(filled(&target));
@@ -98,7 +98,7 @@ fn snapshot_contains_only_durable_records() {
 }
 
 #[test]
-fn d09_chunks_may_come_twice_and_in_any_order() {
+fn d09_snapshot_receiver_accepts_duplicate_and_reordered_chunks() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -118,7 +118,7 @@ fn d09_chunks_may_come_twice_and_in_any_order() {
 }
 
 #[test]
-fn d09_a_corrupt_or_foreign_chunk_is_refused_by_number() {
+fn d09_invalid_snapshot_chunk_is_rejected_with_its_number_in_the_error() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -191,7 +191,7 @@ fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
 }
 
 #[test]
-fn a_receiver_syncs_as_the_chunks_arrive() {
+fn snapshot_receiver_syncs_chunks_as_they_arrive() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -206,7 +206,7 @@ fn a_receiver_syncs_as_the_chunks_arrive() {
 }
 
 #[test]
-fn a_failed_sync_discards_everything_that_has_arrived() {
+fn failed_sync_discards_all_received_snapshot_chunks() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -256,7 +256,7 @@ fn interrupted_transfer_resumes_with_a_later_snapshot() {
 }
 
 #[test]
-fn heartbeat_is_called_for_every_chunk_read_and_can_abort() {
+fn snapshot_progress_callback_runs_per_chunk_and_can_abort() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -373,7 +373,7 @@ fn a_damaged_log_is_rebuilt_by_a_snapshot() {
 }
 
 #[test]
-fn segments_that_are_here_already_are_not_fetched_again() {
+fn snapshot_transfer_skips_segments_that_the_receiver_already_has() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (mut machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -399,7 +399,7 @@ fn segments_that_are_here_already_are_not_fetched_again() {
 }
 
 #[test]
-fn a_snapshot_that_follows_another_reads_only_its_new_segments() {
+fn second_snapshot_verifies_only_segments_that_the_first_lacked() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (mut machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -467,7 +467,7 @@ fn snapshot_survives_compaction_and_drop_removes_its_directory() {
 }
 
 #[test]
-fn f10_rot_at_the_sender_is_never_sent_or_installed() {
+fn f10_snapshot_data_corrupted_on_the_sender_is_never_installed() {
     let disk = SimDisk::new(0);
     let machine = filled(&disk);
     let snapshot = machine.log.snapshotter().take(|_| Vec::new()).unwrap();
@@ -492,7 +492,7 @@ fn f10_rot_at_the_sender_is_never_sent_or_installed() {
 }
 
 #[test]
-fn f14_a_hostile_manifest_is_refused() {
+fn f14_malformed_snapshot_manifest_is_rejected() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let snapshot = filled(&source)
         .log

@@ -21,7 +21,7 @@ fn a_record_is_readable_before_its_batch_ends_and_after_it_is_flushed() {
 }
 
 #[test]
-fn a_record_of_a_rewritten_segment_is_not_looked_for_in_an_earlier_one() {
+fn write_buffer_lookup_never_returns_data_of_another_segment() {
     let mut tail = Tail::new(1, 320);
     tail.push(&mut vec![1; 64]);
     tail.roll(2, 64);
@@ -31,7 +31,7 @@ fn a_record_of_a_rewritten_segment_is_not_looked_for_in_an_earlier_one() {
 }
 
 #[test]
-fn appending_and_marking_touch_no_disk() {
+fn appending_records_and_ending_batches_does_no_disk_io() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     let before = disk.operations();
@@ -63,7 +63,7 @@ fn w10_revision_log_is_never_synced_ahead_of_the_wal() {
 }
 
 #[test]
-fn w10_durability_limit_can_be_lowered() {
+fn w10_flush_stops_at_the_allowed_index_after_it_is_lowered() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.log.allow_durable(LogIndex(5));
@@ -104,7 +104,7 @@ fn f12_batches_wait_in_memory_until_the_disk_has_space() {
 }
 
 #[test]
-fn f12_log_opens_on_a_full_disk_after_an_interrupted_seal() {
+fn f12_log_opens_on_a_full_disk_after_a_crash_during_segment_rollover() {
     let work = |disk: &SimDisk| {
         let mut machine = Machine::open(disk)?;
         // This value is larger than a segment, so the flush seals the segment.
@@ -128,7 +128,7 @@ fn f12_log_opens_on_a_full_disk_after_an_interrupted_seal() {
 }
 
 #[test]
-fn a_batch_without_a_mark_does_not_survive() {
+fn unfinished_batch_is_discarded_on_restart() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.put("a", b"1");
@@ -141,7 +141,7 @@ fn a_batch_without_a_mark_does_not_survive() {
 }
 
 #[test]
-fn full_tail_is_over_the_limit_until_flushed() {
+fn full_write_buffer_signals_backpressure_until_it_is_flushed() {
     let options = Options {
         tail_bytes_max: 1000,
         ..small()
@@ -158,7 +158,7 @@ fn full_tail_is_over_the_limit_until_flushed() {
 }
 
 #[test]
-fn f04_a_failed_write_is_final() {
+fn f04_failed_sync_stops_the_log_even_if_the_disk_recovers() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     machine.put("a", b"1");
@@ -202,7 +202,7 @@ fn a_record_larger_than_a_segment_is_kept_whole() {
 }
 
 #[test]
-fn flusher_writes_allowed_batches_before_it_exits() {
+fn flusher_syncs_batches_that_the_wal_covers_before_it_exits() {
     let disk = SimDisk::new(0);
     let options = Options {
         background: true,

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moves_are_admitted_in_order_and_requeued_after_the_time_limit() {
+    fn keyspace_moves_start_in_order_and_are_requeued_after_the_time_limit() {
         let (turns, name) = (Turns::default(), |it: &str| (String::new(), it.to_owned()));
         let take = |keyspace, ms| turns.take(&name(keyspace), UnixMs(ms));
         assert_eq!(
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn moves_start_two_seconds_apart() {
+    fn keyspace_moves_start_two_seconds_apart() {
         let turns = Turns::default();
         let delays = [60_000, 60_500, 70_000, 0].map(|ms| turns.delay(UnixMs(ms)).as_millis());
         assert_eq!(delays, [0, 1_500, 0, 4_000]);

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn portable_table_follows_a_process_until_it_exits() {
+    fn portable_process_lookup_finds_a_process_until_it_exits() {
         let mut guard = cat("two words");
         wait_for_argument(&guard, "two words");
         let (id, pid) = (guard.0.id(), Pid::from_child(&guard.0));

@@ -163,7 +163,7 @@ mod tests {
     use crate::env::{Disk, OpenMode};
 
     #[test]
-    fn crash_states_cover_name_length_and_content() {
+    fn simulated_crash_can_lose_a_files_name_length_or_content() {
         let disk = SimDisk::new(1);
         let file = disk.open("a", OpenMode::CreateNew).unwrap();
         file.write_all_at(b"old", 0).unwrap();
