@@ -1,4 +1,4 @@
-//! The wire API: messages, gRPC stubs and a thin client for etcd's client API and Quorate's own
+//! The wire API: messages, gRPC stubs and a [`client`] for etcd's client API and Quorate's own
 //! services.
 //!
 //! The messages are generated from `api/proto` by `cargo xtask codegen` and committed, so a build

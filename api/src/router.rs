@@ -1,17 +1,21 @@
-//! A client for a keyspace whose partitions are routed by key prefix.
+//! The clients of a keyspace whose partitions are routed by key prefix.
 //!
-//! [`Router::for_key`] returns the [`Client`] to send a request to. If a request fails with an
-//! error for which [`is_outdated`] is true, connect again and repeat it.
+//! [`Client::router`] returns the router that a client uses for its own requests. A program that
+//! uses [`Client::read`] and [`Client::write`] sends them to [`Router::for_key`] itself. If such a
+//! request fails with an error for which [`is_outdated`] is true, it connects again and repeats it.
 
-use crate::client::{self, Client, Error, Options};
-use crate::keyspace::v1::{Partition, Routes, RoutesRequest, RoutesResponse};
+use crate::client::{self, Client, Endpoint, Error, Kind, Options};
+use crate::keyspace::v1::{Partition, Routes, RoutesRequest};
 use crate::routes::{self, Piece, Table};
-use tonic::{Code, Response};
+use tonic::body::Body;
+use tonic::client::GrpcService;
+use tonic::{Code, Response, Status};
 
 /// One [`Client`] for each partition of a keyspace.
 #[derive(Debug)]
 pub struct Router {
     table: Option<Table>,
+    /// In the order of the table's partitions. Without a table there is one.
     clients: Vec<Client>,
 }
 
@@ -19,34 +23,29 @@ impl Router {
     /// Reads the routing table from any partition, authenticating with the certificate in
     /// `options`. Without a table, every key goes to the endpoints in `options`.
     pub async fn connect(options: &Options) -> Result<Self, Error> {
-        let read = async |channel| match client::keyspaces(channel).routes(RoutesRequest {}).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok(Response::new(RoutesResponse::default()))
-            }
-            other => other,
-        };
-        Self::new(options, Client::new(options)?.read(read).await?.routes)
+        let client = Client::new(options)?.without_routing();
+        let routes = client.read(read_routes).await?;
+        Self::of(client, routes)
     }
 
     /// Uses a table that was read from the endpoints in `options`, for example with a token.
     pub fn new(options: &Options, routes: Option<Routes>) -> Result<Self, Error> {
+        Self::of(Client::new(options)?.without_routing(), routes)
+    }
+
+    /// Uses a table that `own` has read. `own` must not route.
+    pub(crate) fn of(own: Client, routes: Option<Routes>) -> Result<Self, Error> {
         let Some(routes) = routes.filter(|it| routes::is_routed(&it.partitions)) else {
-            let (table, clients) = (None, vec![Client::new(options)?]);
+            let (table, clients) = (None, vec![own]);
             return Ok(Self { table, clients });
         };
         let table = Table::new(routes).map_err(|reason| Error::BadEndpoint {
-            endpoint: options.endpoints.join(","),
+            endpoint: Vec::from_iter(own.endpoints()).join(","),
             reason,
         })?;
-        let client = |(index, partition): (usize, &Partition)| {
-            if table.is_own(index) {
-                return Client::new(options);
-            }
-            check_security(options, &partition.endpoints)?;
-            Client::new(&Options {
-                endpoints: partition.endpoints.clone(),
-                ..options.clone()
-            })
+        let client = |(index, partition): (usize, &Partition)| match table.is_own(index) {
+            true => Ok(own.clone()),
+            false => own.for_cluster(partition.endpoints.clone()),
         };
         let clients = table.partitions().iter().enumerate().map(client);
         let clients = clients.collect::<Result<_, _>>()?;
@@ -56,7 +55,18 @@ impl Router {
 
     /// Returns the client of the partition that stores a key. Grant the key's lease there too.
     pub fn for_key(&self, key: &[u8]) -> &Client {
-        &self.clients[self.table.as_ref().map_or(0, |table| table.owner(key))]
+        &self.clients[self.owner(key)]
+    }
+
+    /// Returns the position in [`Self::partitions`] of the partition that stores a key.
+    pub fn owner(&self, key: &[u8]) -> usize {
+        self.table.as_ref().map_or(0, |table| table.owner(key))
+    }
+
+    /// Returns the name and the client of each partition. Without a table, the only one has no name.
+    pub fn partitions(&self) -> impl Iterator<Item = (Option<&str>, &Client)> {
+        let name = |index: usize| Some(&*self.table.as_ref()?.partitions()[index].name);
+        (0..self.clients.len()).map(name).zip(&self.clients)
     }
 
     /// Splits a key range into the parts that each partition stores, in key order.
@@ -75,16 +85,27 @@ impl Router {
     }
 }
 
+/// Reads the caller's routing table. etcd has none.
+pub(crate) async fn read_routes<T>(channel: T) -> Result<Response<Option<Routes>>, Status>
+where
+    T: GrpcService<Body, ResponseBody = Body>,
+{
+    match client::keyspaces(channel).routes(RoutesRequest {}).await {
+        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+        result => result.map(|response| response.map(|it| it.routes)),
+    }
+}
+
 /// Returns whether an error shows that the table is out of date. The request had no effect.
 pub fn is_outdated(error: &Error) -> bool {
-    matches!(error, Error::Refused { status, .. } if routes::redirect(status.message()).is_some())
+    matches!(error.kind(), Kind::Moved | Kind::WrongPartition)
 }
 
 /// Rejects endpoints without TLS for a client that uses TLS, which would expose its credentials.
 pub fn check_security(options: &Options, endpoints: &[String]) -> Result<(), Error> {
-    let is_secure = |url: &String| url.starts_with("https://");
-    let uses_tls = |url: &String| is_secure(url) || options.tls.is_some() && !url.contains("://");
-    match endpoints.iter().find(|url| !is_secure(url)) {
+    let scheme = |url: &str| Endpoint::parse_url(url).ok()?.0.is_secure();
+    let uses_tls = |url: &String| scheme(url).unwrap_or(options.tls.is_some());
+    match endpoints.iter().find(|url| scheme(url) != Some(true)) {
         Some(plain) if options.endpoints.iter().any(uses_tls) => Err(Error::BadEndpoint {
             endpoint: plain.clone(),
             reason: "the keyspace sends this client to an endpoint without TLS; give every \

@@ -3,7 +3,7 @@
 //! The server, the CLI and the operator share these rules, and clients recognize a partition's
 //! errors here.
 
-use crate::host::is_host;
+use crate::client::Endpoint;
 use crate::keyspace::v1::{Partition, Routes};
 use prost::bytes::Bytes;
 use std::collections::BTreeSet;
@@ -165,10 +165,9 @@ pub fn check(partitions: &[Partition]) -> Result<(), String> {
 /// Validates the URLs that clients are sent to.
 pub fn check_endpoints(endpoints: &[String]) -> Result<(), String> {
     let is_url = |url: &String| {
-        let authority = url.strip_prefix("https://").or(url.strip_prefix("http://"));
-        let parts = authority.and_then(|it| it.rsplit_once(':'));
+        let parsed = Endpoint::parse(url);
         url.len() <= ENDPOINT_BYTES_MAX
-            && parts.is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok())
+            && parsed.is_ok_and(|it| it.is_secure().is_some() && !url.ends_with('/'))
     };
     if endpoints.len() > PARTITIONS_MAX || !endpoints.iter().all(is_url) {
         return Err(format!(
@@ -212,7 +211,7 @@ fn sorted_prefixes(partitions: &[Partition]) -> Vec<(&Bytes, usize)> {
 }
 
 /// Returns the first key after all keys with a prefix, if there is one.
-fn prefix_end(prefix: &[u8]) -> Option<Bytes> {
+pub(crate) fn prefix_end(prefix: &[u8]) -> Option<Bytes> {
     let last = prefix.iter().rposition(|byte| *byte != 0xff)?;
     Some([&prefix[..last], &[prefix[last] + 1]].concat().into())
 }

@@ -19,6 +19,8 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, TryStreamExt};
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use quorate_api::client::{ENDPOINTS_METADATA, KIND_METADATA, Kind};
+use quorate_api::routes::redirect;
 use std::future::poll_fn;
 use std::io::Read;
 use std::sync::Arc;
@@ -221,6 +223,12 @@ pub fn trailers(status: &Status) -> HeaderMap {
         let text = escape(&status.message);
         let value = HeaderValue::from_str(&text).expect("escaped text is printable ASCII");
         trailers.insert(GRPC_MESSAGE, value);
+        let kind = (KIND_METADATA, Kind::of_message(&status.message).name());
+        for (name, text) in [kind, (ENDPOINTS_METADATA, redirect(&status.message))] {
+            if let Some(Ok(value)) = text.map(HeaderValue::from_str) {
+                trailers.insert(name, value);
+            }
+        }
     }
     trailers
 }
