@@ -12,11 +12,11 @@ use quorate_node::config::Backup;
 
 use crate::changes::Scan;
 use crate::failure::Failure;
-use crate::input::Interval;
 use crate::interrupt::{self, Stoppable};
 use crate::past::When;
 use crate::progress;
 use crate::text::printable;
+use quorate_api::client::KeyRange;
 
 /// How to access an archive. A member has the same flags.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl ArchiveArgs {
     /// Restores the archive and returns its keys in `interval`, or `None` without `--archive`.
     pub async fn scan(
         &self,
-        interval: &Interval,
+        range: &KeyRange,
         when: Option<When>,
     ) -> Result<Option<Scan>, Failure> {
         let Some(url) = &self.archive else {
@@ -177,9 +177,7 @@ impl ArchiveArgs {
         .await?;
         describe("Read", &restored);
         let revision = restored.point.revision.cast_signed();
-        Scan::of_archive(scratch, interval, revision)
-            .await
-            .map(Some)
+        Scan::of_archive(scratch, range, revision).map(Some)
     }
 }
 

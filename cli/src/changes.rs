@@ -6,22 +6,22 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use quorate_api::client as api;
+use quorate_api::client::{self as api, KeyRange};
 use quorate_api::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use quorate_api::etcdserverpb::request_op::Request;
-use quorate_api::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-};
+use quorate_api::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use quorate_api::mvccpb::KeyValue;
 use quorate_backup::Scratch;
 use tonic::codegen::Bytes;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::Interval;
+use crate::input::described;
 use crate::output::shown;
+use crate::past::When;
 
-const PAGE_KEYS: i64 = 1_000;
+/// An archive is read from a local disk, so small pages cost little.
+const ARCHIVE_PAGE_KEYS: i64 = 32;
 /// The limits of one transaction. They are well below the members' default limits.
 pub const BATCH_KEYS: usize = 100;
 pub const BATCH_BYTES: usize = 512 << 10;
@@ -31,103 +31,82 @@ pub trait Source {
     async fn next(&mut self) -> Result<Option<KeyValue>, Failure>;
 }
 
-/// Where a scan reads its pages.
 enum Store {
-    Cluster(Client),
+    Cluster(Client, Box<api::Scan>),
     /// A restored archive, which has only one revision.
-    Archive(Scratch),
+    Archive {
+        scratch: Box<Scratch>,
+        page: VecDeque<KeyValue>,
+        /// The first key of the next page, or `None` after the last page.
+        next: Option<Bytes>,
+    },
 }
 
-/// Reads a key range page by page, all at one revision, so that it need not fit in memory.
+/// The keys of a range at one time, in a cluster or in an archive.
 pub struct Scan {
     store: Store,
-    what: String,
-    /// The request for the next page, or `None` after the last page.
-    request: Option<RangeRequest>,
-    first_request: RangeRequest,
-    page: VecDeque<KeyValue>,
+    range: KeyRange,
+    /// The revision that is read, or 0 for several partitions, which each have their own.
     pub revision: i64,
     pub count: i64,
 }
 
 impl Scan {
-    /// Starts a scan of the cluster at `revision`. Revision 0 means the latest one.
-    pub async fn new(client: &Client, interval: &Interval, revision: i64) -> Result<Self, Failure> {
-        Self::start(Store::Cluster(client.clone()), interval, revision).await
+    pub async fn new(client: &Client, range: &KeyRange, when: When) -> Result<Self, Failure> {
+        let mut scan = Box::new(when.scan(client, range).await?);
+        let count = scan
+            .count()
+            .await
+            .map_err(client.explain(&described(range)))?;
+        Ok(Self {
+            revision: if let [(_, only)] = scan.partitions() {
+                *only
+            } else {
+                0
+            },
+            store: Store::Cluster(client.clone(), scan),
+            range: range.clone(),
+            count,
+        })
     }
 
     /// Scans an archive that was restored to `revision`.
-    pub async fn of_archive(
-        scratch: Scratch,
-        interval: &Interval,
+    pub fn of_archive(
+        mut scratch: Scratch,
+        range: &KeyRange,
         revision: i64,
     ) -> Result<Self, Failure> {
-        Self::start(Store::Archive(scratch), interval, revision).await
-    }
-
-    async fn start(store: Store, interval: &Interval, revision: i64) -> Result<Self, Failure> {
-        let request = RangeRequest {
-            key: interval.key.clone().into(),
-            range_end: interval.range_end.clone().into(),
-            limit: PAGE_KEYS,
+        let (page, next) = (VecDeque::new(), Some(range.key.clone()));
+        Ok(Self {
+            count: scratch
+                .range(range.key.clone(), range.range_end.clone(), 1)?
+                .count,
+            store: Store::Archive {
+                scratch: Box::new(scratch),
+                page,
+                next,
+            },
+            range: range.clone(),
             revision,
-            ..RangeRequest::default()
-        };
-        let mut scan = Self {
-            store,
-            what: interval.shown(),
-            request: None,
-            first_request: request.clone(),
-            page: VecDeque::new(),
-            revision,
-            count: 0,
-        };
-        scan.count = scan.fetch(request).await?;
-        Ok(scan)
+        })
     }
 
     /// Starts again at the first key, at the same revision.
     pub fn rewind(&mut self) {
-        let revision = self.revision;
-        self.request = Some(RangeRequest {
-            revision,
-            ..self.first_request.clone()
-        });
-        self.page.clear();
+        match &mut self.store {
+            Store::Cluster(_, scan) => scan.rewind(),
+            Store::Archive { page, next, .. } => {
+                (*page, *next) = (VecDeque::new(), Some(self.range.key.clone()));
+            }
+        }
     }
 
     /// Returns the restored archive, if the scan reads one.
     pub fn archive(&mut self) -> Option<&mut Scratch> {
         match &mut self.store {
-            Store::Archive(scratch) => Some(scratch),
-            Store::Cluster(_) => None,
+            Store::Archive { scratch, .. } => Some(scratch),
+            Store::Cluster(..) => None,
         }
-    }
-
-    /// Loads a page, and returns the number of keys from its start to the end of the range.
-    async fn fetch(&mut self, request: RangeRequest) -> Result<i64, Failure> {
-        let page = match &mut self.store {
-            Store::Cluster(client) => client.again().range(&self.what, request.clone()).await?,
-            Store::Archive(scratch) => scratch.range(
-                request.key.clone(),
-                request.range_end.clone(),
-                request.limit,
-            )?,
-        };
-        if self.revision == 0 {
-            self.revision = page.header.unwrap_or_default().revision;
-        }
-        self.request = page
-            .kvs
-            .last()
-            .filter(|_| page.more)
-            .map(|last| RangeRequest {
-                key: [&last.key[..], &[0]].concat().into(),
-                revision: self.revision,
-                ..request
-            });
-        self.page = page.kvs.into();
-        Ok(page.count)
     }
 }
 
@@ -139,19 +118,36 @@ impl<S: Source> Source for &mut S {
 
 impl Source for Scan {
     async fn next(&mut self) -> Result<Option<KeyValue>, Failure> {
-        if let Some(request) = self.request.take_if(|_| self.page.is_empty()) {
-            self.fetch(request).await?;
+        match &mut self.store {
+            Store::Cluster(client, scan) => {
+                let next = scan.next().await;
+                next.map_err(|error| client.explain(&described(&self.range))(error))
+            }
+            Store::Archive {
+                scratch,
+                page,
+                next,
+            } => {
+                if let Some(key) = next.take_if(|_| page.is_empty()) {
+                    let read =
+                        scratch.range(key, self.range.range_end.clone(), ARCHIVE_PAGE_KEYS)?;
+                    let last = read.kvs.last().filter(|_| read.more);
+                    *next = last.map(|last| [&last.key[..], &[0]].concat().into());
+                    *page = read.kvs.into();
+                }
+                Ok(page.pop_front())
+            }
         }
-        Ok(self.page.pop_front())
     }
 }
 
 /// Reads one key at `revision`. Revision 0 means the latest one.
 pub async fn read(client: &Client, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Failure> {
-    Scan::new(client, &Interval::one(key), revision)
-        .await?
-        .next()
-        .await
+    let range = KeyRange::one(key);
+    let mut request = range.request();
+    request.revision = revision;
+    let found = client.api.range(request).await;
+    Ok(found.map_err(client.explain(&described(&range)))?.kvs.pop())
 }
 
 /// A key whose value differs between two sources, or that only one of them has.
@@ -254,20 +250,24 @@ pub async fn compare(
     }
 }
 
-/// Applies the changes atomically. If any key was modified after it was read, applies none and
-/// returns `false`.
+/// Returns a transaction that applies all changes, or none if any key was modified after it was
+/// read.
+pub fn transaction(changes: &[Change]) -> TxnRequest {
+    TxnRequest {
+        compare: changes.iter().map(Change::compare).collect(),
+        success: changes.iter().map(Change::op).collect(),
+        failure: Vec::new(),
+    }
+}
+
+/// Runs the [`transaction`] of changes in one partition, and returns whether it applied them.
 pub async fn try_apply(client: &Client, changes: &[Change]) -> Result<bool, Failure> {
     let Some(first) = changes.first() else {
         return Ok(true);
     };
-    let request = TxnRequest {
-        compare: changes.iter().map(Change::compare).collect(),
-        success: changes.iter().map(Change::op).collect(),
-        failure: Vec::new(),
-    };
-    let call = async |channel| api::kv(channel).txn(request).await;
+    let response = client.api.txn(transaction(changes)).await;
     let what = format!("key {}", shown(&first.key));
-    Ok(client.again().write(&what, call).await?.succeeded)
+    Ok(response.map_err(client.explain(&what))?.succeeded)
 }
 
 /// Applies changes in order, in as few transactions as possible. `applied` gets each batch's size.
@@ -276,6 +276,7 @@ pub async fn apply(
     changes: &[Change],
     applied: impl Fn(u64),
 ) -> Result<(), Failure> {
+    let router = client.router().await?;
     let mut done = 0;
     while let Some(first) = changes.get(done) {
         let mut bytes = 0;
@@ -284,7 +285,7 @@ pub async fn apply(
             .take(BATCH_KEYS)
             .take_while(|change| {
                 bytes += change.bytes();
-                bytes <= BATCH_BYTES
+                bytes <= BATCH_BYTES && router.owner(&change.key) == router.owner(&first.key)
             });
         let batch = &changes[done..done + fits.count().max(1)];
         let so_far = format!("{done} of {} changes were applied", changes.len());

@@ -6,7 +6,11 @@ use clap::error::{ContextKind, ErrorKind};
 
 use crate::text::printable;
 
-const COMMANDS: [(&str, &str); 3] = [
+const COMMANDS: [(&str, &str); 4] = [
+    (
+        "restore",
+        "use `quorate snapshot restore` for a snapshot or a backup, or `quorate revert` for keys",
+    ),
     (
         "check",
         "use `quorate bench cluster` to measure performance",
@@ -67,8 +71,11 @@ pub fn hint(error: &clap::Error) -> Option<String> {
             return Some(message("unexpected argument", &printable(&name), tip));
         }
     }
-    let is_top_level =
-        || context(ContextKind::Usage).is_some_and(|it| it.contains("quorate [OPTIONS]"));
+    let is_top_level = || {
+        context(ContextKind::Usage).is_some_and(|it| {
+            it.contains("quorate [OPTIONS]") || it.contains("quorate backup [OPTIONS]")
+        })
+    };
     let (problem, typed, known) = match error.kind() {
         ErrorKind::InvalidSubcommand if is_top_level() => (
             "unrecognized subcommand",

@@ -9,6 +9,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use quorate_api::client::KeyRange;
 
 use crate::failure::Failure;
 
@@ -18,7 +19,7 @@ const VALUE_MIB_MAX: u64 = 64;
 
 /// The keys a command works on.
 #[derive(Args, Debug)]
-pub struct KeyRange {
+pub struct RangeArgs {
     /// The key, or the first key of the range.
     #[arg(value_name = "KEY")]
     pub key: OsString,
@@ -33,15 +34,15 @@ pub struct KeyRange {
     pub from_key: bool,
 }
 
-impl KeyRange {
+impl RangeArgs {
     /// Validates the arguments, and returns the key range as the etcd API represents it.
-    pub fn interval(&self) -> Result<Interval, Failure> {
+    pub fn keys(&self) -> Result<KeyRange, Failure> {
         let key = self.key.as_bytes();
         if self.prefix {
-            return Ok(Interval::prefix(key));
+            return Ok(KeyRange::prefix(key));
         }
         if self.from_key {
-            return Ok(Interval::from_key(key));
+            return Ok(KeyRange::from_key(key));
         }
         let end = self.range_end.as_deref().map(OsStr::as_bytes);
         if key.is_empty() {
@@ -56,89 +57,29 @@ impl KeyRange {
                 crate::text::shown(key),
                 crate::text::shown(end)
             ))),
-            end => Ok(Interval {
-                key: key.to_vec(),
-                range_end: end.unwrap_or_default().to_vec(),
-            }),
+            end => Ok(KeyRange::new(key, end.unwrap_or_default())),
         }
     }
 }
 
-/// A key range as the etcd API represents it (`etcd-v3.md`, 2.3.1).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Interval {
-    pub key: Vec<u8>,
-    /// The exclusive end. If empty, the range is only `key`. A single zero byte means no upper
-    /// bound.
-    pub range_end: Vec<u8>,
+/// Describes a range for a message. A range that covers a prefix is shown as that prefix.
+pub fn described(range: &KeyRange) -> String {
+    if *range == KeyRange::prefix(b"") {
+        "all keys".to_owned()
+    } else if *range == KeyRange::prefix(&range.key) {
+        format!("prefix {}", crate::text::shown(&range.key))
+    } else {
+        bounds(range)
+    }
 }
 
-impl Interval {
-    pub fn one(key: &[u8]) -> Interval {
-        Interval {
-            key: key.to_vec(),
-            range_end: Vec::new(),
-        }
-    }
-
-    /// Returns the range of all keys that start with `prefix`.
-    pub fn prefix(prefix: &[u8]) -> Interval {
-        if prefix.is_empty() {
-            return Interval::from_key(prefix);
-        }
-        let kept = prefix
-            .iter()
-            .rposition(|byte| *byte != 0xff)
-            .map_or(0, |last| last + 1);
-        let mut range_end = prefix[..kept].to_vec();
-        match range_end.last_mut() {
-            Some(last) => *last += 1,
-            // The prefix has only 0xff bytes, so the range has no upper bound.
-            None => range_end.push(0),
-        }
-        Interval {
-            key: prefix.to_vec(),
-            range_end,
-        }
-    }
-
-    /// Returns the range of all keys from `key` on. An empty key selects all keys.
-    pub fn from_key(key: &[u8]) -> Interval {
-        let key = if key.is_empty() {
-            vec![0]
-        } else {
-            key.to_vec()
-        };
-        Interval {
-            key,
-            range_end: vec![0],
-        }
-    }
-
-    /// Returns whether the range can contain more than one key.
-    pub fn is_range(&self) -> bool {
-        !self.range_end.is_empty()
-    }
-
-    /// Describes the range for a message. A range that covers a prefix is shown as that prefix.
-    pub fn shown(&self) -> String {
-        if *self == Interval::prefix(b"") {
-            "all keys".to_owned()
-        } else if *self == Interval::prefix(&self.key) {
-            format!("prefix {}", crate::text::shown(&self.key))
-        } else {
-            self.bounds()
-        }
-    }
-
-    /// Describes the range by its start and end.
-    pub fn bounds(&self) -> String {
-        let key = crate::text::shown(&self.key);
-        match self.range_end.as_slice() {
-            [] => format!("key {key}"),
-            [0] => format!("keys from {key} on"),
-            end => format!("keys from {key} to {}", crate::text::shown(end)),
-        }
+/// Describes a range by its start and end.
+pub fn bounds(range: &KeyRange) -> String {
+    let key = crate::text::shown(&range.key);
+    match &range.range_end[..] {
+        [] => format!("key {key}"),
+        [0] => format!("keys from {key} on"),
+        end => format!("keys from {key} to {}", crate::text::shown(end)),
     }
 }
 
@@ -231,22 +172,6 @@ pub fn parse_lease(text: &str) -> Result<i64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_end_of_a_prefix_is_the_next_key_that_lacks_it() {
-        let end = |prefix: &[u8]| Interval::prefix(prefix).range_end;
-        assert_eq!(end(b"a"), b"b");
-        assert_eq!(end(b"a\xff\xff"), b"b");
-        assert_eq!(end(b"a\xfe"), b"a\xff");
-        assert_eq!(end(b"\xff\xff"), b"\0");
-        assert_eq!(
-            Interval::prefix(b""),
-            Interval {
-                key: vec![0],
-                range_end: vec![0]
-            }
-        );
-    }
 
     #[test]
     fn an_input_beyond_the_limit_is_refused() {

@@ -48,7 +48,6 @@ mod launch;
 mod login;
 mod options;
 mod output;
-mod partitions;
 mod password;
 mod past;
 mod progress;

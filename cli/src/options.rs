@@ -47,7 +47,8 @@ pub struct Common {
         value_name = "FORMAT"
     )]
     pub output: Option<Format>,
-    /// The timeout, including retries, such as 500ms or 1m30s. The default unit is seconds.
+    /// The timeout of each request with its retries, such as 500ms or 1m30s. The default unit is
+    /// seconds.
     #[arg(
         long,
         alias = "command-timeout",

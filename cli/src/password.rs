@@ -30,7 +30,7 @@ pub fn read() -> Result<String, Failure> {
 }
 
 /// Returns the password in a file, without the BOM and the line end that an editor adds.
-pub fn parse(file: &[u8]) -> Result<String, String> {
+fn parse(file: &[u8]) -> Result<String, String> {
     let text = text::decode(file).map_err(|why| format!("the password {why}"))?;
     match text.lines().next().unwrap_or_default() {
         "" => Err("no password was given. Pipe it in as one line of text, or add `< FILE`".into()),
@@ -45,7 +45,8 @@ pub fn parse(file: &[u8]) -> Result<String, String> {
     }
 }
 
-fn ask_unseen(prompt: &str) -> std::io::Result<String> {
+/// Reads a line from the terminal without showing it.
+pub fn ask_unseen(prompt: &str) -> std::io::Result<String> {
     let stdin = std::io::stdin();
     let usual = tcgetattr(&stdin)?;
     let mut unseen = usual.clone();

@@ -3,12 +3,13 @@
 use std::str::FromStr;
 
 use clap::Args;
-use quorate_api::client as api;
+use quorate_api::client::{self as api, KeyRange, Kind};
 use quorate_api::history::v1::RevisionAtRequest;
 use quorate_api::moment::{Moment, shown};
 
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::input::described;
 
 /// A time that a member has printed can be this far ahead of this machine's clock.
 const LEEWAY_MS: u64 = 60_000;
@@ -36,6 +37,8 @@ impl FromStr for When {
 }
 
 impl When {
+    pub const NOW: Self = Self::Revision(0);
+
     /// Rejects a time in the future, which usually has the wrong time zone.
     pub fn check_is_past(self) -> Result<(), Failure> {
         let now_ms = crate::archive::now_ms();
@@ -49,6 +52,23 @@ impl When {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Prepares a scan of a range, in which each partition is read at this point in its history.
+    pub async fn scan(self, client: &Client, range: &KeyRange) -> Result<api::Scan, Failure> {
+        let revision = if let Self::Revision(it) = self { it } else { 0 };
+        let scan = client.api.scan(range, revision).await;
+        let mut scan = scan.map_err(|error| match error.kind() {
+            Kind::SpansPartitions => Failure::usage(
+                "these keys are in several partitions, and each has its own revisions. Give a time \
+                 instead, or a prefix that is in one partition.",
+            ),
+            _ => client.explain(&described(range))(error),
+        })?;
+        for (partition, revision) in scan.partitions() {
+            *revision = self.revision(&Client::of(partition)).await?;
+        }
+        Ok(scan)
     }
 
     /// Returns the revision that was current at this point in the history.
@@ -89,6 +109,6 @@ pub struct At {
 impl At {
     /// Returns the value of `--at`. The default is revision 0, which means the latest one.
     pub fn when(&self) -> When {
-        self.at.unwrap_or(When::Revision(0))
+        self.at.unwrap_or(When::NOW)
     }
 }

@@ -90,10 +90,6 @@ impl TlsArgs {
         self
     }
 
-    pub fn has_certificate(&self) -> bool {
-        self.cert.is_some()
-    }
-
     /// Returns these options as command-line flags.
     pub fn flags(&self) -> Vec<OsString> {
         let path = |path: &Option<PathBuf>| path.clone().map(OsString::from);

@@ -10,8 +10,9 @@ use quorate_api::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
-use crate::input::{Interval, parse_count, parse_lease};
+use crate::input::{parse_count, parse_lease};
 use crate::words::{self, Word};
+use quorate_api::client::KeyRange;
 
 /// The language in a few lines, for `--help` and for error messages.
 pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND
@@ -161,12 +162,12 @@ fn condition(words: Vec<Word>) -> Result<Compare, String> {
             ));
         }
     };
-    let interval = interval(&key.bytes, None, prefix, false)?;
+    let range = range(&key.bytes, None, prefix, false)?;
     Ok(Compare {
         result: result.into(),
         target: target.into(),
-        key: interval.key.into(),
-        range_end: interval.range_end.into(),
+        key: range.key,
+        range_end: range.range_end,
         target_union: Some(operand),
     })
 }
@@ -274,9 +275,9 @@ fn put(words: &[Word], flags: &Flags) -> Result<PutRequest, String> {
     let [key, value] = words else {
         return Err("`put` needs a key and a value; quote text that contains spaces".to_owned());
     };
-    let interval = interval(&key.bytes, None, false, false)?;
+    let range = range(&key.bytes, None, false, false)?;
     Ok(PutRequest {
-        key: interval.key.into(),
+        key: range.key,
         value: value.bytes.clone().into(),
         lease: flags.lease,
         prev_kv: flags.has("--prev-kv"),
@@ -294,10 +295,10 @@ fn get(words: &[Word], flags: &Flags) -> Result<RangeRequest, String> {
         "--count-only",
     ];
     flags.only("get", &ALLOWED)?;
-    let interval = key_and_end("get", words, flags)?;
+    let range = key_and_end("get", words, flags)?;
     Ok(RangeRequest {
-        key: interval.key.into(),
-        range_end: interval.range_end.into(),
+        key: range.key,
+        range_end: range.range_end,
         limit: flags.limit,
         revision: flags.revision,
         keys_only: flags.has("--keys-only"),
@@ -308,40 +309,32 @@ fn get(words: &[Word], flags: &Flags) -> Result<RangeRequest, String> {
 
 fn del(words: &[Word], flags: &Flags) -> Result<DeleteRangeRequest, String> {
     flags.only("del", &["--prefix", "--from-key", "--prev-kv"])?;
-    let interval = key_and_end("del", words, flags)?;
+    let range = key_and_end("del", words, flags)?;
     Ok(DeleteRangeRequest {
-        key: interval.key.into(),
-        range_end: interval.range_end.into(),
+        key: range.key,
+        range_end: range.range_end,
         prev_kv: flags.has("--prev-kv"),
     })
 }
 
-fn key_and_end(verb: &str, words: &[Word], flags: &Flags) -> Result<Interval, String> {
+fn key_and_end(verb: &str, words: &[Word], flags: &Flags) -> Result<KeyRange, String> {
     let (prefix, from_key) = (flags.has("--prefix"), flags.has("--from-key"));
     match words {
-        [key] => interval(&key.bytes, None, prefix, from_key),
-        [key, end] => interval(&key.bytes, Some(&end.bytes), prefix, from_key),
+        [key] => range(&key.bytes, None, prefix, from_key),
+        [key, end] => range(&key.bytes, Some(&end.bytes), prefix, from_key),
         _ => Err(format!(
             "`{verb}` needs a key and an optional range end; quote text that contains spaces"
         )),
     }
 }
 
-fn interval(
-    key: &[u8],
-    end: Option<&[u8]>,
-    prefix: bool,
-    from_key: bool,
-) -> Result<Interval, String> {
+fn range(key: &[u8], end: Option<&[u8]>, prefix: bool, from_key: bool) -> Result<KeyRange, String> {
     match (end, prefix, from_key) {
-        (None, true, false) => Ok(Interval::prefix(key)),
-        (None, false, true) => Ok(Interval::from_key(key)),
+        (None, true, false) => Ok(KeyRange::prefix(key)),
+        (None, false, true) => Ok(KeyRange::from_key(key)),
         (_, false, false) if key.is_empty() => Err("the key is empty".to_owned()),
-        (None, false, false) => Ok(Interval::one(key)),
-        (Some(end), false, false) if end > key => Ok(Interval {
-            key: key.to_vec(),
-            range_end: end.to_vec(),
-        }),
+        (None, false, false) => Ok(KeyRange::one(key)),
+        (Some(end), false, false) if end > key => Ok(KeyRange::new(key, end)),
         (Some(_), false, false) => {
             Err("the range is empty, because its end is not after its start".to_owned())
         }

@@ -246,17 +246,19 @@ fn invalid_manifest_is_rejected_while_the_cluster_keeps_running() {
 #[test]
 fn a_member_that_cannot_start_says_why_and_starts_when_it_can() {
     let mut up = Up::new(1);
-    let peers = up.port(0) + 1;
+    let peers = up.port(1) + 1;
     let foreign = std::net::TcpListener::bind(("127.0.0.1", peers)).expect("a free port");
     up.start();
+    up.wait_voters(1);
+    up.write(3);
     let why = format!("cannot listen on 127.0.0.1:{peers}");
     wait_for("the reason to be shown", || {
         let log = up.log();
         log.lines()
-            .any(|line| line.contains("-0 exited with") && line.contains(&why))
+            .any(|line| line.contains("-1 exited with") && line.contains(&why))
     });
     drop(foreign);
-    up.wait_voters(1);
+    up.wait_voters(3);
 }
 
 #[test]
@@ -316,14 +318,16 @@ fn changing_a_startup_setting_restarts_members_one_at_a_time() {
 }
 
 #[test]
-fn base_port_can_be_changed_after_a_port_conflict() {
+fn up_stops_on_a_busy_port_and_starts_with_another_base_port() {
     let mut up = Up::new(1);
     let taken = std::net::TcpListener::bind(("127.0.0.1", up.port(0))).expect("a free port");
-    up.start();
-    wait_for("the reason to be shown", || {
-        up.log().contains("cannot listen on")
-    });
-    assert_eq!(up.interrupt(), Some(0));
+    let output = up.once();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{message}");
+    assert!(
+        message.contains("--base-port") && output.stdout.is_empty(),
+        "{output:?}"
+    );
     up.base = free_ports();
     up.start();
     up.wait_voters(1);

@@ -15,16 +15,11 @@ use anyhow::{Context, Result, bail};
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_remount, unmount};
 use serde_json::{Value, json};
 use std::ffi::CString;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// The provisioner's name in the storage classes of `assets/storage.yaml`.
 const PROVISIONER: &str = "e2e.quorate.dev";
-/// The timeout for an API response.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// A change that a PVC or a volume needs.
 #[derive(Debug, PartialEq)]
@@ -221,34 +216,13 @@ fn get(path: &str) -> Result<Value> {
     request("GET", path, None)
 }
 
-/// Sends a request as HTTP/1.0, so that the response is never chunked and ends with the connection.
 /// 404 and 409 are not errors, because the next poll sees the current state.
 fn request(method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, PLAIN_API_PORT));
-    let mut stream = TcpStream::connect_timeout(&address, ANSWER_MAX)?;
-    stream.set_read_timeout(Some(ANSWER_MAX))?;
     let body = body.map(Value::to_string).unwrap_or_default();
-    let kind = if method == "PATCH" {
-        "application/merge-patch+json"
-    } else {
-        "application/json"
-    };
-    write!(
-        stream,
-        "{method} {path} HTTP/1.0\r\nHost: localhost\r\nAccept: application/json\r\n\
-         Content-Type: {kind}\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    let answer = String::from_utf8(answer).context("the API response is not UTF-8")?;
-    let (head, body) = answer
-        .split_once("\r\n\r\n")
-        .context("the API response has incomplete headers")?;
-    let status = head.split(' ').nth(1).unwrap_or_default();
+    let (status, body) = quorate_support::http::request(PLAIN_API_PORT, method, path, &body)?;
     match status {
-        "200" | "201" | "202" => Ok(serde_json::from_str(body)?),
-        "404" | "409" => Ok(Value::Null),
+        200..=202 => Ok(serde_json::from_str(&body)?),
+        404 | 409 => Ok(Value::Null),
         _ => bail!("{method} {path}: {status}: {body}"),
     }
 }

@@ -8,7 +8,7 @@
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
 use quorate_base::env::{Disk, Network};
 use quorate_member::WAL_DIR;
-use quorate_member::peer::url::authority;
+use quorate_member::peer::url;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use std::error::Error;
@@ -141,8 +141,8 @@ fn members(
     let ours = config
         .advertise_peer_urls
         .iter()
-        .flat_map(|url| authority(url));
-    let ours: Vec<SocketAddr> = ours.flat_map(places).collect();
+        .flat_map(|url| url::parse(url));
+    let ours: Vec<SocketAddr> = ours.flat_map(|url| places(&url.to_string())).collect();
     let member = |target: &String| InitialMember {
         name: if places(target).iter().any(|place| ours.contains(place)) {
             config.name.clone()
@@ -190,7 +190,7 @@ fn listed_targets(answer: &Packet<'_>) -> Result<Vec<String>, Box<dyn Error>> {
                 return Err("the SRV record has the target \".\", which means no service".into());
             }
             let target = format!("{}:{}", srv.target, srv.port);
-            authority(&format!("http://{target}"))?;
+            url::parse(&format!("http://{target}"))?;
             targets.push(target);
         }
     }

@@ -17,15 +17,20 @@ pub struct Checked {
     pub clusters: Vec<Desired>,
     /// The name of each `KvKeyspace`, and the number of its partitions.
     pub keyspaces: Vec<(String, usize)>,
+    /// The likely mistakes in the keyspaces. Those of a cluster are in its desired state.
+    pub warnings: Vec<String>,
 }
 
 /// Validates a manifest. An error names `file` and the first invalid resource.
 pub fn check(file: &str, text: &str, settings: SettingsCheck) -> Result<Checked, String> {
-    let mut keyspaces = Vec::new();
+    let (mut keyspaces, mut warnings) = (Vec::new(), Vec::new());
     for keyspace in manifest::keyspaces(file, text).map_err(|it| it.to_string())? {
         let name = keyspace.name_any();
         let partitions = keyspace::validate(&keyspace)
             .map_err(|why| format!("{file}: KvKeyspace {:?}: {why}", excerpt(&name)))?;
+        let prefixes = keyspace.spec.partitions.iter().flat_map(|it| &it.prefixes);
+        let found = prefixes.filter_map(|prefix| wildcard_warning(prefix));
+        warnings.extend(found.map(|why| format!("KvKeyspace {name:?}: {why}")));
         keyspaces.push((name, partitions.len()));
     }
     let validated = |cluster: &KvCluster| {
@@ -46,5 +51,15 @@ pub fn check(file: &str, text: &str, settings: SettingsCheck) -> Result<Checked,
     Ok(Checked {
         clusters,
         keyspaces,
+        warnings,
     })
+}
+
+/// Returns a warning for a key prefix that looks like a pattern.
+pub fn wildcard_warning(prefix: &str) -> Option<String> {
+    let (before, _) = prefix.split_once('*')?;
+    Some(format!(
+        "the * in the prefix {prefix:?} is an ordinary character; to select all keys that start \
+         with {before:?}, remove it"
+    ))
 }

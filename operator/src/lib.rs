@@ -50,7 +50,7 @@ mod tests;
 mod validate;
 
 pub use certificates::{Authority, ClusterNames, Holder, Issued, Use};
-pub use check::{Checked, check};
+pub use check::{Checked, check, wildcard_warning};
 pub use crd::{
     ANNOTATION_FORCE_PROMOTION, ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER,
     ANNOTATION_RESTARTED_AT, ANNOTATION_TRANSFER_LEADER, ConditionStatus, KvClusterStatus,

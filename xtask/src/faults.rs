@@ -21,7 +21,7 @@ pub struct Options {
 }
 
 /// The document that lists the tests which must detect each injected bug.
-const DOCUMENT: &str = "docs/fault-matrix.md";
+const DOCUMENT: &str = "docs/internals/fault-matrix.md";
 
 /// The number of seeds to try before giving up on finding a bug with the random tests.
 const SEEDS_MAX: u32 = 200;

@@ -7,17 +7,19 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::{Interval, KeyRange};
+use crate::input::described;
+use crate::input::{RangeArgs, bounds};
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
 use crate::password;
+use quorate_api::client::KeyRange;
 
 /// Calls one method of the Auth service, through `Client::read` or `Client::write`.
 macro_rules! call {
     ($client:ident.$how:ident($what:expr), $method:ident, $request:expr) => {{
         let (what, request) = ($what.to_owned(), $request);
         let call = async |channel| api::auth(channel).$method(request.to_owned()).await;
-        $client.afresh().$how(&what, call).await?
+        $client.$how(&what, call).await?
     }};
 }
 
@@ -114,14 +116,14 @@ enum RoleVerb {
         /// The type of access.
         access: Access,
         #[command(flatten)]
-        range: KeyRange,
+        range: RangeArgs,
     },
     /// Revoke a permission. The key range must match the granted range exactly.
     RevokePermission {
         /// The role name.
         role: String,
         #[command(flatten)]
-        range: KeyRange,
+        range: RangeArgs,
     },
 }
 
@@ -279,11 +281,11 @@ pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
             access,
             range,
         } => {
-            let Interval { key, range_end } = range.interval()?;
+            let KeyRange { key, range_end, .. } = range.keys()?;
             let perm = Some(authpb::Permission {
                 perm_type: access as i32,
-                key: key.into(),
-                range_end: range_end.into(),
+                key,
+                range_end,
             });
             call!(
                 client.write(name),
@@ -292,8 +294,8 @@ pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
             );
         }
         RoleVerb::RevokePermission { role, range } => {
-            let Interval { key, range_end } = range.interval()?;
-            let (key, range_end) = (key.into(), range_end.into());
+            let KeyRange { key, range_end, .. } = range.keys()?;
+            let (key, range_end) = (key, range_end);
             call!(
                 client.write(role),
                 role_revoke_permission,
@@ -312,11 +314,11 @@ fn show(permission: &authpb::Permission, printer: &Printer) -> (Vec<String>, Val
     let access = permission.perm_type().as_str_name().to_lowercase();
     let (key, range_end) = (permission.key.to_vec(), permission.range_end.to_vec());
     let json = json!({"access": access, "key": escaped(&key), "range_end": escaped(&range_end)});
-    let interval = Interval { key, range_end };
+    let range = KeyRange::new(&key, &range_end);
     // Scripts read the bounds of the range.
     let keys = match printer.terminal() {
-        true => interval.shown(),
-        false => interval.bounds(),
+        true => described(&range),
+        false => bounds(&range),
     };
     (vec![access, keys], json)
 }

@@ -13,11 +13,11 @@ use tonic::{Code, Status};
 use super::backup_archive::{self as archive, ChooseArgs, ListArgs, PruneArgs, VerifyArgs};
 use crate::client::{Client, needing_root};
 use crate::failure::Failure;
-use crate::login::Channel;
 use crate::options::{Common, Format};
 use crate::output::{Printer, size};
 use crate::progress;
 use crate::text::printable;
+use quorate_api::client::Connection;
 
 /// The default timeout of `wait`, which may have to wait for the first base.
 const WAIT_DEFAULT: Duration = Duration::from_mins(10);
@@ -94,20 +94,17 @@ fn explain(status: Status) -> Status {
 
 async fn status(common: &Common, printer: &Printer) -> Result<(), Failure> {
     let client = Client::new(common)?;
-    let call = async |channel: Channel| {
+    let call = async |channel: Connection| {
         let response = api::backup(channel).status(StatusRequest {}).await;
         response.map_err(explain)
     };
     let mut state = State::default();
     for _ in 0..STATUS_POLLS_MAX {
-        state = client
-            .again()
-            .read("reading the backup status", call)
-            .await?;
+        state = client.read("reading the backup status", call).await?;
         // A follower of version 0.1.1 does not know the leader's report.
-        for endpoint in client.endpoints().as_slice() {
+        for endpoint in &client.endpoints().0 {
             if !state.uploads && (!state.from_leader || state.health() == Health::Unspecified) {
-                let other = client.again().ask(endpoint, call).await;
+                let other = client.ask(endpoint, call).await;
                 state = other.ok().filter(|it| it.uploads).unwrap_or(state);
             }
         }

@@ -335,7 +335,7 @@ async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Fai
             .lease_revoke(LeaseRevokeRequest { id: lease })
             .await
     };
-    let revoked = client.again().write("revoking the lease", revoke).await;
+    let revoked = client.write("revoking the lease", revoke).await;
     let (alone, reads, rate, together) =
         measured.map_err(|it| client.refusal("quorate-bench/", &it))?;
     revoked?;

@@ -9,12 +9,12 @@ use similar::ChangeTag;
 
 use super::history;
 use crate::changes::read;
+use crate::client::Client;
 use crate::difference::{line, of_lines, readable};
 use crate::failure::Failure;
 use crate::input::key_bytes;
 use crate::options::{Common, Format};
 use crate::output::{Printer, shown};
-use crate::partitions::client_for;
 
 /// Options of `blame`.
 #[derive(Args, Debug)]
@@ -41,7 +41,7 @@ pub struct BlameArgs {
 
 pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
     let key = key_bytes(&args.key)?;
-    let client = client_for(common, &key).await?;
+    let client = Client::new(common)?;
     let history = history::of_key(&client, &key, args.limit).await?;
     let life = Vec::from_iter(history.changes.iter().take_while(|it| it.version > 0));
     let Some(&oldest) = life.last() else {

@@ -112,6 +112,11 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
             let keys = keys(tree, &words, &word[1..]).await.unwrap_or_default();
             keys.iter().map(|key| format!(":{key}")).collect()
         }
+        (Some(name), Some("NAME"))
+            if name.is_positional() && words.iter().any(|it| it == "keyspace") =>
+        {
+            keyspaces(tree, &words).await.unwrap_or_default()
+        }
         (_, Some("CONTEXT")) => Contexts::read()
             .unwrap_or_default()
             .contexts
@@ -177,7 +182,8 @@ fn place<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option
     )
 }
 
-async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String>> {
+/// Returns a client of the cluster that the typed options select.
+fn client(tree: &Command, words: &[String]) -> Option<Client> {
     let matches = tree
         .clone()
         .ignore_errors(true)
@@ -185,12 +191,23 @@ async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String
         .ok()?;
     let mut common = contexts::resolve(Common::from_arg_matches(&matches).ok()?, &matches).ok()?;
     common.timeout = common.timeout.or(Some(TIMEOUT));
+    Client::new(&common).ok()
+}
+
+async fn keyspaces(tree: &Command, words: &[String]) -> Option<Vec<String>> {
+    let listed = super::keyspace::list(&client(tree, words)?, "")
+        .await
+        .ok()?;
+    Some(listed.keyspaces.into_iter().map(|it| it.name).collect())
+}
+
+async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String>> {
     let request = ChildrenRequest {
         prefix: word.to_owned().into(),
         limit: KEYS_MAX,
         ..ChildrenRequest::default()
     };
-    let page = children(&Client::new(&common).ok()?, request).await.ok()?;
+    let page = children(&client(tree, words)?, request).await.ok()?;
     let names = page
         .children
         .into_iter()

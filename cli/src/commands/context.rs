@@ -98,7 +98,7 @@ fn of(common: &Common) -> Result<Context, Failure> {
     }
     common.tls.client()?;
     Ok(Context {
-        endpoints: common.endpoints.urls(),
+        endpoints: common.endpoints.urls().join(","),
         user,
         tls: common.tls.clone().absolute(),
     })

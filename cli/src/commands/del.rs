@@ -1,15 +1,15 @@
 //! `quorate del`: deletes a key or a range of keys.
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::DeleteRangeRequest;
 use serde_json::{Value, json};
 
+use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::KeyRange;
+use crate::input::RangeArgs;
+use crate::input::described;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, key_value};
-use crate::partitions::client_for;
 
 use super::get;
 
@@ -26,28 +26,28 @@ Prints the number of deleted keys. It is not an error if no key matches. The req
 retried. Exit code 3 means that the keys may or may not have been deleted.")]
 pub struct DelArgs {
     #[command(flatten)]
-    range: KeyRange,
+    range: RangeArgs,
     /// Print the deleted keys with their values.
     #[arg(long)]
     prev_kv: bool,
 }
 
 pub async fn run(args: DelArgs, common: &Common) -> Result<(), Failure> {
-    let interval = args.range.interval()?;
-    let what = interval.shown();
+    let range = args.range.keys()?;
+    let what = described(&range);
     let request = DeleteRangeRequest {
-        key: interval.key.clone().into(),
-        range_end: interval.range_end.clone().into(),
+        key: range.key.clone(),
+        range_end: range.range_end.clone(),
         prev_kv: args.prev_kv,
     };
-    let client = client_for(common, &interval.key).await?;
-    let call = async |channel| {
-        let mut kv = api::kv(channel);
-        kv.delete_range(request).await
-    };
-    let answer = client.write(&what, call).await?;
-    if answer.deleted == 0 && !interval.is_range() {
-        get::suggest_prefix(&client, &interval.key, "del PREFIX --prefix").await;
+    let client = Client::new(common)?;
+    let answer = client
+        .api
+        .delete(request)
+        .await
+        .map_err(client.explain(&what))?;
+    if answer.deleted == 0 && !range.is_range() {
+        get::suggest_prefix(&client, &range.key, "del PREFIX --prefix").await;
     }
 
     let printer = Printer::new(common, Format::Simple);

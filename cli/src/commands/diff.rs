@@ -14,11 +14,11 @@ use crate::changes::{self, Scan};
 use crate::client::Client;
 use crate::difference::{self, Preview};
 use crate::failure::Failure;
-use crate::input::{Interval, key_bytes};
+use crate::input::key_bytes;
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
-use crate::partitions::client_for;
 use crate::past::When;
+use quorate_api::client::KeyRange;
 
 /// Options of `diff`.
 #[derive(Args, Debug)]
@@ -73,10 +73,10 @@ pub struct RevertArgs {
     archive: ArchiveArgs,
 }
 
-fn interval(key: &OsString, is_prefix: bool) -> Result<Interval, Failure> {
+fn range(key: &OsString, is_prefix: bool) -> Result<KeyRange, Failure> {
     Ok(match is_prefix {
-        true => Interval::prefix(key.as_bytes()),
-        false => Interval::one(&key_bytes(key)?),
+        true => KeyRange::prefix(key.as_bytes()),
+        false => KeyRange::one(&key_bytes(key)?),
     })
 }
 
@@ -84,52 +84,43 @@ fn interval(key: &OsString, is_prefix: bool) -> Result<Interval, Failure> {
 /// and just after the key's last change.
 async fn states(
     client: &Client,
-    interval: &Interval,
+    range: &KeyRange,
     then: Option<When>,
     now: Option<When>,
 ) -> Result<(Scan, Scan), Failure> {
     let (then, now) = match then {
-        Some(then) => (
-            then.revision(client).await?,
-            now.unwrap_or(When::Revision(0)).revision(client).await?,
-        ),
+        Some(then) => (then, now.unwrap_or(When::NOW)),
         None => {
-            let history = history::of_key(client, &interval.key, 1).await?;
+            let history = history::of_key(client, &range.key, 1).await?;
             let last = history.changes.first().map(|change| change.revision);
             let last = last
                 .filter(|last| *last > history.compact_revision)
                 .ok_or_else(|| {
-                    let key = shown(&interval.key);
+                    let key = shown(&range.key);
                     Failure::refused(format!(
                         "key {key} has no changes since the last compaction. See `quorate history \
                          KEY`."
                     ))
                 })?;
-            (last - 1, last)
+            (When::Revision(last - 1), When::Revision(last))
         }
     };
     Ok((
-        Scan::new(client, interval, then).await?,
-        Scan::new(client, interval, now).await?,
+        Scan::new(client, range, then).await?,
+        Scan::new(client, range, now).await?,
     ))
 }
 
 pub async fn diff(args: DiffArgs, common: &Common) -> Result<(), Failure> {
-    let (printer, client) = (
-        Printer::endless(common)?,
-        client_for(common, args.key.as_encoded_bytes()).await?,
-    );
-    let interval = interval(&args.key, args.prefix)?;
-    let (then, now) = states(&client, &interval, args.from, args.to).await?;
+    let (printer, client) = (Printer::endless(common)?, Client::new(common)?);
+    let range = range(&args.key, args.prefix)?;
+    let (then, now) = states(&client, &range, args.from, args.to).await?;
     changes::compare(then, now, |change| difference::print(&printer, &change)).await
 }
 
 pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
-    let (printer, client) = (
-        Printer::new(common, Format::Simple),
-        client_for(common, args.key.as_encoded_bytes()).await?,
-    );
-    let interval = interval(&args.key, args.prefix)?;
+    let (printer, client) = (Printer::new(common, Format::Simple), Client::new(common)?);
+    let range = range(&args.key, args.prefix)?;
     if args.to.is_none() && args.archive.has_many_points() {
         return Err(Failure::usage(
             "--archive needs --to, the time or revision to revert to.",
@@ -139,14 +130,14 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     if args.archive.is_given() {
         reject_tenant(&client).await?;
     }
-    let (mut then, now) = match args.archive.scan(&interval, args.to).await? {
-        Some(then) => (then, Scan::new(&client, &interval, 0).await?),
-        None => states(&client, &interval, args.to, None)
+    let (mut then, now) = match args.archive.scan(&range, args.to).await? {
+        Some(then) => (then, Scan::new(&client, &range, When::NOW).await?),
+        None => states(&client, &range, args.to, None)
             .await
             .map_err(suggest_archive)?,
     };
     if args.to.is_some() || args.archive.is_given() {
-        super::keyspace::check_revert(&client, &interval, &mut then).await?;
+        super::keyspace::check_revert(&client, &range, &mut then).await?;
     }
     let (revision, mut all) = (then.revision, Vec::new());
     changes::compare(now, then, |change| {
@@ -166,10 +157,10 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
         return Ok(());
     }
     changes::apply(&client, &all, drop).await?;
-    eprintln!(
-        "Reverted {} to revision {revision}.",
-        counted(all.len(), "key")
-    );
+    match (counted(all.len(), "key"), revision) {
+        (keys, 0) => eprintln!("Reverted {keys} in several partitions."),
+        (keys, _) => eprintln!("Reverted {keys} to revision {revision}."),
+    }
     Ok(())
 }
 
@@ -182,7 +173,7 @@ async fn reject_tenant(client: &Client) -> Result<(), Failure> {
         }
         result => result.map(|it| it.map(|_| false)),
     };
-    match client.again().read("checking the login", call).await? {
+    match client.read("checking the login", call).await? {
         false => Ok(()),
         true => Err(Failure::refused(
             "--archive cannot be used by the client of a keyspace. Log in as root, and put \

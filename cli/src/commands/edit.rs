@@ -13,7 +13,6 @@ use crate::failure::Failure;
 use crate::input::{key_bytes, read_file};
 use crate::options::{Common, Format};
 use crate::output::{Printer, shown};
-use crate::partitions::client_for;
 
 /// Options of `edit`.
 #[derive(Args, Debug)]
@@ -33,7 +32,7 @@ pub struct EditArgs {
 
 pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
     let key = key_bytes(&args.key)?;
-    let client = client_for(common, &key).await?;
+    let client = Client::new(common)?;
     let printer = Printer::new(common, Format::Simple);
     let before = changes::read(&client, &key, 0).await?;
     let old = before
@@ -73,7 +72,7 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
         eprintln!("No changes were made.");
     } else {
         let change = Change::put(key.into(), before, new.into());
-        save(&client.afresh(), &printer, change)
+        save(&client, &printer, change)
             .await
             .map_err(|it| it.and(&kept))?;
     }

@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::colours::Colours;
-use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table};
 use crate::text::printable;
+use quorate_api::client::Endpoint;
 
 use super::member;
 
@@ -44,13 +44,11 @@ struct Health {
 pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failure> {
     let mut client = Client::new(common)?;
     if args.cluster {
-        client = client.with_endpoints(member::client_endpoints(&client).await?);
+        client = client.with_endpoints(&member::client_endpoints(&client).await?.0)?;
     }
     let mut results = Vec::new();
-    for endpoint in client.endpoints().as_slice() {
-        // Each endpoint gets a separate timeout, so a member that hangs does not fail the others.
-        let own = Endpoints::from_endpoints(vec![endpoint.clone()]).expect("one endpoint is given");
-        results.push(probe(&client.renewed(own), endpoint).await);
+    for endpoint in &client.endpoints().0 {
+        results.push(probe(&client, endpoint).await);
     }
     print(&Printer::new(common, Format::Simple), &results)?;
     let sick: Vec<String> = results

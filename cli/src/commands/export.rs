@@ -1,6 +1,5 @@
 //! `quorate export`: writes keys to standard output as JSON Lines, all from one revision.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
@@ -10,13 +9,13 @@ use tokio::time::Instant;
 
 use crate::archive::ArchiveArgs;
 use crate::changes::{Scan, Source as _};
+use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::Interval;
 use crate::options::{Common, Format};
 use crate::output::{Printer, key_value};
-use crate::partitions::Partitions;
-use crate::past::{At, When};
+use crate::past::At;
 use crate::progress;
+use quorate_api::client::KeyRange;
 
 /// Options of `export`.
 #[derive(Args, Debug)]
@@ -45,51 +44,24 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
         ));
     }
     let printer = Printer::new(common, Format::Json);
-    let interval = Interval::prefix(args.prefix.as_bytes());
-    let scans = match args.archive.scan(&interval, args.at.at).await? {
-        Some(scan) => vec![scan],
-        None => scan_partitions(common, &interval, args.at.when()).await?,
+    let range = KeyRange::prefix(args.prefix.as_bytes());
+    let mut scan = match args.archive.scan(&range, args.at.at).await? {
+        Some(scan) => scan,
+        None => Scan::new(&Client::new(common)?, &range, args.at.when()).await?,
     };
-    let count: i64 = scans.iter().map(|scan| scan.count).sum();
-    let revision = if let [only] = &scans[..] {
-        only.revision
-    } else {
-        0
-    };
+    let (revision, count) = (scan.revision, scan.count);
     printer.json(&json!({"revision": revision, "keys": count}))?;
     let mut bar = None;
     let shown_from = progress::output_delay().map(|delay| Instant::now() + delay);
     let mut exported = 0;
-    for mut scan in scans {
-        while let Some(kv) = scan.next().await? {
-            if bar.is_none() && shown_from.is_some_and(|from| Instant::now() >= from) {
-                bar = Some(
-                    progress::keys("Exporting", count.cast_unsigned()).with_position(exported),
-                );
-                bar.iter().for_each(|bar| bar.reset_eta());
-            }
-            printer.json(&key_value(&kv, false))?;
-            exported += 1;
-            bar.iter().for_each(|bar| bar.inc(1));
+    while let Some(kv) = scan.next().await? {
+        if bar.is_none() && shown_from.is_some_and(|from| Instant::now() >= from) {
+            bar = Some(progress::keys("Exporting", count.cast_unsigned()).with_position(exported));
+            bar.iter().for_each(|bar| bar.reset_eta());
         }
+        printer.json(&key_value(&kv, false))?;
+        exported += 1;
+        bar.iter().for_each(|bar| bar.inc(1));
     }
     Ok(())
-}
-
-/// Starts the scans of a range in key order. The scans of one partition share a revision.
-async fn scan_partitions(
-    common: &Common,
-    interval: &Interval,
-    when: When,
-) -> Result<Vec<Scan>, Failure> {
-    let partitions = Partitions::load(common).await?;
-    let mut revisions = BTreeMap::from_iter(partitions.revisions(interval, when).await?);
-    let mut scans = Vec::new();
-    for (partition, part) in partitions.split(interval) {
-        let revision = revisions.entry(partition).or_default();
-        let scan = Scan::new(&partitions.client(partition), &part, *revision).await?;
-        *revision = scan.revision;
-        scans.push(scan);
-    }
-    Ok(scans)
 }

@@ -1,8 +1,8 @@
 //! `quorate feature-level`: shows the members' versions, and raises the feature level.
 
-use crate::login::Channel;
 use clap::{Args, Subcommand};
 use quorate_api::client as api;
+use quorate_api::client::Connection;
 use quorate_api::upgrade::v1::{RaiseFeatureLevelRequest, VersionsRequest, VersionsResponse};
 use quorate_node::LATEST_FEATURE_LEVEL;
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ pub async fn run(args: &FeatureLevelArgs, common: &Common) -> Result<(), Failure
 
 /// Asks the first upgraded member among the endpoints.
 async fn ask(client: &Client) -> Result<VersionsResponse, Failure> {
-    for endpoint in client.endpoints().as_slice() {
+    for endpoint in &client.endpoints().0 {
         if let Ok(versions) = client.ask(endpoint, versions).await {
             return Ok(versions);
         }
@@ -55,7 +55,7 @@ async fn ask(client: &Client) -> Result<VersionsResponse, Failure> {
     client.read("reading the feature level", call).await
 }
 
-pub async fn versions(channel: Channel) -> Result<Response<VersionsResponse>, Status> {
+pub async fn versions(channel: Connection) -> Result<Response<VersionsResponse>, Status> {
     api::upgrade(channel).versions(VersionsRequest {}).await
 }
 

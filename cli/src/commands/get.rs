@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::{Interval, KeyRange, parse_count};
+use crate::input::described;
+use crate::input::{RangeArgs, parse_count};
 use crate::options::{Common, Format};
 use crate::output::{self, Printer, Table, counted, escaped, header, key_value, shown};
-use crate::partitions::client_for;
 use crate::past::When;
+use quorate_api::client::KeyRange;
 
 /// Options of `get`.
 #[derive(Args, Debug)]
@@ -33,7 +34,7 @@ endpoints until --timeout expires. If the key does not exist, the output is empt
 code is 0.")]
 pub struct GetArgs {
     #[command(flatten)]
-    range: KeyRange,
+    range: RangeArgs,
     /// Maximum number of keys to return. 0 means no limit.
     #[arg(long, value_name = "N", default_value = "0", value_parser = parse_count)]
     limit: i64,
@@ -97,7 +98,7 @@ enum Direction {
 }
 
 impl GetArgs {
-    fn request(&self, interval: &Interval) -> RangeRequest {
+    fn request(&self, range: &KeyRange) -> RangeRequest {
         let target = match self.sort_by {
             None | Some(SortField::Key) => SortTarget::Key,
             Some(SortField::Version) => SortTarget::Version,
@@ -111,8 +112,8 @@ impl GetArgs {
             (_, Some(Direction::Descend)) => SortOrder::Descend,
         };
         RangeRequest {
-            key: interval.key.clone().into(),
-            range_end: interval.range_end.clone().into(),
+            key: range.key.clone(),
+            range_end: range.range_end.clone(),
             limit: self.limit,
             revision: self.rev,
             sort_order: order.into(),
@@ -126,16 +127,20 @@ impl GetArgs {
 }
 
 pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
-    let interval = args.range.interval()?;
-    let mut request = args.request(&interval);
-    let client = client_for(common, &interval.key).await?;
+    let range = args.range.keys()?;
+    let mut request = args.request(&range);
+    let client = Client::new(common)?;
     if let Some(when) = args.at {
-        request.revision = when.revision(&client).await?;
+        request.revision = when.revision(&client.for_key(&range.key).await?).await?;
     }
     let is_current = request.revision == 0;
-    let answer = client.range(&interval.shown(), request).await?;
-    if answer.count == 0 && !interval.is_range() && is_current {
-        suggest_prefix(&client, &interval.key, "get PREFIX --prefix").await;
+    let answer = client
+        .api
+        .range(request)
+        .await
+        .map_err(client.explain(&described(&range)))?;
+    if answer.count == 0 && !range.is_range() && is_current {
+        suggest_prefix(&client, &range.key, "get PREFIX --prefix").await;
     }
 
     let printer = Printer::new(common, Format::Simple);
@@ -144,7 +149,7 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
         _ if args.count_only => printer.line(answer.count.to_string()),
         Format::Table => print_table(&printer, &answer, args.keys_only),
         Format::Simple if args.print_value_only => {
-            print_values(&printer, &answer.kvs, interval.is_range())
+            print_values(&printer, &answer.kvs, range.is_range())
         }
         Format::Simple => print_lines(&printer, &answer.kvs, args.keys_only),
     }
@@ -157,15 +162,12 @@ pub async fn suggest_prefix(client: &Client, key: &[u8], command: &str) {
         return;
     }
     let prefix = [key.strip_suffix(b"/").unwrap_or(key), b"/"].concat();
-    let interval = Interval::prefix(&prefix);
     let request = RangeRequest {
-        key: interval.key.into(),
-        range_end: interval.range_end.into(),
         count_only: true,
         serializable: true,
-        ..RangeRequest::default()
+        ..KeyRange::prefix(&prefix).request()
     };
-    let found = client.range("", request).await.map_or(0, |it| it.count);
+    let found = client.api.range(request).await.map_or(0, |it| it.count);
     if found > 0 {
         let word = escaped(&prefix);
         let word = shlex::try_quote(&word).unwrap_or_default();

@@ -13,7 +13,6 @@ use crate::failure::Failure;
 use crate::input::key_bytes;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, escaped};
-use crate::partitions::client_for;
 
 /// Options of `history`.
 #[derive(Args, Debug)]
@@ -41,12 +40,13 @@ pub async fn of_key(client: &Client, key: &[u8], limit: u64) -> Result<ChangesRe
         limit,
     };
     let call = async |channel| api::history(channel).changes(request.clone()).await;
+    let client = client.for_key(key).await?;
     client.read(&format!("key {}", escaped(key)), call).await
 }
 
 pub async fn run(args: HistoryArgs, common: &Common) -> Result<(), Failure> {
     let key = key_bytes(&args.key)?;
-    let client = client_for(common, &key).await?;
+    let client = Client::new(common)?;
     let ChangesResponse {
         changes,
         compact_revision,

@@ -7,13 +7,14 @@ use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::watch::RETRY_PAUSE;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{parse_lease, parse_ttl};
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
-use crate::partitions::client_for;
+
+/// The pause before a failed renewal, campaign or observation is repeated.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Options of `lease`.
 #[derive(Args, Debug)]
@@ -100,10 +101,7 @@ impl Held {
                 (ttl > 0).then(|| Self::new(id, ttl, asked)),
             ))
         };
-        client
-            .renewed(client.endpoints().clone())
-            .read(&name(id), call)
-            .await
+        client.read(&name(id), call).await
     }
 
     /// Renews the lease repeatedly, and returns as soon as it may have expired or was revoked.
@@ -134,7 +132,7 @@ pub async fn revoke(client: &Client, id: i64) -> Result<(), Failure> {
             .lease_revoke(pb::LeaseRevokeRequest { id })
             .await
     };
-    client.afresh().write(&name(id), call).await.map(drop)
+    client.write(&name(id), call).await.map(drop)
 }
 
 fn name(id: i64) -> String {
@@ -151,7 +149,7 @@ fn ended(id: i64) -> Failure {
 
 pub async fn run(args: LeaseArgs, common: &Common) -> Result<(), Failure> {
     let client = match &args.for_key {
-        Some(key) => client_for(common, key.as_encoded_bytes()).await?,
+        Some(key) => Client::new(common)?.for_key(key.as_encoded_bytes()).await?,
         None => Client::new(common)?,
     };
     let printer = Printer::new(common, Format::Simple);

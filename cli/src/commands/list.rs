@@ -2,24 +2,21 @@
 //!
 //! The simple format is streamed page by page. The table and JSON formats hold all keys in memory.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
-use quorate_api::etcdserverpb::{RangeRequest, RangeResponse};
+use quorate_api::etcdserverpb::RangeResponse;
 
+use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::{Interval, parse_count};
+use crate::input::{described, parse_count};
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table};
-use crate::partitions::Partitions;
 use crate::past::When;
+use quorate_api::client::KeyRange;
 
 use super::get;
-
-/// The number of keys per request. It balances the number of round trips against response time.
-const PAGE_KEYS: i64 = 1_000;
 
 /// Options of `list`.
 #[derive(Args, Debug)]
@@ -60,94 +57,42 @@ pub struct ListArgs {
 }
 
 pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
-    let interval = Interval::prefix(args.prefix.as_bytes());
-    let printer = Printer::new(common, Format::Simple);
-    let keys_only = !args.values;
-    let mut collected: Option<RangeResponse> = None;
-    read_pages(&args, &interval, common, |mut page| {
-        match &mut collected {
-            _ if printer.format() == Format::Simple => {
-                get::print_lines(&printer, &page.kvs, keys_only)?
-            }
-            None => collected = Some(page),
-            Some(first) => {
-                first.kvs.append(&mut page.kvs);
-                (first.count, first.more) = (first.count + page.count, page.more);
-            }
-        }
-        Ok(())
-    })
-    .await?;
-    let Some(answer) = collected else {
-        return Ok(());
-    };
-    if printer.format() == Format::Json {
-        return printer.json(&get::document(&answer, keys_only));
-    }
-    let mut table = Table::new(get::heading(keys_only));
-    for kv in &answer.kvs {
-        table.row(get::row(kv, keys_only));
-    }
-    printer.table(&table)
-}
-
-/// Passes each page to `take`. Only the first page of each partition's range has a count, so the
-/// counts add up to the total.
-async fn read_pages(
-    args: &ListArgs,
-    interval: &Interval,
-    common: &Common,
-    mut take: impl FnMut(RangeResponse) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let what = format!("prefix {}", crate::output::shown(args.prefix.as_bytes()));
-    let (partitions, when) = (
-        Partitions::load(common).await?,
+    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    let (range, keys_only) = (KeyRange::prefix(args.prefix.as_bytes()), !args.values);
+    let (what, when) = (
+        described(&range),
         args.at.unwrap_or(When::Revision(args.rev)),
     );
-    let mut revisions = BTreeMap::from_iter(partitions.revisions(interval, when).await?);
-    let (mut left, mut more) = (
-        if args.limit == 0 {
-            i64::MAX
-        } else {
-            args.limit
-        },
-        false,
-    );
-    let is_merged = revisions.len() > 1;
-    for (partition, Interval { key, range_end }) in partitions.split(interval) {
-        let (revision, mut from) = (revisions.entry(partition).or_default(), key.clone());
-        loop {
-            let request = RangeRequest {
-                key: from.clone().into(),
-                range_end: range_end.clone().into(),
-                limit: left.min(PAGE_KEYS),
-                revision: *revision,
-                serializable: args.serializable,
-                keys_only: !args.values,
-                count_only: left <= 0,
-                ..RangeRequest::default()
-            };
-            let mut page = partitions.client(partition).range(&what, request).await?;
-            let header = page.header.get_or_insert_default();
-            if *revision == 0 {
-                *revision = header.revision;
-            }
-            if is_merged {
-                header.revision = 0;
-            }
-            left -= i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
-            let has_rest = page.count > i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
-            more |= left <= 0 && has_rest;
-            let next = page
-                .kvs
-                .last()
-                .filter(|_| page.more && left > 0)
-                .map(|it| [&it.key[..], &[0]].concat());
-            (page.more, page.count) = (more, if from == key { page.count } else { 0 });
-            take(page)?;
-            let Some(next) = next else { break };
-            from = next;
+    let mut scan = when.scan(&client, &range).await?;
+    (scan.keys_only, scan.serializable) = (keys_only, args.serializable);
+    let (mut all, explain) = (RangeResponse::default(), client.explain(&what));
+    for _ in 0..if args.limit == 0 {
+        i64::MAX
+    } else {
+        args.limit
+    } {
+        match scan.next().await.map_err(&explain)? {
+            None => break,
+            Some(kv) if printer.format() != Format::Simple => all.kvs.push(kv),
+            Some(kv) => get::print_lines(&printer, &[kv], keys_only)?,
         }
     }
-    Ok(())
+    match printer.format() {
+        Format::Simple => Ok(()),
+        Format::Json => {
+            all.count = scan.count().await.map_err(&explain)?;
+            (all.more, all.header) = (all.count > all.kvs.len() as i64, scan.header());
+            if scan.partitions().len() > 1 {
+                all.header.get_or_insert_default().revision = 0;
+            }
+            printer.json(&get::document(&all, keys_only))
+        }
+        Format::Table => {
+            let mut table = Table::new(get::heading(keys_only));
+            for kv in &all.kvs {
+                table.row(get::row(kv, keys_only));
+            }
+            printer.table(&table)
+        }
+    }
 }

@@ -4,7 +4,6 @@
 
 use clap::Args;
 use quorate_api::client as api;
-use quorate_api::etcdserverpb::RangeRequest;
 use quorate_api::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest};
 use serde_json::Map;
 use std::ffi::{OsStr, OsString};
@@ -13,14 +12,12 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
-use super::lease::{Held, revoke};
-use super::watch::{RETRY_PAUSE, needing_leader};
+use super::lease::{Held, RETRY_PAUSE, revoke};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::parse_ttl;
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped, key_value, put_bytes};
-use crate::partitions::client_for;
 
 /// How often the holder checks that its key still exists.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,7 +73,9 @@ impl Queue {
     /// Returns a client of the lock's partition, because its lease and its keys must be in the same
     /// one.
     async fn client(&self, common: &Common) -> Result<Client, Failure> {
-        client_for(common, format!("{}/", self.name).as_bytes()).await
+        Client::new(common)?
+            .for_key(format!("{}/", self.name).as_bytes())
+            .await
     }
 }
 
@@ -96,12 +95,12 @@ pub async fn elect(args: ElectArgs, common: &Common) -> Result<(), Failure> {
     let mut last = None;
     loop {
         let request = || {
-            needing_leader(LeaderRequest {
+            api::requiring_leader(LeaderRequest {
                 name: what.clone().into(),
             })
         };
         let open = async |channel| api::election(channel).observe(request()).await;
-        let (mut leaders, _channel) = client.open(&what, open).await?;
+        let (mut leaders, _channel) = client.api.open(open).await.map_err(client.explain(&what))?;
         loop {
             match leaders.message().await {
                 Ok(Some(leader)) if leader.kv == last => {}
@@ -202,23 +201,10 @@ async fn run(command: &[OsString], claim: &LeaderKey, printer: &Printer) -> Resu
 /// Returns when the holder's key is deleted. Read errors are ignored, because the lease renewal
 /// detects an unreachable cluster.
 async fn deleted(client: &Client, claim: &LeaderKey) -> Failure {
-    let (what, request) = (
-        escaped(&claim.key),
-        RangeRequest {
-            key: claim.key.clone(),
-            count_only: true,
-            ..RangeRequest::default()
-        },
-    );
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let count = async |channel| api::kv(channel).range(request.clone()).await;
-        let client = client.renewed(client.endpoints().clone());
-        if client
-            .read(&what, count)
-            .await
-            .is_ok_and(|it| it.count == 0)
-        {
+        if let Ok(None) = client.api.get(&claim.key).await {
+            let what = escaped(&claim.key);
             return Failure::refused(format!(
                 "key {what} was deleted, so this process is no longer the holder."
             ));

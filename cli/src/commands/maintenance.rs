@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use super::{member, status};
 use crate::client::Client;
-use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::input::parse_count;
 use crate::options::{Common, Format};
@@ -105,7 +104,7 @@ pub async fn defrag(args: &DefragArgs, common: &Common) -> Result<(), Failure> {
                 .defragment(DefragmentRequest {})
                 .await
         };
-        member.afresh().write("defragmenting", call).await?;
+        member.write("defragmenting", call).await?;
     }
     Printer::new(common, Format::Simple).done()
 }
@@ -115,7 +114,7 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
     let asked = args.rev.filter(|revision| *revision > 0);
     let mut revision = asked.unwrap_or(i64::MAX);
     for member in members.iter().filter(|_| asked.is_none()) {
-        let status = status::of_member(member, &member.endpoints().as_slice()[0]).await;
+        let status = status::of_member(member, &member.endpoints().0[0]).await;
         let status = status.map_err(|error| member.refusal("status", &error))?;
         revision = revision.min(status.header.unwrap_or_default().revision);
     }
@@ -128,10 +127,7 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
                 .hash_kv(HashKvRequest { revision })
                 .await
         };
-        let answer = member
-            .afresh()
-            .read(&format!("revision {revision}"), call)
-            .await?;
+        let answer = member.read(&format!("revision {revision}"), call).await?;
         let (endpoint, hash, compacted) = (
             member.endpoints().to_string(),
             answer.hash,
@@ -168,11 +164,10 @@ async fn members(common: &Common, whole_cluster: bool) -> Result<Vec<Client>, Fa
     let all = if whole_cluster {
         member::client_endpoints(&client).await?
     } else {
-        client.endpoints().clone()
+        client.endpoints()
     };
-    let each = all
-        .as_slice()
-        .iter()
-        .filter_map(|it| Endpoints::from_endpoints(vec![it.clone()]));
-    Ok(each.map(|one| client.renewed(one)).collect())
+    all.0
+        .chunks(1)
+        .map(|one| client.with_endpoints(one))
+        .collect()
 }

@@ -12,10 +12,11 @@ use quorate_api::etcdserverpb::{
 use serde_json::{Value, json};
 
 use crate::client::Client;
-use crate::endpoints::{Endpoint, Endpoints};
+use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, hex};
+use quorate_api::client::Endpoint;
 
 /// Options of `member`.
 #[derive(Args, Debug)]
@@ -105,13 +106,12 @@ Example:
 
 /// Validates a peer URL before it is sent to the cluster.
 fn parse_peer_url(url: &str) -> Result<String, String> {
-    if !url.starts_with("http://") && !url.starts_with("https://") {
-        return Err(
-            "a peer URL needs a scheme and a port, such as http://10.0.0.4:2380".to_owned(),
-        );
+    match Endpoint::parse(url) {
+        Ok(peer) if peer.is_secure().is_some() && peer.port() > Some(0) => Ok(peer.url()),
+        _ => {
+            Err("a peer URL needs a scheme, a host and a port, such as http://10.0.0.4:2380".into())
+        }
     }
-    Endpoint::parse(url)?;
-    Ok(url.trim_end_matches('/').to_owned())
 }
 
 pub async fn run(args: MemberArgs, common: &Common) -> Result<(), Failure> {

@@ -6,10 +6,11 @@ use quorate_api::etcdserverpb::MoveLeaderRequest;
 use serde_json::json;
 
 use crate::client::Client;
-use crate::endpoints::{Endpoint, Endpoints};
+use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, hex};
+use quorate_api::client::Endpoint;
 
 use super::{member, status};
 
@@ -33,7 +34,7 @@ pub async fn run(args: &MoveLeaderArgs, common: &Common) -> Result<(), Failure> 
     let target_id = member::resolve(&client, &args.member).await?;
     let (leader, endpoint) = leader(&client).await?;
     if leader != target_id {
-        let at_leader = client.with_endpoints(endpoint);
+        let at_leader = client.with_endpoints(&endpoint.0)?;
         let call = async |channel| {
             api::maintenance(channel)
                 .move_leader(MoveLeaderRequest { target_id })
@@ -60,15 +61,14 @@ pub async fn run(args: &MoveLeaderArgs, common: &Common) -> Result<(), Failure> 
 /// Returns the leader's member ID and its client endpoints.
 async fn leader(client: &Client) -> Result<(u64, Endpoints), Failure> {
     let mut leader = 0;
-    for endpoint in client.endpoints().as_slice() {
+    for endpoint in &client.endpoints().0 {
         let Ok(answer) = status::of_member(client, endpoint).await else {
             continue;
         };
         leader = answer.leader;
         let own = answer.header.as_ref().map_or(0, |header| header.member_id);
         if leader != 0 && own == leader {
-            let endpoint = Endpoints::from_endpoints(vec![endpoint.clone()]);
-            return Ok((leader, endpoint.expect("one endpoint is given")));
+            return Ok((leader, Endpoints(vec![endpoint.clone()])));
         }
     }
     if leader == 0 {

@@ -85,6 +85,7 @@ fn document(checked: &Checked) -> Value {
     let keyspace = |(name, count): &(String, usize)| json!({"name": name, "partitions": count});
     document["keyspaces"] = checked.keyspaces.iter().map(keyspace).collect();
     document["clusters"] = clusters.into();
+    document["keyspace_warnings"] = checked.warnings.clone().into();
     document
 }
 
@@ -96,6 +97,9 @@ fn print(printer: &Printer, file: &str, checked: &Checked) -> Result<(), Failure
         let (name, count) = (&cluster.name, cluster.replicas);
         let noun = if count == 1 { "member" } else { "members" };
         printer.line(format!("{file}: cluster {name:?}, {count} {noun}"))?;
+    }
+    for warning in &checked.warnings {
+        printer.line(format!("warning: {warning}"))?;
     }
     for (name, count) in &checked.keyspaces {
         let noun = if *count == 1 {

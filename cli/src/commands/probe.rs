@@ -3,20 +3,23 @@
 //! The container image has no shell and no curl, so test pods and container health checks use this
 //! command. It checks only the status code.
 
+use std::error::Error as _;
 use std::time::Duration;
 
 use clap::Args;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use http::{StatusCode, Uri};
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper::body::Bytes;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
 
 use crate::failure::Failure;
 use crate::options::Common;
 
 /// The pause between a failed attempt and the next one.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The most bytes of a response to read. Only the status line is checked. The body goes into
-/// errors.
-const ANSWER_BYTES_MAX: u64 = 4096;
+/// A larger response body is not quoted in an error.
+const BODY_BYTES_MAX: usize = 4096;
 
 /// Options of `probe`.
 #[derive(Args, Debug)]
@@ -29,68 +32,44 @@ The request is repeated until the endpoint returns status 200. The exit code is 
 expires first.")]
 pub struct ProbeArgs {
     /// The health endpoint, as http://host:port/path.
-    #[arg(value_name = "URL", value_parser = Page::parse)]
-    page: Page,
+    #[arg(value_name = "URL", value_parser = parse_url)]
+    url: Uri,
 }
 
-/// The address and the path of a health endpoint.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Page {
-    address: String,
-    path: String,
+fn parse_url(text: &str) -> Result<Uri, String> {
+    let is_valid = |url: &Uri| url.scheme_str() == Some("http") && url.port_u16() > Some(0);
+    let url = text.parse().ok().filter(is_valid);
+    url.ok_or_else(|| "use the form http://host:port/path; HTTPS is not supported".to_owned())
 }
 
-impl Page {
-    fn parse(text: &str) -> Result<Page, String> {
-        let rest = text
-            .strip_prefix("http://")
-            .ok_or("use the form http://host:port/path; HTTPS is not supported")?;
-        let (address, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let port = address
-            .rsplit_once(':')
-            .map(|(_, port)| port.parse::<u16>());
-        if !matches!(port, Some(Ok(1..))) {
-            return Err(format!("`{address}` has no valid port; use host:port"));
-        }
-        if text.contains(|c: char| c.is_whitespace() || c.is_control()) {
-            return Err("a URL cannot contain spaces or control characters".to_owned());
-        }
-        Ok(Page {
-            address: address.to_owned(),
-            path: if path.is_empty() { "/" } else { path }.to_owned(),
-        })
+/// Sends one request. Any result other than status 200 is returned as an error message.
+async fn ask(url: &Uri) -> Result<(), String> {
+    let address = url.authority().map_or("", |it| it.as_str());
+    let client = Client::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
+    let response = client.get(url.clone()).await.map_err(|error| {
+        let causes = std::iter::successors(error.source(), |&cause| cause.source());
+        format!(
+            "cannot connect to {address}: {}",
+            causes.last().unwrap_or(&error)
+        )
+    })?;
+    let status = response.status();
+    if status == StatusCode::OK {
+        return Ok(());
     }
-
-    /// Sends one request. Any result other than status 200 is returned as an error message.
-    async fn ask(&self) -> Result<(), String> {
-        let address = &self.address;
-        let mut stream = TcpStream::connect(address)
-            .await
-            .map_err(|error| format!("cannot connect to {address}: {error}"))?;
-        let request = format!(
-            "GET {} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n",
-            self.path
-        );
-        let failed = |error| format!("the connection to {address} failed: {error}");
-        stream.write_all(request.as_bytes()).await.map_err(failed)?;
-        let mut answer = Vec::new();
-        let mut bounded = stream.take(ANSWER_BYTES_MAX);
-        bounded.read_to_end(&mut answer).await.map_err(failed)?;
-        let answer = String::from_utf8_lossy(&answer);
-        let status = answer.lines().next().unwrap_or_default();
-        if status.starts_with("HTTP/1.1 200") {
-            return Ok(());
-        }
-        let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-        Err(format!("{address} returned `{status}` {}", body.trim()))
-    }
+    let body = Limited::new(response.into_body(), BODY_BYTES_MAX)
+        .collect()
+        .await;
+    let body = body.map(|it| it.to_bytes()).unwrap_or_default();
+    let body = String::from_utf8_lossy(&body);
+    Err(format!("{address} returned `{status}` {}", body.trim()))
 }
 
 pub async fn run(args: &ProbeArgs, common: &Common) -> Result<(), Failure> {
     let limit = common.client_timeout();
     let mut last = "no response".to_owned();
     let asking = async {
-        while let Err(refusal) = args.page.ask().await {
+        while let Err(refusal) = ask(&args.url).await {
             last = refusal;
             tokio::time::sleep(PAUSE).await;
         }
@@ -111,12 +90,7 @@ mod tests {
 
     #[test]
     fn probe_url_needs_http_a_host_and_a_port() {
-        let page = Page::parse("http://a.b:80/x?y").unwrap();
-        assert_eq!(
-            (page.address.as_str(), page.path.as_str()),
-            ("a.b:80", "/x?y")
-        );
-        assert_eq!(Page::parse("http://[::1]:80").unwrap().path, "/");
+        assert!(parse_url("http://a.b:80/x?y").is_ok() && parse_url("http://[::1]:80").is_ok());
         for wrong in [
             "a.b:80/x",
             "https://a.b:80/x",
@@ -124,7 +98,7 @@ mod tests {
             "http://a.b:0/x",
             "http://a.b:80/x\r\nHost: c",
         ] {
-            assert!(Page::parse(wrong).is_err(), "{wrong}");
+            assert!(parse_url(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -3,15 +3,15 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::PutRequest;
 use serde_json::json;
 
+use super::lease::Held;
+use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::{ValueSource, key_bytes, parse_lease};
+use crate::input::{ValueSource, key_bytes, parse_lease, parse_ttl};
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, key_value, shown};
-use crate::partitions::client_for;
 
 /// Options of `put`.
 #[derive(Args, Debug)]
@@ -21,6 +21,7 @@ Examples:
   quorate put greeting ''                     write an empty value
   quorate put config --value-file app.toml    read the value from a file
   tar c dir | quorate put backup -            read the value from standard input
+  quorate put session/7 ada --ttl 30m         delete the key after 30 minutes
   quorate put greeting hi --prev-kv           also print the previous value
 
 The request is not retried. If no response arrives, the exit code is 3, and the key may or may \
@@ -34,6 +35,10 @@ pub struct PutArgs {
     /// Attach the key to a lease (hexadecimal ID).
     #[arg(long, value_name = "ID", value_parser = parse_lease, conflicts_with = "ignore_lease")]
     lease: Option<i64>,
+    /// Attach the key to a new lease, so that it expires after this time, such as 30 or 5m.
+    #[arg(long, value_name = "SECONDS", value_parser = parse_ttl)]
+    #[arg(conflicts_with_all = ["lease", "ignore_lease"])]
+    ttl: Option<i64>,
     /// Print the previous key and value.
     #[arg(long)]
     prev_kv: bool,
@@ -59,17 +64,23 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
         }
     };
     let what = format!("key {}", shown(&key));
+    let (client, mut lease) = (Client::new(common)?, args.lease.unwrap_or(0));
+    if let Some(ttl) = args.ttl {
+        lease = Held::grant(&client.for_key(&key).await?, ttl).await?.id;
+    }
     let request = PutRequest {
         key: key.into(),
         value: value.into(),
-        lease: args.lease.unwrap_or(0),
+        lease,
         prev_kv: args.prev_kv,
         ignore_value: args.ignore_value,
         ignore_lease: args.ignore_lease,
     };
-    let client = client_for(common, &request.key).await?;
-    let call = async |channel| api::kv(channel).put(request).await;
-    let answer = client.write(&what, call).await?;
+    let answer = client
+        .api
+        .put(request)
+        .await
+        .map_err(client.explain(&what))?;
 
     let printer = Printer::new(common, Format::Simple);
     let revision = answer.header.as_ref().map_or(0, |header| header.revision);

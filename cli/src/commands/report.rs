@@ -11,7 +11,6 @@ use serde_json::{Map, Value, json};
 
 use super::member;
 use crate::client::Client;
-use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted};
@@ -37,10 +36,8 @@ pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
     // Listing the members can fail without a quorum, which is when a report is needed most.
     let listed = member::client_endpoints(&client).await;
     let mut members = Map::new();
-    let known = [listed.as_ref().ok(), Some(client.endpoints())];
-    for endpoint in known.into_iter().flatten().flat_map(Endpoints::as_slice) {
-        let own = Endpoints::from_endpoints(vec![endpoint.clone()]).expect("one endpoint is given");
-        let found = of_member(&client.renewed(own)).await;
+    for endpoint in [listed.map_or(Vec::new(), |it| it.0), client.endpoints().0].concat() {
+        let found = of_member(&client.with_endpoints(std::slice::from_ref(&endpoint))?).await;
         let id = &found["status"]["member_id"];
         if id.is_null()
             || !members
@@ -70,7 +67,7 @@ pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
 pub async fn of_member(client: &Client) -> Value {
     let request = OverviewRequest { with_metrics: true };
     let call = async |channel| api::inspect(channel).overview(request).await;
-    let overview = match client.again().read("collecting the report", call).await {
+    let overview = match client.read("collecting the report", call).await {
         Ok(overview) => overview,
         Err(why) => return json!({"error": why.to_string()}),
     };
@@ -86,7 +83,7 @@ pub async fn of_member(client: &Client) -> Value {
             "read_us": it.read_us,
         })
     };
-    let slow: Value = match client.again().read("slow requests", call).await {
+    let slow: Value = match client.read("slow requests", call).await {
         Ok(slow) => slow.requests.iter().map(without_names).collect(),
         Err(why) => why.to_string().into(),
     };

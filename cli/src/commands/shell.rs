@@ -50,7 +50,7 @@ pub fn again(common: &Common) -> Result<Command, Failure> {
 pub fn flags(common: &Common) -> Vec<OsString> {
     let output = common.output.and_then(|it| it.to_possible_value());
     let own = [
-        Some(format!("--endpoints={}", common.endpoints.urls())),
+        Some(format!("--endpoints={}", common.endpoints.urls().join(","))),
         output.map(|it| format!("--output={}", it.get_name())),
         common
             .timeout
@@ -69,6 +69,12 @@ pub async fn run(common: &Common) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         return run_script(common);
     }
+    // Ask for the password once, instead of in every command.
+    let (login, mut common) = (
+        common.login.credentials(common.context.as_deref())?,
+        common.clone(),
+    );
+    common.login.login = login.map(|(name, password)| format!("{name}:{password}"));
     let _ignored = signal(SignalKind::interrupt()).map_err(|why| broken(&why))?;
     let config = Config::builder()
         .completion_type(CompletionType::List)
@@ -85,7 +91,7 @@ pub async fn run(common: &Common) -> Result<(), Failure> {
             Err(ReadlineError::Eof) => return Ok(()),
             Err(why) => return Err(broken(&why)),
         };
-        match execute(common, &line, true) {
+        match execute(&common, &line, true) {
             Ok(true) => {}
             Ok(false) => return Ok(()),
             // The child command has already printed its error.

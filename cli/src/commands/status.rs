@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use crate::client::Client;
-use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{self, Printer, Table, header, hex, size};
 use crate::text::printable;
+use quorate_api::client::Endpoint;
 
 use super::{feature_level, member};
 
@@ -38,12 +38,10 @@ pub struct StatusArgs {
 pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     let mut client = Client::new(common)?;
     if args.cluster {
-        client = client.with_endpoints(member::client_endpoints(&client).await?);
+        client = client.with_endpoints(&member::client_endpoints(&client).await?.0)?;
     }
     let mut answers = Vec::new();
-    for endpoint in client.endpoints().as_slice() {
-        let own = Endpoints::from_endpoints(vec![endpoint.clone()]).expect("one endpoint is given");
-        let client = client.renewed(own);
+    for endpoint in &client.endpoints().0 {
         answers.push((endpoint.clone(), report(&client, endpoint).await));
     }
     print(&Printer::new(common, Format::Table), &answers)?;

@@ -18,11 +18,12 @@ use crate::contexts::Contexts;
 use crate::difference::Preview;
 use crate::directory;
 use crate::failure::Failure;
-use crate::input::{Interval, read_file};
+use crate::input::read_file;
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
-use crate::partitions::client_for;
+use crate::past::When;
 use crate::progress;
+use quorate_api::client::KeyRange;
 
 /// Options of `sync`.
 #[derive(Args, Debug)]
@@ -74,8 +75,8 @@ impl Place {
             )));
         }
         let client = match context {
-            "" => client_for(common, &prefix).await,
-            name => client_for(&Contexts::read()?.get(name)?.over(common)?, &prefix).await,
+            "" => Client::new(common),
+            name => Client::new(&Contexts::read()?.get(name)?.over(common)?),
         };
         Ok(Self::Keys(client?, prefix))
     }
@@ -83,7 +84,7 @@ impl Place {
     async fn entries(&self, is_destination: bool) -> Result<Entries, Failure> {
         match self {
             Self::Keys(client, prefix) => {
-                let scan = Scan::new(client, &Interval::prefix(prefix), 0).await?;
+                let scan = Scan::new(client, &KeyRange::prefix(prefix), When::NOW).await?;
                 Ok(Entries::Keys(Box::new(scan), prefix.len()))
             }
             Self::Directory(path) if is_destination && !path.exists() => {

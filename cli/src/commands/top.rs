@@ -3,21 +3,23 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::ops::ControlFlow;
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::select_all;
+use quorate_api::client::Watch;
+use quorate_api::etcdserverpb::WatchCreateRequest;
 use quorate_api::mvccpb::KeyValue;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use super::watch::follow;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::Interval;
+use crate::input::described;
 use crate::options::{Common, Format, parse_duration};
 use crate::output::{Printer, escaped, put_bytes, size};
+use quorate_api::client::KeyRange;
 
 /// The most distinct names per interval. After that, writes are counted under the watched prefix.
 const NAMES_MAX: usize = 100_000;
@@ -54,13 +56,12 @@ type Counts = BTreeMap<Vec<u8>, [u64; 3]>;
 pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
     let (printer, client) = (Printer::new(common, Format::Table), Client::new(common)?);
     let (prefix, counts) = (args.prefix.as_bytes(), RefCell::new(Counts::new()));
-    let counting = follow(&client, Interval::prefix(prefix), (0, false), |event| {
-        let KeyValue {
-            key,
-            value,
-            version,
-            ..
-        } = event.kv.unwrap_or_default();
+    let count = |KeyValue {
+                     key,
+                     value,
+                     version,
+                     ..
+                 }| {
         let mut counts = counts.borrow_mut();
         let depth = if counts.len() < NAMES_MAX {
             args.depth
@@ -72,8 +73,30 @@ pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
             .or_default();
         *(if version > 0 { puts } else { deletions }) += 1;
         *bytes += (key.len() + value.len()) as u64;
-        Ok(ControlFlow::Continue(()))
-    });
+    };
+    // Start the watches first, so that an unreachable cluster is not displayed as an idle one.
+    let (range, mut watches) = (KeyRange::prefix(prefix), Vec::new());
+    let what = described(&range);
+    for (partition, piece) in client.router().await?.split(&range.key, &range.range_end) {
+        let mut request = WatchCreateRequest::default();
+        (request.key, request.range_end) = (piece.key, piece.range_end);
+        watches.push(
+            partition
+                .watch(request)
+                .await
+                .map_err(client.explain(&what))?,
+        );
+    }
+    let follow = async |mut watch: Watch| loop {
+        match watch.next().await {
+            Ok(events) => events
+                .into_iter()
+                .filter_map(|event| event.kv)
+                .for_each(count),
+            Err(error) => return client.explain(&what)(error),
+        }
+    };
+    let counting = select_all(watches.into_iter().map(|watch| Box::pin(follow(watch))));
     let drawing = async {
         for _ in 0..args.count.unwrap_or(u64::MAX) {
             let began = Instant::now();
@@ -85,10 +108,8 @@ pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
         }
         Ok(())
     };
-    // Connect first, so that an unreachable cluster is not displayed as an idle one.
-    client.connect("starting the watch").await?;
     tokio::select! {
-        ended = counting => ended,
+        (failure, ..) = counting => Err(failure),
         ended = drawing => ended,
     }
 }

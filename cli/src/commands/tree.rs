@@ -10,11 +10,10 @@ use serde_json::{Map, Value, json};
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::Interval;
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped, put_bytes, shown, size};
-use crate::partitions::Partitions;
 use crate::past::At;
+use quorate_api::client::KeyRange;
 
 #[derive(Args, Debug)]
 struct Folder {
@@ -84,7 +83,7 @@ pub async fn children(client: &Client, mut request: ChildrenRequest) -> Result<P
     );
     loop {
         let call = async |channel| api::inspect(channel).children(request.clone()).await;
-        let page = client.again().read(&what, call).await?;
+        let page = client.read(&what, call).await?;
         request.limit = request.limit.saturating_sub(page.children.len() as u32);
         (request.from, request.revision) = (page.next.clone(), page.revision);
         (all.next, all.revision) = (page.next, page.revision);
@@ -103,12 +102,14 @@ impl Folder {
         limit: u32,
         read: impl AsyncFn(&Client, ChildrenRequest) -> Result<Page, Failure>,
     ) -> Result<Page, Failure> {
-        let (partitions, prefix) = (Partitions::load(common).await?, self.prefix.as_bytes());
+        let (client, prefix) = (Client::new(common)?, self.prefix.as_bytes());
+        let mut scan = self
+            .at
+            .when()
+            .scan(&client, &KeyRange::prefix(prefix))
+            .await?;
         let mut pages = Vec::new();
-        for (partition, revision) in partitions
-            .revisions(&Interval::prefix(prefix), self.at.when())
-            .await?
-        {
+        for (partition, revision) in scan.partitions().to_vec() {
             let request = ChildrenRequest {
                 prefix: prefix.to_vec().into(),
                 delimiter: self.delimiter.as_bytes().to_vec().into(),
@@ -116,7 +117,7 @@ impl Folder {
                 revision,
                 ..ChildrenRequest::default()
             };
-            pages.push(read(&partitions.client(partition), request).await?);
+            pages.push(read(&Client::of(&partition), request).await?);
         }
         Ok(pages.into_iter().reduce(merge).unwrap_or_default())
     }

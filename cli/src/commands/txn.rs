@@ -3,17 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::TxnResponse;
 use quorate_api::etcdserverpb::response_op::Response;
-use quorate_api::etcdserverpb::{self as pb, request_op::Request};
 use serde_json::{Value, json};
 
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::input;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, escaped, header, key_value};
-use crate::partitions::client_for;
 use crate::txn_script::{self, Syntax};
 
 use super::get;
@@ -48,21 +46,6 @@ pub struct TxnArgs {
     file: Option<PathBuf>,
 }
 
-/// Returns the key that selects the partition. The server rejects the transaction if its other keys
-/// are in another one.
-fn first_key(txn: &pb::TxnRequest) -> Option<&[u8]> {
-    let of_ops = || {
-        let mut ops = txn.success.iter().chain(&txn.failure);
-        ops.find_map(|op| match op.request.as_ref()? {
-            Request::RequestRange(it) => Some(&it.key[..]),
-            Request::RequestPut(it) => Some(&it.key[..]),
-            Request::RequestDeleteRange(it) => Some(&it.key[..]),
-            Request::RequestTxn(it) => first_key(it),
-        })
-    };
-    txn.compare.first().map(|it| &it.key[..]).or_else(of_ops)
-}
-
 pub async fn run(args: &TxnArgs, common: &Common) -> Result<(), Failure> {
     let script = input::read(args.file.as_deref(), SCRIPT_MIB_MAX)?;
     let source = args
@@ -76,9 +59,12 @@ pub async fn run(args: &TxnArgs, common: &Common) -> Result<(), Failure> {
             txn_script::SUMMARY
         ))
     })?;
-    let client = client_for(common, first_key(&request).unwrap_or_default()).await?;
-    let call = async |channel| api::kv(channel).txn(request).await;
-    let answer = client.write("transaction", call).await?;
+    let client = Client::new(common)?;
+    let answer = client
+        .api
+        .txn(request)
+        .await
+        .map_err(client.explain("transaction"))?;
 
     let printer = Printer::new(common, Format::Simple);
     match printer.format() {

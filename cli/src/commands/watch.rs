@@ -1,26 +1,17 @@
 //! `quorate watch`: prints changes as they happen, and resumes on another member after a failure.
 
 use clap::Args;
-use quorate_api::client as api;
-use quorate_api::etcdserverpb::watch_request::RequestUnion;
-use quorate_api::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use quorate_api::etcdserverpb::WatchCreateRequest;
 use quorate_api::mvccpb::Event;
 use serde_json::json;
-use std::ops::ControlFlow;
-use std::time::Duration;
-use tonic::metadata::MetadataValue;
 
 use crate::changes::Change;
 use crate::client::Client;
 use crate::difference;
 use crate::failure::Failure;
-use crate::input::{Interval, KeyRange, parse_count};
+use crate::input::{RangeArgs, described, parse_count};
 use crate::options::{Common, Format};
 use crate::output::{Printer, key_value};
-use crate::partitions::client_for;
-
-/// The pause before a broken stream is reopened.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Options of `watch`.
 #[derive(Args, Debug)]
@@ -35,7 +26,7 @@ If the member fails or is unresponsive for 15 seconds, the watch resumes on anot
 without missing or repeating events. The command fails if no endpoint responds within --timeout.")]
 pub struct WatchArgs {
     #[command(flatten)]
-    range: KeyRange,
+    range: RangeArgs,
     /// Start at this revision instead of the current one.
     #[arg(
         long,
@@ -56,108 +47,32 @@ pub struct WatchArgs {
     count: Option<u64>,
 }
 
-/// Returns a streaming request that fails if its member loses the leader, instead of stalling.
-pub fn needing_leader<T>(message: T) -> tonic::Request<T> {
-    let mut request = tonic::Request::new(message);
-    request
-        .metadata_mut()
-        .insert("hasleader", MetadataValue::from_static("true"));
-    request
-}
-
 pub async fn run(args: WatchArgs, common: &Common) -> Result<(), Failure> {
-    let interval = args.range.interval()?;
-    let (printer, client) = (
-        Printer::endless(common)?,
-        client_for(common, &interval.key).await?,
-    );
-    let mut left = args.count.unwrap_or(u64::MAX);
-    let take = |event: Event| {
-        if args.diff {
-            let key = event
-                .kv
-                .as_ref()
-                .map(|kv| kv.key.clone())
-                .unwrap_or_default();
-            let (before, after) = (event.prev_kv, event.kv.filter(|kv| kv.version > 0));
-            difference::print(&printer, &Change { key, before, after })?;
-        } else {
-            print(&printer, &event)?;
-        }
-        left -= 1;
-        Ok(if left == 0 {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        })
-    };
-    follow(
-        &client,
-        interval,
-        (args.rev, args.prev_kv || args.diff),
-        take,
-    )
-    .await
-}
-
-/// Calls `take` for each event from `start_revision` on, until it breaks. 0 means from now on.
-pub async fn follow(
-    client: &Client,
-    interval: Interval,
-    (start_revision, prev_kv): (i64, bool),
-    mut take: impl FnMut(Event) -> Result<ControlFlow<()>, Failure>,
-) -> Result<(), Failure> {
-    let what = interval.shown();
-    let mut create = WatchCreateRequest {
-        key: interval.key.into(),
-        range_end: interval.range_end.into(),
-        start_revision,
-        prev_kv,
-        progress_notify: true,
+    let (range, printer) = (args.range.keys()?, Printer::endless(common)?);
+    let (client, what) = (Client::new(common)?, described(&range));
+    let request = WatchCreateRequest {
+        key: range.key,
+        range_end: range.range_end,
+        start_revision: args.rev,
+        prev_kv: args.prev_kv || args.diff,
         ..WatchCreateRequest::default()
     };
+    let (explain, mut left) = (client.explain(&what), args.count.unwrap_or(u64::MAX));
+    let mut watch = client.api.watch(request).await.map_err(&explain)?;
     loop {
-        let open = async |channel| {
-            let request_union = Some(RequestUnion::CreateRequest(create.clone()));
-            let requests = tokio_stream::once(WatchRequest { request_union });
-            api::watch(channel).watch(needing_leader(requests)).await
-        };
-        let (mut stream, _channel) = client.open(&what, open).await?;
-        loop {
-            let response = match stream.message().await {
-                Ok(Some(response)) => response,
-                Ok(None) => break,
-                Err(status) => {
-                    client.current().follow(&status)?;
-                    break;
-                }
-            };
-            if let first @ 1.. = response.compact_revision {
-                return Err(Failure::refused(format!(
-                    "{what}: the requested revision has been compacted. The history starts at \
-                     revision {first}.\n\
-                     Read the keys again, and watch from the revision in that response."
-                )));
-            } else if response.canceled {
-                let reason = response
-                    .cancel_reason
-                    .rsplit("desc = ")
-                    .next()
-                    .unwrap_or_default();
-                return Err(client.refusal(&what, &tonic::Status::aborted(reason)));
-            } else if response.events.is_empty()
-                && (!response.created || create.start_revision == 0)
-            {
-                create.start_revision = response.header.unwrap_or_default().revision + 1;
+        for event in watch.next().await.map_err(&explain)? {
+            if args.diff {
+                let key = event.kv.clone().unwrap_or_default().key;
+                let (before, after) = (event.prev_kv, event.kv.filter(|kv| kv.version > 0));
+                difference::print(&printer, &Change { key, before, after })?;
+            } else {
+                print(&printer, &event)?;
             }
-            for event in response.events {
-                create.start_revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision + 1);
-                if take(event)?.is_break() {
-                    return Ok(());
-                }
+            left -= 1;
+            if left == 0 {
+                return Ok(());
             }
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 

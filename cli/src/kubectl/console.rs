@@ -48,7 +48,10 @@ pub async fn serve(cluster: &Cluster, port: u16) -> Result<(), Failure> {
     let tunnel = Tunnel::open(cluster, pod).await?;
     let ticket = uuid::Uuid::new_v4().simple().to_string();
     let gate = Arc::new(Gate {
-        origins: [format!("http://{address}"), tunnel.common.endpoints.urls()],
+        origins: [
+            format!("http://{address}"),
+            tunnel.common.endpoints.urls().join(","),
+        ],
         cookie: format!("quorate-{}={ticket}", address.port()),
         member: Client::new(&tunnel.common)?.channel().await?,
         ticket,

@@ -252,7 +252,7 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
             .args(shell::flags(&tunnel.common))
             .args(words)
             // The tunnel reaches only one partition.
-            .env(crate::partitions::ROUTING_VARIABLE, "off")
+            .env(crate::client::ROUTING_VARIABLE, "off")
             .kill_on_drop(true);
         command
             .status()

@@ -3,8 +3,8 @@
 use quorate_support::cluster::{self, Server};
 use quorate_support::wait;
 use std::fs;
-use std::io::{Error, ErrorKind, Read, Result, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{Error, Result};
+use std::net::TcpListener;
 use std::ops::Deref;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -197,30 +197,7 @@ fn launch(node: &mut Command, args: &[String], log: &Path) -> Child {
         .expect("the binary was built with the tests")
 }
 
-/// Sends one HTTP request to a loopback port, and returns the status and the body.
-pub fn http(port: u16, method: &str, path: &str, body: &str) -> Result<(u16, String)> {
-    let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
-    stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    stream.set_nodelay(true)?;
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(request.as_bytes())?;
-    let mut reply = Vec::new();
-    stream.read_to_end(&mut reply)?;
-    let reply = String::from_utf8_lossy(&reply).into_owned();
-    let (head, body) = reply
-        .split_once("\r\n\r\n")
-        .ok_or_else(|| Error::from(ErrorKind::UnexpectedEof))?;
-    let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    Ok((
-        status.ok_or_else(|| Error::from(ErrorKind::InvalidData))?,
-        body.to_owned(),
-    ))
-}
+pub use quorate_support::http::request as http;
 
 /// Like [`http`], with the body as JSON.
 pub fn json(port: u16, method: &str, path: &str, body: &str) -> Result<(u16, serde_json::Value)> {

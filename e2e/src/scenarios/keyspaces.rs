@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 const NAMESPACE: &str = "tenants";
 const GET: &str = "get a --print-value-only";
 pub(super) const BLOG: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvKeyspace\nmetadata: {name: blog}\n\
-    spec: {whenDeleted: Delete, partitions: [{name: main, cluster: pool-a, quota: 2Ki}]}\n";
+    spec: {whenDeleted: Delete, partitions: [{name: main, cluster: pool-a, quota: 2048}]}\n";
 
 pub(super) fn example(name: &str) -> Result<String> {
     shell::read(&shell::root().join("deploy/keyspaces").join(name))
@@ -101,7 +101,7 @@ fn is_routed_by_prefix(pool: &Cluster) -> Result<()> {
         "{name: main, cluster: pool-a}, {name: far, cluster: pool-b, prefixes: [far/]}";
     let spec = BLOG
         .replace("blog", "wiki")
-        .replace("{name: main, cluster: pool-a, quota: 2Ki}", partitions);
+        .replace("{name: main, cluster: pool-a, quota: 2048}", partitions);
     pool.apply(&spec)?;
     wait_for(pool, "wiki", "Ready")?;
     let plugin = Plugin::new(pool)?;

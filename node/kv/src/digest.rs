@@ -1,6 +1,6 @@
 //! A rolling digest of every change that the state machine has made.
 //!
-//! Members at the same applied index must have the same digest (`docs/scenarios.md`: N11, G17). It
+//! Members at the same applied index must have the same digest (`safety.md`: N11, G17). It
 //! covers the effects of commands in order, not the requests, and costs one CRC per record.
 
 use quorate_base::checksum::{crc32c, crc32c_append};

@@ -1,7 +1,7 @@
 //! Member metadata that Raft does not track: names, URLs and removed member IDs.
 //!
 //! Raft decides which members vote, and the learner flags here mirror its membership. Removed IDs
-//! are kept forever, because they must never be reused (`docs/scenarios.md`: C12).
+//! are kept forever, because they must never be reused (`safety.md`: C12).
 
 use super::command::MemberOp;
 use super::error::Error;

@@ -138,7 +138,7 @@ pub struct RestoreSpec {
     /// archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "target_schema")]
-    pub at: Option<RestoreTarget>,
+    pub at: Option<NumberOrText>,
     /// Timeline to restore, or a unique prefix of its name. Needed only if several timelines fit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
@@ -153,11 +153,11 @@ pub struct RestoreSpec {
     pub follow: bool,
 }
 
-/// `IntOrString` cannot be used, because revisions exceed 32 bits.
+/// `IntOrString` cannot be used, because revisions and sizes exceed 32 bits.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(untagged)]
-pub enum RestoreTarget {
-    Revision(i64),
+pub enum NumberOrText {
+    Number(i64),
     Text(String),
 }
 
@@ -169,11 +169,11 @@ fn target_schema(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-impl fmt::Display for RestoreTarget {
+impl fmt::Display for NumberOrText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            RestoreTarget::Revision(revision) => revision.fmt(f),
-            RestoreTarget::Text(text) => text.fmt(f),
+            NumberOrText::Number(number) => number.fmt(f),
+            NumberOrText::Text(text) => text.fmt(f),
         }
     }
 }

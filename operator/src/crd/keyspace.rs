@@ -89,8 +89,8 @@ pub struct PartitionSpec {
     pub cluster: String,
     /// Limit on the size of the current keys, values and leases, as in `512Mi`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 16))]
-    pub quota: Option<String>,
+    #[schemars(schema_with = "quota_schema")]
+    pub quota: Option<super::backup::NumberOrText>,
     /// Key prefixes to store in this partition. If any partition has prefixes, exactly one must
     /// have none, and it stores all other keys. A prefix that holds keys cannot change its
     /// partition.
@@ -105,6 +105,10 @@ pub struct PartitionSpec {
         inner(length(max = 128), regex(pattern = "^[-.a-z0-9]*/[a-z0-9]+$"))
     )]
     pub resources: Vec<String>,
+}
+
+fn quota_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    schemars::json_schema!({"x-kubernetes-int-or-string": true, "maxLength": 16, "minimum": 1})
 }
 
 /// The rate limits of a keyspace.
@@ -248,7 +252,7 @@ pub(super) const KEYSPACE_RULES: &[CelRule] = &[
     ),
     rule(
         &["spec", "partitions"],
-        "self.all(it, !has(it.quota) || it.quota.matches('^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$'))",
+        "self.all(it, !has(it.quota) || type(it.quota) == int || it.quota.matches('^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$'))",
         "quota must be a size, as in 512Mi or 2G",
     ),
     rule(

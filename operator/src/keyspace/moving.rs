@@ -1,7 +1,7 @@
 //! Decides the next step of moving a keyspace, from its records in the source and target clusters.
 //!
 //! Those records are the only state, so any process can continue a move. Every step carries the
-//! generation that was read. `docs/design/keyspace-moves.md` explains why this is safe.
+//! generation that was read. `docs/internals/keyspace-moves.md` explains why this is safe.
 
 use quorate_api::keyspace::v1::cursor::Position;
 use quorate_api::keyspace::v1::move_request::{Empty, Prepare, Seal, Serve, Step};

@@ -25,7 +25,10 @@ pub fn validate(keyspace: &KvKeyspace) -> Result<Vec<Settings>, String> {
         let path = format!("spec.partitions[{index}].quota");
         all.push(Settings {
             clients: vec![client_name(keyspace)],
-            quota_bytes: limit(&path, partition.quota.as_deref())?,
+            quota_bytes: limit(
+                &path,
+                partition.quota.as_ref().map(ToString::to_string).as_deref(),
+            )?,
             requests_per_second: limits.requests_per_second.unwrap_or(0),
             write_bytes_per_second,
             suspended: keyspace.spec.suspend,

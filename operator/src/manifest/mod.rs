@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::text::excerpt;
 use quorate_api::yaml;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use serde_saphyr::Location;
 
@@ -169,7 +169,11 @@ fn all_of_kind<T: DeserializeOwned>(
             continue;
         }
         check_version(file, &document).map_err(|it| with_hint(text, it))?;
-        if name_of(&document).is_some_and(|it| !names.insert(it.to_owned())) {
+        let namespace = document
+            .field("metadata")
+            .and_then(|it| it.field("namespace"));
+        let namespace = namespace.and_then(Tree::text).unwrap_or("default");
+        if name_of(&document).is_some_and(|name| !names.insert(format!("{namespace}/{name}"))) {
             let problem = format!("another {kind} has this name; rename one, or use two files");
             return Err(ManifestError::at(
                 file,
@@ -303,7 +307,7 @@ pub fn secrets<'a>(
 /// came from: a list stands for its items, and the fields that the server writes are dropped.
 fn documents(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
     let mut objects = Vec::new();
-    for mut document in serde_saphyr::from_multiple::<Tree>(text)? {
+    for mut document in yaml_or_json(text)? {
         let kind = document.field("kind").and_then(Tree::text);
         if !kind.is_some_and(|kind| kind.ends_with("List")) {
             objects.push(document);
@@ -320,6 +324,25 @@ fn documents(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
         }
     }
     Ok(objects)
+}
+
+/// Parses YAML documents, or JSON objects that follow each other, as `jq` prints them.
+fn yaml_or_json(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
+    // The size of a manifest already bounds the number of its documents.
+    let options = serde_saphyr::options! {
+        budget: serde_saphyr::budget! { max_documents: MANIFEST_BYTES_MAX },
+    };
+    let mut objects = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    // A comma after each object makes a YAML list, in which the line numbers stay the same.
+    let (mut list, mut start, mut count) = ("[".to_owned(), 0, 0);
+    while text.trim_start().starts_with('{') && matches!(objects.next(), Some(Ok(_))) {
+        list.extend([&text[start..objects.byte_offset()], ","]);
+        (start, count) = (objects.byte_offset(), count + 1);
+    }
+    match count > 1 && text[start..].trim().is_empty() {
+        true => serde_saphyr::from_str_with_options(&(list + "]"), options),
+        false => serde_saphyr::from_multiple_with_options(text, options),
+    }
 }
 
 /// Returns the only `KvCluster` document. Documents of other kinds are ignored.

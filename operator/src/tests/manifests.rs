@@ -426,3 +426,60 @@ fn manifest_secrets_are_selected_by_name_and_namespace() {
     assert!(read(&[ours, ours]).unwrap_err().contains("keep one"));
     assert!(!read(&[("name: r", "5432")]).unwrap_err().contains("5432"));
 }
+
+fn keyspace(name: &str, partition: &str) -> String {
+    format!(
+        "apiVersion: quorate.dev/v1alpha1\nkind: KvKeyspace\nmetadata: {{name: {name}}}\n\
+         spec: {{partitions: [{{name: main, cluster: a}}, {{name: b, cluster: b, {partition}}}]}}\n---\n"
+    )
+}
+
+fn checked(text: &str) -> Result<crate::Checked, String> {
+    crate::check("a.yaml", text, member_settings)
+}
+
+#[test]
+fn check_accepts_the_manifest_forms_that_kubectl_accepts() {
+    let json = |namespace: &str| {
+        let metadata = serde_json::json!({"name": "a", "namespace": namespace});
+        let (version, spec) = ("quorate.dev/v1alpha1", serde_json::json!({}));
+        let cluster = serde_json::json!({
+            "apiVersion": version, "kind": "KvCluster", "metadata": metadata, "spec": spec,
+        });
+        format!("{cluster:#}\n")
+    };
+    let clusters = |text: String| checked(&text).map(|it| it.clusters.len());
+    assert_eq!(clusters(json("one") + &json("two")), Ok(2));
+    let error = clusters(json("one") + &json("one")).unwrap_err();
+    assert!(
+        error.starts_with("a.yaml:10:") && error.contains("has this name"),
+        "{error}"
+    );
+    let many = (0..1_100).map(|number| keyspace(&format!("k{number}"), "quota: 5368709120"));
+    assert_eq!(
+        checked(&String::from_iter(many)).unwrap().keyspaces.len(),
+        1_100
+    );
+}
+
+#[test]
+fn check_warns_that_a_star_in_a_prefix_is_not_a_wildcard() {
+    let warnings = |prefixes| checked(&keyspace("shop", prefixes)).unwrap().warnings;
+    assert!(warnings("prefixes: [carts/*]")[0].contains("start with \"carts/\""));
+    assert!(warnings("prefixes: [carts/]").is_empty());
+}
+
+#[test]
+fn schedule_with_a_number_out_of_range_is_rejected() {
+    let with = |it| {
+        check(&format!(
+            "{HEAD}spec: {{backup: {{url: 's3://a', verifySchedule: '{it}'}}}}"
+        ))
+    };
+    assert!(
+        with("3 30 * * *")
+            .unwrap_err()
+            .contains("has 30 as the hour; use 0 to 23")
+    );
+    assert!(with("0 0 1 1-13 *").is_err() && with("*/90 0-23 1,31 DEC 0").is_ok());
+}

@@ -96,7 +96,28 @@ fn check_settings(backup: &BackupSpec, found: &mut Findings) {
     }
     let schedule = backup.verify_schedule.as_deref();
     check_syntax("spec.backup.verifySchedule", schedule, &CRON, found);
+    for (field, (name, range)) in schedule.unwrap_or_default().split(' ').zip(CRON_FIELDS) {
+        // A number after a slash is a step, which has no upper bound.
+        let bounds = field.split(',').filter_map(|item| item.split('/').next());
+        let mut numbers = bounds
+            .flat_map(|it| it.split('-'))
+            .flat_map(str::parse::<u64>);
+        if let Some(number) = numbers.find(|number| !range.contains(number)) {
+            let (first, last) = range.into_inner();
+            let problem = format!("has {number} as the {name}; use {first} to {last}");
+            found.refuse("spec.backup.verifySchedule", &problem);
+        }
+    }
 }
+
+/// The fields of a cron schedule, with the values that a CronJob accepts.
+const CRON_FIELDS: [(&str, std::ops::RangeInclusive<u64>); 5] = [
+    ("minute", 0..=59),
+    ("hour", 0..=23),
+    ("day of the month", 1..=31),
+    ("month", 1..=12),
+    ("day of the week", 0..=6),
+];
 
 pub(super) fn restore(spec: &RestoreSpec, found: &mut Findings) -> Restore {
     match spec.archive() {

@@ -126,6 +126,9 @@ fn schema(path: &str, node: &Value, entries: &mut Entries) {
             .iter()
             .map(|kind| format!("{path} {}", kind.as_str().unwrap_or("any"))),
     );
+    if node["x-kubernetes-int-or-string"] == true {
+        entries.extend(["integer", "string"].map(|kind| format!("{path} {kind}")));
+    }
     let allowed = node["enum"].as_array().into_iter().flatten();
     entries.extend(
         allowed

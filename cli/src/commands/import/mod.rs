@@ -13,7 +13,7 @@ use std::io::Read;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_api::client as api;
+use quorate_api::client::{self as api, Kind};
 use quorate_api::etcdserverpb::request_op::Request;
 use quorate_api::etcdserverpb::response_op::Response;
 use quorate_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
@@ -26,7 +26,6 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
-use crate::partitions::Partitions;
 use crate::progress;
 use dialect::Dialect;
 use spool::{Pair, Spool};
@@ -103,9 +102,8 @@ async fn check_size(client: &Client, largest: Pair) -> Result<(), String> {
         ..KeyValue::default()
     };
     let change = Change::put(largest.key, Some(impossible), largest.value);
-    let failure = changes::try_apply(client, &[change]).await.err();
-    let message = failure.map(|it| it.to_string()).unwrap_or_default();
-    if message.contains("request is too large") || message.contains("larger than max") {
+    let response = client.api.txn(changes::transaction(&[change])).await;
+    if response.is_err_and(|error| error.kind() == Kind::TooLarge) {
         return Err(format!(
             "{what}, which exceeds the members' request size limit (1.5 MiB by default). Remove \
              the key from the input, or raise --max-request-bytes on the members"
@@ -138,9 +136,8 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
         largest,
         records,
     } = input.map_err(rejected)?;
-    let partitions = Partitions::load(common).await?;
+    let client = Client::new(common)?;
     if let Some(largest) = largest {
-        let client = partitions.client(partitions.owner(&largest.key));
         check_size(&client, largest).await.map_err(rejected)?;
     }
     let (mut counts, mut batch, mut bytes) = (Counts::default(), BTreeMap::new(), 0);
@@ -171,7 +168,7 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
                 counts.created + counts.replaced
             };
             let written =
-                write_routed(&partitions, &args, std::mem::take(&mut batch), &mut counts).await;
+                write_routed(&client, &args, std::mem::take(&mut batch), &mut counts).await;
             let so_far = format!(
                 "Earlier batches wrote {}. You can safely repeat the import",
                 counted(done, "key")
@@ -210,20 +207,17 @@ fn report(counts: Counts, common: &Common) -> Result<(), Failure> {
 }
 
 async fn write_routed(
-    partitions: &Partitions,
+    client: &Client,
     args: &ImportArgs,
-    batch: BTreeMap<Bytes, Bytes>,
+    mut batch: BTreeMap<Bytes, Bytes>,
     counts: &mut Counts,
 ) -> Result<(), Failure> {
-    let mut batches = BTreeMap::<usize, BTreeMap<Bytes, Bytes>>::new();
-    for (key, value) in batch {
-        batches
-            .entry(partitions.owner(&key))
-            .or_default()
-            .insert(key, value);
-    }
-    for (partition, batch) in batches {
-        write(&partitions.client(partition), args, batch, counts).await?;
+    let router = client.router().await?;
+    for (index, (_, partition)) in router.partitions().enumerate() {
+        let part = BTreeMap::from_iter(batch.extract_if(.., |key, _| router.owner(key) == index));
+        if !part.is_empty() {
+            write(&Client::of(partition), args, part, counts).await?;
+        }
     }
     Ok(())
 }
@@ -246,7 +240,6 @@ async fn write(
     };
     let call = async |channel| api::kv(channel).txn(request.clone()).await;
     let found = client
-        .again()
         .read("reading the existing keys", call)
         .await?
         .responses;

@@ -11,7 +11,6 @@ pub use restore::check_revert;
 
 use crate::client::{Client, needing_root};
 use crate::contexts::Contexts;
-use crate::endpoints::Endpoint;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::Printer;
@@ -230,19 +229,9 @@ fn change_clients(
 fn client_of(context: &str, common: &Common) -> Result<(Client, Vec<String>), Failure> {
     let mut other = Contexts::read()?.get(context)?.over(common)?;
     other.login.login = other.login.login.or_else(|| common.login.login.clone());
-    let scheme = if other.tls.client()?.is_some() {
-        "https"
-    } else {
-        "http"
-    };
-    let url = |endpoint: &Endpoint| match endpoint.url() {
-        url if url.contains("://") => url,
-        address => format!("{scheme}://{address}"),
-    };
-    Ok((
-        Client::new(&other)?,
-        other.endpoints.as_slice().iter().map(url).collect(),
-    ))
+    let has_tls = other.tls.client()?.is_some();
+    let urls = other.endpoints.0.iter().map(|it| it.url_or(has_tls));
+    Ok((Client::new(&other)?, urls.collect()))
 }
 
 fn explain(status: Status) -> Status {
@@ -254,7 +243,7 @@ fn explain(status: Status) -> Status {
     }
 }
 
-async fn list(client: &Client, name: &str) -> Result<pb::ListResponse, Failure> {
+pub async fn list(client: &Client, name: &str) -> Result<pb::ListResponse, Failure> {
     let call = async |channel| {
         let request = pb::ListRequest {
             name: name.to_owned(),

@@ -169,7 +169,7 @@ pub(super) async fn step(
     request: pb::MoveRequest,
 ) -> Result<pb::MoveResponse, Failure> {
     let call = async |channel| api::keyspaces(channel).r#move(request).await;
-    client.again().write("copying the keyspace", call).await
+    client.write("copying the keyspace", call).await
 }
 
 /// Fails if the target lacks the user of one of the keyspace's clients. A move copies no users, so
@@ -180,8 +180,8 @@ async fn check_users(
     to: &str,
 ) -> Result<(), Failure> {
     let call = async |channel| api::auth(channel).user_list(AuthUserListRequest {}).await;
-    let ours = clusters[0].again().read("listing users", call).await?.users;
-    let theirs = clusters[1].again().read("listing users", call).await?.users;
+    let ours = clusters[0].read("listing users", call).await?.users;
+    let theirs = clusters[1].read("listing users", call).await?.users;
     let mut clients = keyspace.settings.iter().flat_map(|it| &it.clients);
     match clients.find(|it| ours.contains(it) && !theirs.contains(it)) {
         None => Ok(()),
@@ -236,7 +236,7 @@ fn advise(keyspace: &pb::Keyspace, common: &Common, to: &str) {
     }
     let source = match &common.context {
         Some(context) => format!("--context {context}"),
-        None => format!("--endpoints {}", common.endpoints.urls()),
+        None => format!("--endpoints {}", common.endpoints.urls().join(",")),
     };
     eprintln!("Then remove the old copy: quorate keyspace remove {name} --delete-keys {source}");
 }
@@ -245,16 +245,16 @@ impl Side for Client {
     type Error = Failure;
 
     async fn list(&mut self, request: pb::ListRequest) -> Result<pb::ListResponse, Failure> {
-        list(&self.again(), &request.name).await
+        list(self, &request.name).await
     }
 
     async fn set(&mut self, request: pb::SetRequest) -> Result<(), Failure> {
-        set(&self.again(), request).await
+        set(self, request).await
     }
 
     async fn export(&mut self, request: pb::ExportRequest) -> Result<pb::ExportResponse, Failure> {
         let call = async |channel| api::keyspaces(channel).export(request.clone()).await;
-        self.again().read("reading the keyspace", call).await
+        self.read("reading the keyspace", call).await
     }
 
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), Failure> {

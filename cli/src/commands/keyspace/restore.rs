@@ -15,10 +15,10 @@ use crate::client::Client;
 use crate::commands::diff::suggest_archive;
 use crate::difference::Preview;
 use crate::failure::Failure;
-use crate::input::Interval;
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted};
 use crate::past::When;
+use quorate_api::client::KeyRange;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -55,16 +55,15 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
     })?;
     require_active(&keyspace)?;
     warn_of_partitions(&keyspace);
-    let interval = Interval::prefix(stored_prefix(name).as_bytes());
-    let mut then = if let Some(scan) = args.archive.scan(&interval, Some(args.at)).await? {
+    let range = KeyRange::prefix(stored_prefix(name).as_bytes());
+    let mut then = if let Some(scan) = args.archive.scan(&range, Some(args.at)).await? {
         scan
     } else {
-        let revision = args.at.revision(&client.again()).await?;
-        let scan = Scan::new(&client, &interval, revision).await;
+        let scan = Scan::new(&client, &range, args.at).await;
         scan.map_err(suggest_archive)?
     };
     check_same_tenant(&keyspace, &mut then, args.force)?;
-    let mut all = changes_to(&mut then, &client, &interval).await?;
+    let mut all = changes_to(&mut then, &client, &range).await?;
     if !args
         .preview
         .approves(&Printer::new(common, Format::Simple), &mut all, true)?
@@ -72,10 +71,10 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
         return Ok(());
     }
     let was_suspended = keyspace.settings.as_ref().is_some_and(|it| it.suspended);
-    let current = set_suspended(&client.again(), name, true).await?;
+    let current = set_suspended(&client, name, true).await?;
     // Clients may have written since the changes were listed.
     let listed = match check_same_tenant(&current, &mut then, args.force) {
-        Ok(()) => changes_to(&mut then, &client, &interval).await,
+        Ok(()) => changes_to(&mut then, &client, &range).await,
         Err(failure) => Err(failure),
     };
     let restore = async {
@@ -84,7 +83,7 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
             all.retain(|change| !change.has_lease());
             changes::apply(&client, all, drop).await?;
         }
-        let restored = set_suspended(&client.again(), name, was_suspended).await?;
+        let restored = set_suspended(&client, name, was_suspended).await?;
         listing::warn_if_full(&restored);
         Ok::<_, Failure>(listed)
     };
@@ -109,9 +108,9 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
 async fn changes_to(
     then: &mut Scan,
     client: &Client,
-    interval: &Interval,
+    range: &KeyRange,
 ) -> Result<Vec<Change>, Failure> {
-    let (now, mut all) = (Scan::new(client, interval, 0).await?, Vec::new());
+    let (now, mut all) = (Scan::new(client, range, When::NOW).await?, Vec::new());
     then.rewind();
     changes::compare(now, then, |change| {
         all.push(change);
@@ -124,7 +123,7 @@ async fn changes_to(
 /// Rejects a revert of a keyspace's stored keys to a state that was not that keyspace's.
 pub async fn check_revert(
     client: &Client,
-    interval: &Interval,
+    range: &KeyRange,
     then: &mut Scan,
 ) -> Result<(), Failure> {
     let call = async |channel| match api::keyspaces(channel)
@@ -136,16 +135,11 @@ pub async fn check_revert(
         }
         result => result,
     };
-    for keyspace in client
-        .again()
-        .read("listing keyspaces", call)
-        .await?
-        .keyspaces
-    {
+    for keyspace in client.read("listing keyspaces", call).await?.keyspaces {
         let prefix = stored_prefix(&keyspace.name).into_bytes();
-        let is_above = !interval.range_end.is_empty()
-            && (prefix.starts_with(&interval.key) || interval.key == [0]);
-        if is_above || interval.key.starts_with(&prefix) {
+        let is_above =
+            !range.range_end.is_empty() && (prefix.starts_with(&range.key) || range.key[..] == [0]);
+        if is_above || range.key.starts_with(&prefix) {
             check_same_tenant(&keyspace, then, false)?;
         }
     }

@@ -40,6 +40,12 @@ fn parse_partition(text: &str) -> Result<(String, pb::Partition), String> {
         .split_once(':')
         .map_or((rest, None), |(a, b)| (a, Some(b)));
     let prefixes = prefixes.into_iter().flat_map(|it| it.split(','));
+    for warning in prefixes
+        .clone()
+        .filter_map(quorate_operator::wildcard_warning)
+    {
+        eprintln!("Warning: {warning}.");
+    }
     let partition = pb::Partition {
         name: name.to_owned(),
         endpoints: Vec::new(),
@@ -97,7 +103,7 @@ async fn previous_routes(
                 partition.name
             )))
         };
-        let mut listed = list(&client.again(), name).await?;
+        let mut listed = list(client, name).await?;
         if !clusters.insert(listed.cluster_id) {
             return rejected("another partition is in the same cluster; give each its own".into());
         }
@@ -150,7 +156,7 @@ async fn apply(name: &str, clients: &[&Client], wanted: &[pb::Partition]) -> Res
     loop {
         let mut stored = Vec::new();
         for client in clients {
-            stored.push(find(&client.again(), name).await?);
+            stored.push(find(client, name).await?);
         }
         let all = Vec::from_iter(stored.iter().map(Some));
         let change = |index| Some((index, route_change(wanted, &all, index)?));
@@ -165,7 +171,7 @@ async fn apply(name: &str, clients: &[&Client], wanted: &[pb::Partition]) -> Res
                 settings: stored[index].settings.clone(),
                 routes: Some(change),
             };
-            set(&clients[index].again(), request).await?;
+            set(clients[index], request).await?;
         }
     }
 }

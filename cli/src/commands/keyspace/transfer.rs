@@ -122,7 +122,7 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
         };
         return Err(failure.and(&remedy));
     }
-    warn_if_full(&find(&target.client.again(), name).await?);
+    warn_if_full(&find(&target.client, name).await?);
     let (keys, leases) = (reader.keys_total() as usize, reader.leases_total() as usize);
     eprintln!(
         "Imported {} and {} of revision {}.",
@@ -186,13 +186,13 @@ impl Target<'_> {
 
     async fn fill(&mut self, scratch: &mut Scratch, settings: pb::Settings) -> Result<(), Failure> {
         save(
-            &self.client.again(),
+            &self.client,
             self.name.to_owned(),
             self.generation,
             settings,
         )
         .await?;
-        self.generation = find(&self.client.again(), self.name).await?.generation;
+        self.generation = find(&self.client, self.name).await?.generation;
         let reader = scratch.reader()?;
         let leases = reader.leases().into_iter().map(|(id, lease)| pb::Lease {
             id: id.0,

@@ -1,18 +1,18 @@
 //! `quorate keyspace usage`: shows a tenant the size and the quota of each of its partitions.
 
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, size};
-use crate::partitions::Partitions;
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::StatusRequest;
 use serde_json::json;
 
 pub async fn show(common: &Common) -> Result<(), Failure> {
     let (mut rows, mut documents) = (Vec::new(), Vec::new());
-    for (name, client) in Partitions::load(common).await?.all() {
+    for (name, client) in Client::new(common)?.router().await?.partitions() {
         let call = async |channel| api::maintenance(channel).status(StatusRequest {}).await;
-        let status = client.read("reading the usage", call).await?;
+        let status = Client::of(client).read("reading the usage", call).await?;
         let (used, quota) = (status.db_size_in_use, status.db_size_quota.max(0));
         let limit = if quota > 0 {
             size(quota)

@@ -37,7 +37,7 @@ pub struct Replica {
 
 impl Replica {
     /// Writes the marker to the target, which must be empty or an unmodified copy of this source.
-    pub async fn claim(mut target: Store, source: &mut Store) -> Result<Self, Failure> {
+    pub async fn claim(target: Store, source: &Store) -> Result<Self, Failure> {
         let not_a_source = Failure::refused(
             "--from points to an unfinished copy or to the target itself. Set it to the source \
              cluster.",

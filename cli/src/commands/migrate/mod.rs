@@ -10,14 +10,13 @@ mod store;
 use clap::Args;
 use quorate_api::client as api;
 use quorate_api::etcdserverpb as pb;
-use quorate_api::etcdserverpb::watch_request::RequestUnion;
 use quorate_api::mvccpb::event::EventType;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::watch::{RETRY_PAUSE, needing_leader};
+use super::lease::RETRY_PAUSE;
 use crate::client::Client;
 use crate::endpoints::Endpoints;
 use crate::failure::Failure;
@@ -27,7 +26,7 @@ use crate::output::Printer;
 use crate::progress;
 use crate::security::TlsArgs;
 use copy::Replica;
-use store::{ALL, Scan, Store};
+use store::{ALL, Store};
 
 /// How often pending writes are flushed and progress is reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -91,17 +90,17 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
     };
     let printer = Printer::endless(common)?;
     loop {
-        let mut source = Store::connect("the source", Client::new(&from)?)
+        let source = Store::connect("the source", Client::new(&from)?)
             .await
             .map_err(about_source)?;
         let target = Store::connect("the target", Client::new(common)?).await?;
-        let mut copy = Replica::claim(target, &mut source).await?;
+        let mut copy = Replica::claim(target, &source).await?;
         let revision = copy.source_revision;
         copy.overtake().await?;
-        let (keys, leases) = mirror(&mut source, &mut copy).await?;
+        let (keys, leases) = mirror(&source, &mut copy).await?;
         report(&printer, "copied", revision, &format!("{keys} keys"))?;
         if args.finish {
-            finish(&mut source, copy, leases).await?;
+            finish(&source, copy, leases).await?;
             return report(
                 &printer,
                 "finished",
@@ -109,7 +108,7 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
                 "start the clients on the target",
             );
         }
-        follow(&mut source, &mut copy, &printer).await?;
+        follow(&source, &mut copy, &printer).await?;
         eprintln!("quorate migrate: the watch on the source closed. Comparing the clusters again.");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -138,30 +137,28 @@ fn report(printer: &Printer, state: &str, revision: i64, remark: &str) -> Result
 
 /// Makes the target equal to the source at `copy.source_revision`. Returns the number of keys, and
 /// the puts that would attach their leases.
-async fn mirror(
-    source: &mut Store,
-    copy: &mut Replica,
-) -> Result<(u64, Vec<pb::PutRequest>), Failure> {
-    let (mut wanted, mut present) = (Scan::at(copy.source_revision), Scan::at(copy.revision()));
+async fn mirror(source: &Store, copy: &mut Replica) -> Result<(u64, Vec<pb::PutRequest>), Failure> {
+    let mut wanted = source.scan(copy.source_revision).await?;
+    let mut present = copy.target.scan(copy.revision()).await?;
     let (mut keys, mut leases) = (0, Vec::new());
     let total = match progress::is_shown() {
-        true => source.count(copy.source_revision).await?,
+        true => source.checked(wanted.count().await)?.cast_unsigned(),
         false => 0,
     };
     let bar = progress::keys("Copying", total);
-    let mut ours = present.next(&mut copy.target).await?;
+    let mut ours = copy.target.next(&mut present).await?;
     loop {
-        let theirs = wanted.next(source).await?;
+        let theirs = source.next(&mut wanted).await?;
         while let Some(gone) =
             ours.take_if(|ours| theirs.as_ref().is_none_or(|it| ours.key < it.key))
         {
             copy.set(gone.key, None).await?;
-            ours = present.next(&mut copy.target).await?;
+            ours = copy.target.next(&mut present).await?;
         }
         let Some(theirs) = theirs else { break };
         let same = ours.take_if(|ours| ours.key == theirs.key);
         if same.is_some() {
-            ours = present.next(&mut copy.target).await?;
+            ours = copy.target.next(&mut present).await?;
         }
         if theirs.lease != 0 {
             // Copy the key, because a slice would keep its entire page in memory.
@@ -185,32 +182,26 @@ async fn mirror(
     Ok((keys, leases))
 }
 
-/// Watches the source and applies its changes to the target, until the watch closes.
-async fn follow(source: &mut Store, copy: &mut Replica, printer: &Printer) -> Result<(), Failure> {
+/// Watches the source and applies its changes to the target, until the watch cannot resume.
+async fn follow(source: &Store, copy: &mut Replica, printer: &Printer) -> Result<(), Failure> {
     let create = pb::WatchCreateRequest {
         key: ALL,
         range_end: ALL,
         start_revision: copy.source_revision + 1,
         ..Default::default()
     };
-    let request = pb::WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
-    };
-    let open = async |channel| {
-        api::watch(channel)
-            .watch(needing_leader(tokio_stream::once(request.clone())))
-            .await
-    };
-    let mut stream = source.call(open).await?;
+    let mut watch = source.checked(source.client.api.watch(create).await)?;
     let (mut ticks, mut told) = (tokio::time::interval(REPORT_INTERVAL), None);
     loop {
-        let response = tokio::select! {
-            response = stream.message() => response,
+        let events = tokio::select! {
+            events = watch.next() => events,
             _ = ticks.tick() => {
                 copy.flush().await?;
                 let revision = copy.source_revision;
                 let behind = source.revision().await? - revision;
                 match behind {
+                    // The source was restored to an earlier revision.
+                    ..0 => return Ok(()),
                     _ if told.replace((revision, behind)) == Some((revision, behind)) => {}
                     0 => report(printer, "equal", revision, "ready for --finish")?,
                     _ => report(printer, "following", revision, &format!("{behind} behind"))?,
@@ -218,10 +209,8 @@ async fn follow(source: &mut Store, copy: &mut Replica, printer: &Printer) -> Re
                 continue;
             }
         };
-        let Some(response) = response.ok().flatten().filter(|it| !it.canceled) else {
-            return Ok(());
-        };
-        for event in response.events {
+        let Ok(events) = events else { return Ok(()) };
+        for event in events {
             let (is_put, kv) = (
                 event.r#type() == EventType::Put,
                 event.kv.unwrap_or_default(),
@@ -233,7 +222,7 @@ async fn follow(source: &mut Store, copy: &mut Replica, printer: &Printer) -> Re
 }
 
 async fn finish(
-    source: &mut Store,
+    source: &Store,
     mut copy: Replica,
     leased: Vec<pb::PutRequest>,
 ) -> Result<(), Failure> {

@@ -222,7 +222,11 @@ async fn receive(client: &Client, file: &Path, format: Format) -> Result<Part, B
         api::maintenance(channel).snapshot(request).await
     };
     let work = async {
-        let (mut stream, _channel) = client.open("not saved", open).await?;
+        let (mut stream, _channel) = client
+            .api
+            .open(open)
+            .await
+            .map_err(client.explain("not saved"))?;
         let broken = |status| client.refusal("not saved", &status);
         // The last piece is the digest of the others. They are checked on arrival, because reading
         // gigabytes once more would take a core from a member on the same host.

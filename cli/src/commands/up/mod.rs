@@ -1,7 +1,7 @@
 //! `quorate up`: runs the cluster of a KvCluster manifest as local processes.
 //!
 //! The operator crate manages the processes. This module handles the options, the signals and the
-//! status display. On a terminal, the display is redrawn in place. In a pipe, each change is
+//! status display. On a terminal, the display is redrawn in place. In a pipe, each milestone is
 //! printed as one line.
 
 mod pool;
@@ -18,6 +18,7 @@ use quorate_operator::local::{self, Ended, Local, Options, Pool, Progress, Repor
 use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::Instant;
 
 use crate::colours::Colours;
 use crate::failure::Failure;
@@ -27,6 +28,9 @@ use crate::text::printable;
 
 /// The default timeout of `--once`.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// In a pipe, a step is printed only if no milestone was reached for this long.
+const SLOW_STEP: Duration = Duration::from_secs(3);
 
 /// The data directory of the built-in manifest, whose cluster has the name `local`.
 const BUILT_IN_DIR: &str = ".quorate/local";
@@ -99,6 +103,11 @@ pub async fn run(args: &UpArgs, common: &Common) -> Result<(), Failure> {
     };
     let stop = stop_signals()?;
     if let Some(pool) = Pool::open(&options).map_err(failure)? {
+        let text = std::fs::read_to_string(&options.manifest).unwrap_or_default();
+        let checked = quorate_operator::check("", &text, options.settings);
+        for warning in checked.map(|it| it.warnings).unwrap_or_default() {
+            eprintln!("quorate up: {warning}.");
+        }
         return pool::run(pool, until, common, stop).await;
     }
     let mut local = Local::open(options).map_err(failure)?;
@@ -169,6 +178,7 @@ struct Screen {
     drawn: u16,
     /// The last status as one line. An unchanged status is not printed again.
     shown: String,
+    shown_at: Instant,
     last: Option<Picture>,
     /// The last warning that was printed.
     trouble: String,
@@ -196,6 +206,7 @@ impl Screen {
             colours: Colours::of_stdout(),
             drawn: 0,
             shown: String::new(),
+            shown_at: Instant::now(),
             last: None,
             trouble: String::new(),
             knows_unverified: false,
@@ -295,17 +306,17 @@ impl Report for Screen {
                 .collect(),
             converged: progress.converged,
         };
+        let is_milestone = self.last.as_ref().map(Picture::milestone) != Some(picture.milestone());
+        let is_slow = self.shown_at.elapsed() >= SLOW_STEP;
         let line = match self.format {
-            Format::Json => json_text(&picture.json()),
-            Format::Table | Format::Simple => picture.line(),
+            Format::Json => (!self.once).then(|| json_text(&picture.json())),
+            _ => (is_milestone || is_slow).then(|| picture.line(!is_milestone)),
         };
-        if line != self.shown || self.live {
-            if self.live {
-                self.draw(&picture);
-            } else if !(self.format == Format::Json && self.once) {
-                say(&line);
-            }
-            self.shown = line;
+        if self.live {
+            self.draw(&picture);
+        } else if let Some(line) = line.filter(|line| *line != self.shown) {
+            say(&line);
+            (self.shown, self.shown_at) = (line, Instant::now());
         }
         self.last = Some(picture);
     }
@@ -331,8 +342,13 @@ impl Report for Screen {
 }
 
 impl Picture {
-    /// Returns the status as a single line, which is printed to a pipe whenever it changes.
-    fn line(&self) -> String {
+    /// Returns the phase, the count of ready members and the problems. A change is a milestone.
+    fn milestone(&self) -> (&Option<String>, &Option<String>, &[String]) {
+        (&self.status.phase, &self.status.ready, &self.problems)
+    }
+
+    /// Returns the status as a single line for a pipe.
+    fn line(&self, with_step: bool) -> String {
         let status = &self.status;
         let members: Vec<String> = status
             .members
@@ -353,7 +369,7 @@ impl Picture {
             status.ready.as_deref().unwrap_or("0/0"),
             members.join(" ")
         );
-        if !self.doing.is_empty() {
+        if with_step && !self.doing.is_empty() {
             line.push_str(&format!(" | {}", self.doing));
         }
         for problem in &self.problems {

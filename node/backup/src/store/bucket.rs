@@ -213,6 +213,10 @@ pub(super) fn classify(error: &object_store::Error) -> BucketError {
 /// Extracts the server's message from an error. The rest has timings, which change with every
 /// attempt, and the request's URL, which can contain a token.
 pub(super) fn summary(text: &str) -> String {
+    // rustls reports a plaintext response with this name.
+    if text.contains("InvalidContentType") {
+        return "the endpoint does not serve TLS; if it is a plaintext server, use http://".into();
+    }
     let text = text
         .rsplit_once(" - HTTP error: ")
         .map_or(text, |(_, cause)| cause);

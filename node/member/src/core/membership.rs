@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::core::calls::{Active, LocalCall, LocalState, Origin, Requested, RunningTransfer, Step};
 use crate::core::changes::{Held, refusal};
 use crate::core::input::AdminCall;
-use crate::peer::url::authority;
+use crate::peer;
 use crate::peer::{CallRefusal, MemberChange, MemberRequest, PeerMessage};
 use crate::types::{AdminError, MembershipView, Recover, RequestError};
 use quorate_kv::Applied;
@@ -467,7 +467,7 @@ fn check_urls(request: &MemberChange) -> Result<(), AdminError> {
     if urls.is_empty() {
         return Err(invalid(""));
     }
-    match urls.iter().find(|url| authority(url).is_err()) {
+    match urls.iter().find(|url| peer::url::parse(url).is_err()) {
         Some(url) => Err(invalid(url)),
         None => Ok(()),
     }

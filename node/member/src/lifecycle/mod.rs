@@ -39,7 +39,7 @@ use crate::lifecycle::epoch::is_fenced;
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::NewMember;
 use crate::metrics::Metrics;
-use crate::peer::url::authority;
+use crate::peer;
 use crate::transport::{Dialer, Transport};
 use crate::types::{
     AdminError, Bootstrap, MemberStatus, MembershipView, Origin, Phase, RequestError, Role,
@@ -347,7 +347,7 @@ impl Lifecycle {
             return Err(AdminError::Invalid(text.to_owned()));
         }
         let urls = &self.config.advertise_peer_urls;
-        if let Some(bad) = urls.iter().find(|url| authority(url).is_err()) {
+        if let Some(bad) = urls.iter().find(|url| peer::url::parse(url).is_err()) {
             return Err(AdminError::InvalidPeerUrls { url: bad.clone() });
         }
         self.create_member(new, origin)

@@ -1,6 +1,7 @@
 //! Resolves peer URLs to socket addresses.
 
-use crate::peer::url::split;
+use crate::peer::url::parse;
+use quorate_api::client::Endpoint;
 use quorate_base::env::Network;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -32,35 +33,22 @@ pub fn resolve(network: &dyn Network, urls: &[String]) -> io::Result<Vec<Place>>
 
 /// Combines a known IP address with the port and host name of each URL, without a DNS lookup.
 pub fn places_at(urls: &[String], address: IpAddr) -> Vec<Place> {
-    let place = |url: &String| {
-        let (secure, authority) = split(url).ok()?;
-        let (_, port) = authority.rsplit_once(':')?;
-        Some(Place {
-            address: SocketAddr::new(address, port.parse().ok()?),
-            host: host(authority).to_owned(),
-            secure,
-        })
-    };
-    urls.iter().filter_map(place).collect()
+    let at = |url: Endpoint| Some(place(&url, SocketAddr::new(address, url.port()?)));
+    urls.iter().filter_map(|url| at(parse(url).ok()?)).collect()
 }
 
 fn places(network: &dyn Network, url: &str) -> io::Result<Vec<Place>> {
-    let (secure, authority) = split(url).map_err(io::Error::other)?;
-    let addresses = network.resolve(authority)?.into_iter();
-    let places = addresses.map(|address| Place {
-        address,
-        host: host(authority).to_owned(),
-        secure,
-    });
-    Ok(places.collect())
+    let url = parse(url).map_err(io::Error::other)?;
+    let addresses = network.resolve(&url.to_string())?.into_iter();
+    Ok(addresses.map(|address| place(&url, address)).collect())
 }
 
-/// The host of `host:port`, without brackets.
-fn host(authority: &str) -> &str {
-    let host = authority
-        .rsplit_once(':')
-        .map_or(authority, |(host, _)| host);
-    host.trim_start_matches('[').trim_end_matches(']')
+fn place(url: &Endpoint, address: SocketAddr) -> Place {
+    Place {
+        address,
+        host: url.host().to_owned(),
+        secure: url.is_secure() == Some(true),
+    }
 }
 
 #[cfg(test)]

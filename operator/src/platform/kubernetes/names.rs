@@ -219,12 +219,12 @@ impl Addresses for PodAddresses {
     }
 
     fn slot_of_peer_url(&self, url: &str) -> Option<Slot> {
-        let host = url.split_once("://")?.1;
-        let (pod, rest) = host.split_once('.')?;
+        let url = quorate_api::client::Endpoint::parse(url).ok()?;
+        let (pod, rest) = url.host().split_once('.')?;
         // Ignore the domain, because it may have been configured after the member was added.
         let service = format!("{}.{}.svc", self.names.peers(), self.names.namespace);
         let after = rest.strip_prefix(&service)?;
-        if !after.starts_with(['.', ':']) {
+        if !after.is_empty() && !after.starts_with('.') {
             return None;
         }
         self.names.slot_of_pod(pod)

@@ -144,7 +144,28 @@ impl Local {
         local.save(local.state.clone())?;
         local.accept()?;
         local.resume()?;
+        local.check_ports()?;
         Ok(local)
+    }
+
+    /// Fails if another program uses a member's port. Adopted members listen on their own ports.
+    fn check_ports(&self) -> Result<(), Error> {
+        if self
+            .keepers
+            .values()
+            .filter_map(Keeper::life)
+            .any(|life| life.runs())
+        {
+            return Ok(());
+        }
+        let slots = (0..self.cluster.spec.replicas.unsigned_abs().min(SLOTS_MAX)).map(Slot);
+        let Some(address) = slots.filter_map(|slot| self.ports.in_use(slot)).next() else {
+            return Ok(());
+        };
+        Err(Error::Refused(format!(
+            "another program is listening on {address}.\nStop it, or start a new cluster on other \
+             ports with --base-port."
+        )))
     }
 
     /// The directory in use.

@@ -56,7 +56,15 @@ pub enum KeyspaceProgress<'a> {
 pub(super) fn read(manifest: &Manifest, clusters: &[String]) -> Result<Vec<KvKeyspace>, String> {
     let file = manifest.path().display().to_string();
     let mut all = manifest::keyspaces(&file, &manifest.text).map_err(|it| it.to_string())?;
+    let mut names = std::collections::BTreeSet::new();
     for keyspace in &mut all {
+        let name = keyspace.name_any();
+        if !names.insert(name.clone()) {
+            return Err(format!(
+                "{file}: two KvKeyspaces have the name {name:?}, and a local run has no \
+                 namespaces. Rename one."
+            ));
+        }
         (keyspace.metadata.uid, keyspace.metadata.finalizers) =
             (None, Some(vec![FINALIZER.to_owned()]));
         check(keyspace, manifest, clusters)

@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
 use tokio::time::timeout;
 
 use crate::certificates::Encryption;
@@ -414,14 +414,10 @@ fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
 
 /// Returns whether the node passes its readiness check, a plain HTTP request to the client port.
 async fn serves(address: SocketAddr) -> bool {
-    let ask = async {
-        let mut stream = TcpStream::connect(address).await?;
-        let request =
-            format!("GET /readyz HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut head = [0; 12];
-        stream.read_exact(&mut head).await?;
-        Ok::<_, std::io::Error>(head)
+    let client = Client::builder(TokioExecutor::new()).build_http::<String>();
+    let Ok(url) = format!("http://{address}/readyz").parse() else {
+        return false;
     };
-    matches!(timeout(IDENTITY_TIMEOUT, ask).await, Ok(Ok(head)) if &head[9..] == b"200")
+    let response = timeout(IDENTITY_TIMEOUT, client.get(url)).await;
+    matches!(response, Ok(Ok(response)) if response.status().is_success())
 }

@@ -2,7 +2,8 @@
 //!
 //! Must not know: what listens on them.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use crate::ids::Slot;
 use crate::platform::members::Addresses;
@@ -36,6 +37,14 @@ impl Ports {
 
     pub fn admin(self, slot: Slot) -> SocketAddr {
         self.at(slot, 2)
+    }
+
+    /// Returns an address of a member on which a process is already listening.
+    pub fn in_use(self, slot: Slot) -> Option<SocketAddr> {
+        let is_taken = |address: &SocketAddr| {
+            TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+        };
+        (0..3).map(|offset| self.at(slot, offset)).find(is_taken)
     }
 
     fn at(self, slot: Slot, offset: u16) -> SocketAddr {

@@ -90,10 +90,10 @@ fn rule((cidr, number): (Option<&str>, u16)) -> NetworkPolicyEgressRule {
 }
 
 fn port_of(endpoint: &str) -> u16 {
-    let explicit = endpoint.trim_end_matches('/').rsplit(':').next();
-    match explicit.and_then(|it| it.parse().ok()) {
+    let url = endpoint.parse::<http::Uri>().unwrap_or_default();
+    match url.port_u16() {
         Some(port) => port,
-        None if endpoint.starts_with("http://") => HTTP,
+        None if url.scheme_str() == Some("http") => HTTP,
         None => HTTPS,
     }
 }

@@ -215,7 +215,7 @@ impl Kubernetes {
         let unread = |error| Problem::Awaited(format!("{error}."));
         let theirs = self.read_delivered(old.clone()).await.map_err(unread)?;
         let ours = self.read_delivered(new.clone()).await.map_err(unread)?;
-        if let Some(problem) = check(&ours, Use::Peer, (names, spec), now_s, Vec::new()).problem {
+        if let Some(problem) = check(&ours, Use::Peer, names, spec, now_s, Vec::new()).problem {
             return Err(problem);
         }
         let host = host(names, Use::Peer);
