@@ -1,6 +1,6 @@
 //! The argument tree: every command, and the groups in which `--help` lists them.
 //!
-//! Each command declares its own options in `commands/<command>.rs`, and the shared options are in
+//! Each command declares its own options in a file under `commands`, and the shared options are in
 //! `options`. Commands do not import this file.
 
 use std::ffi::OsString;
@@ -8,14 +8,17 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
+use crate::commands::{
+    backup, cluster, completion, context, keys, keyspace, server, shell, transfer, version,
+};
+use crate::etcdctl;
 use crate::options::Common;
-use crate::{commands, etcdctl};
 
 /// A replicated, durable key-value store that serves the etcd v3 API.
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate",
-    version = commands::version::LONG,
+    version = version::LONG,
     arg_required_else_help = true,
     subcommand_required = true,
     disable_help_subcommand = true,
@@ -73,65 +76,65 @@ const GROUPS: [(&str, &str); 9] = [
 pub enum Command {
     /// Write the value of a key.
     #[command(alias = "set")]
-    Put(commands::put::PutArgs),
+    Put(keys::put::PutArgs),
     /// Read a key or a range of keys.
-    Get(commands::get::GetArgs),
+    Get(keys::get::GetArgs),
     /// Show when a key changed and who changed it.
-    History(commands::history::HistoryArgs),
+    History(keys::history::HistoryArgs),
     /// Delete a key or a range of keys.
     #[command(alias = "rm")]
-    Del(commands::del::DelArgs),
+    Del(keys::del::DelArgs),
     /// List all keys with a prefix.
-    List(commands::list::ListArgs),
+    List(keys::list::ListArgs),
     /// List one level of the key hierarchy.
-    Ls(commands::tree::LsArgs),
+    Ls(keys::tree::LsArgs),
     /// Show disk usage by key prefix.
-    Du(commands::tree::DuArgs),
+    Du(keys::tree::DuArgs),
     /// Edit a value in a text editor.
-    Edit(commands::edit::EditArgs),
+    Edit(keys::edit::EditArgs),
     /// Show who wrote each line of a value, and when.
-    Blame(commands::blame::BlameArgs),
+    Blame(keys::blame::BlameArgs),
     /// Compare a key or a prefix between two revisions.
-    Diff(commands::diff::DiffArgs),
+    Diff(keys::diff::DiffArgs),
     /// Restore the earlier values of a key or a prefix.
-    Revert(commands::diff::RevertArgs),
+    Revert(keys::diff::RevertArgs),
     /// Export keys as JSON Lines.
-    Export(commands::export::ExportArgs),
+    Export(transfer::export::ExportArgs),
     /// Import keys that were exported from Quorate, etcd or Consul.
-    Import(commands::import::ImportArgs),
+    Import(transfer::import::ImportArgs),
     /// Synchronize a prefix with a directory or another prefix.
-    Sync(commands::sync::SyncArgs),
+    Sync(transfer::sync::SyncArgs),
     /// Run a transaction.
-    Txn(commands::txn::TxnArgs),
+    Txn(keys::txn::TxnArgs),
     /// Discard the history before a revision.
     #[command(alias = "compaction")]
-    Compact(commands::compact::CompactArgs),
+    Compact(keys::compact::CompactArgs),
     /// Watch a key or a range of keys for changes.
-    Watch(commands::watch::WatchArgs),
+    Watch(keys::watch::WatchArgs),
     /// Grant, renew, inspect and revoke leases.
-    Lease(commands::lease::LeaseArgs),
+    Lease(keys::lease::LeaseArgs),
     /// Acquire a lock, optionally for the duration of a command.
-    Lock(commands::lock::LockArgs),
+    Lock(keys::lock::LockArgs),
     /// Campaign in a leader election, or observe one.
-    Elect(commands::lock::ElectArgs),
+    Elect(keys::lock::ElectArgs),
     /// Manage users.
-    User(commands::auth::UserArgs),
+    User(cluster::auth::UserArgs),
     /// Manage roles and their permissions.
-    Role(commands::auth::RoleArgs),
+    Role(cluster::auth::RoleArgs),
     /// Enable or disable authentication.
-    Auth(commands::auth::AuthArgs),
+    Auth(cluster::auth::AuthArgs),
     /// Manage keyspaces, which give tenants separate stores.
-    Keyspace(commands::keyspace::KeyspaceArgs),
+    Keyspace(keyspace::KeyspaceArgs),
     /// List, add, promote, update and remove members.
-    Member(commands::member::MemberArgs),
+    Member(cluster::member::MemberArgs),
     /// Transfer leadership to another voting member.
-    MoveLeader(commands::move_leader::MoveLeaderArgs),
+    MoveLeader(cluster::move_leader::MoveLeaderArgs),
     /// Show or raise the cluster's feature level.
-    FeatureLevel(commands::feature_level::FeatureLevelArgs),
+    FeatureLevel(cluster::feature_level::FeatureLevelArgs),
     /// Show the status of each endpoint.
-    Status(commands::status::StatusArgs),
+    Status(cluster::status::StatusArgs),
     /// Check that each endpoint serves a linearizable read.
-    EndpointHealth(commands::endpoint_health::EndpointHealthArgs),
+    EndpointHealth(cluster::endpoint_health::EndpointHealthArgs),
     /// Run status, endpoint-health or hashkv by its name in etcdctl.
     #[command(
         hide = true,
@@ -140,31 +143,31 @@ pub enum Command {
     )]
     Endpoint(EndpointCommand),
     /// Show the write rate by key prefix.
-    Top(commands::top::TopArgs),
+    Top(keys::top::TopArgs),
     /// Write a support bundle that has no keys, values or secrets.
-    Report(commands::report::ReportArgs),
+    Report(cluster::report::ReportArgs),
     /// Benchmark a disk, a network or a cluster.
-    Bench(commands::bench::BenchArgs),
+    Bench(cluster::bench::BenchArgs),
     /// Compare the key-value hashes of the endpoints.
-    Hashkv(commands::maintenance::HashkvArgs),
+    Hashkv(cluster::maintenance::HashkvArgs),
     /// List and disarm alarms.
-    Alarm(commands::maintenance::AlarmArgs),
+    Alarm(cluster::maintenance::AlarmArgs),
     /// Free the disk space of compacted data now.
-    Defrag(commands::maintenance::DefragArgs),
+    Defrag(cluster::maintenance::DefragArgs),
     /// Inspect and verify continuous backups.
-    Backup(commands::backup::BackupArgs),
+    Backup(backup::BackupArgs),
     /// Save and inspect snapshots, and restore a snapshot or backup.
-    Snapshot(commands::snapshot::SnapshotArgs),
+    Snapshot(backup::snapshot::SnapshotArgs),
     /// Copy a running etcd cluster into this cluster.
-    Migrate(commands::migrate::MigrateArgs),
+    Migrate(transfer::migrate::MigrateArgs),
     /// Wait until an HTTP health endpoint reports success.
-    Probe(commands::probe::ProbeArgs),
+    Probe(cluster::probe::ProbeArgs),
     /// Run commands at an interactive prompt.
-    Shell(commands::shell::ShellArgs),
+    Shell(shell::ShellArgs),
     /// Manage named connection settings for clusters.
-    Context(commands::context::ContextArgs),
+    Context(context::ContextArgs),
     /// Run a local cluster from a KvCluster manifest.
-    Up(commands::up::UpArgs),
+    Up(server::up::UpArgs),
     /// Run one member, with etcd's flags and ETCD_* variables.
     #[command(
         disable_help_flag = true,
@@ -175,25 +178,25 @@ Examples:
     )]
     Node(RawArgs),
     /// Run the Kubernetes operator, or validate a manifest.
-    Operator(commands::operator::OperatorArgs),
+    Operator(server::operator::OperatorArgs),
     /// Inspect the write-ahead log of a stopped member.
-    Wal(commands::wal::WalArgs),
+    Wal(server::wal::WalArgs),
     /// Print the version.
     #[command(after_help = "Examples:\n  quorate version\n  quorate version -o json")]
     Version,
     /// Print a shell completion script.
-    Completion(commands::completion::CompletionArgs),
+    Completion(completion::CompletionArgs),
 }
 
 /// The subcommands of `etcdctl endpoint`.
 #[derive(Debug, Subcommand)]
 pub enum EndpointCommand {
     /// The same as `quorate status`.
-    Status(commands::status::StatusArgs),
+    Status(cluster::status::StatusArgs),
     /// The same as `quorate endpoint-health`.
-    Health(commands::endpoint_health::EndpointHealthArgs),
+    Health(cluster::endpoint_health::EndpointHealthArgs),
     /// The same as `quorate hashkv`.
-    Hashkv(commands::maintenance::HashkvArgs),
+    Hashkv(cluster::maintenance::HashkvArgs),
 }
 
 /// Returns the argument tree. Its help lists the commands in [`GROUPS`], which clap cannot do.

@@ -4,7 +4,7 @@
 
 use clap::error::{ContextKind, ErrorKind};
 
-use crate::text::printable;
+use crate::output::text::printable;
 
 const COMMANDS: [(&str, &str); 4] = [
     (

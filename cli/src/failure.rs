@@ -3,7 +3,7 @@
 //! A message states what happened, to which input, and what to do. It can quote an untrusted
 //! server, so control characters are escaped when it is displayed.
 
-use crate::text::printable;
+use crate::output::text::printable;
 use std::fmt;
 
 /// The reason that a command failed. `main` maps each variant to its exit code.

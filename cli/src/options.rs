@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use quorate_api::units::{self, DURATION_EXAMPLES};
 
-use crate::endpoints::Endpoints;
-use crate::login::LoginArgs;
-use crate::security::TlsArgs;
+use crate::client::endpoints::Endpoints;
+use crate::client::login::LoginArgs;
+use crate::client::security::TlsArgs;
 
 /// The default `--timeout` of a client command.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);

@@ -267,3 +267,16 @@ fn a_pipe_gets_plain_lines() {
     );
     assert!(!text.contains('\x1b'), "{text:?}");
 }
+
+#[test]
+fn missing_password_is_prompted_for_on_a_terminal() {
+    let (_clusters, sh) = crate::process::partitions::pool("");
+    let mut command = sh.command("user list");
+    command.env_remove("QUORATE_PASSWORD");
+    command.env("QUORATE_CONTEXTS", sh.0.path().join("contexts.json"));
+    let mut terminal = Terminal::start(&command, 80, 24);
+    terminal.wait_screen("the prompt", |screen| screen.contains("Password of root"));
+    b"root\n".iter().for_each(|key| terminal.press(*key));
+    assert_eq!(terminal.wait(), Some(0), "{}", terminal.written());
+    assert!(terminal.written().contains("shop"));
+}

@@ -1,26 +1,13 @@
 //! Fuzz targets for our own parsers. `cargo xtask fuzz` runs them under libFuzzer.
 //!
 //! A target panics when an input violates an invariant. Such inputs are saved in `findings/`, with
-//! the target's name as a prefix, and this crate's test replays them. The CLI has no library
-//! target, so its parsers are included through symbolic links.
+//! the target's name as a prefix, and this crate's test replays them.
 
 mod commands;
 mod input_bytes;
 mod recovery;
 mod text_formats;
 mod wire;
-
-// The `txn` language is part of a binary. These modules are symbolic links to its files.
-#[allow(dead_code, reason = "only the parser is called")]
-mod failure;
-#[allow(dead_code, reason = "only the parser is called")]
-mod input;
-#[allow(dead_code, reason = "only the parser is called")]
-mod text;
-#[allow(dead_code, reason = "only the parser is called")]
-mod txn_script;
-#[allow(dead_code, reason = "only the parser is called")]
-mod words;
 
 /// A function that checks one input.
 pub type Target = fn(&[u8]);

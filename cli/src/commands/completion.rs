@@ -9,9 +9,9 @@ use clap::{Arg, Args, Command, FromArgMatches as _, ValueEnum};
 use quorate_api::inspect::v1::ChildrenRequest;
 use quorate_node::flags::{self, CalledAs, Request};
 
-use super::tree::children;
 use crate::client::Client;
-use crate::contexts::{self, Contexts};
+use crate::client::contexts::{self, Contexts};
+use crate::commands::keys::tree::children;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::Printer;
@@ -195,7 +195,7 @@ fn client(tree: &Command, words: &[String]) -> Option<Client> {
 }
 
 async fn keyspaces(tree: &Command, words: &[String]) -> Option<Vec<String>> {
-    let listed = super::keyspace::list(&client(tree, words)?, "")
+    let listed = crate::commands::keyspace::list(&client(tree, words)?, "")
         .await
         .ok()?;
     Some(listed.keyspaces.into_iter().map(|it| it.name).collect())

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::contexts::{Context, Contexts};
+use crate::client::contexts::{Context, Contexts};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::Printer;

@@ -16,8 +16,8 @@ use rustyline::{CompletionType, Config, Editor, Helper, highlight, hint, history
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::Failure;
+use crate::input::words;
 use crate::options::Common;
-use crate::words;
 
 /// Linux does not pass a longer argument to a program.
 const LINE_BYTES_MAX: usize = 128 << 10;

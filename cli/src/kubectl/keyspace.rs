@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::cluster::Kubectl;
 use crate::failure::Failure;
+use crate::output::text::printable;
 use crate::output::{Table, wrapped};
-use crate::text::printable;
 
 const RESOURCE: &str = "kvkeyspaces.quorate.dev";
 

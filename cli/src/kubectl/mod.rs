@@ -25,7 +25,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::cluster::{Cluster, Kubectl};
 use self::tunnel::Tunnel;
 use crate::args::{self, Cli, Command};
-use crate::commands::{shell, up::stop_signals};
+use crate::commands::server::up::stop_signals;
+use crate::commands::shell;
 use crate::failure::Failure;
 use options::Options;
 

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::cluster::Cluster;
 use super::tunnel::Tunnel;
 use crate::client::Client;
-use crate::commands::report;
+use crate::commands::cluster::report;
 use crate::failure::Failure;
 
 pub async fn run(cluster: &Cluster, file: &Path) -> Result<(), Failure> {

@@ -13,10 +13,10 @@ use super::cluster::Cluster;
 use super::console::send;
 use super::tunnel::Tunnel;
 use crate::client::Client;
-use crate::commands::report::now;
-use crate::difference::confirm;
+use crate::commands::cluster::report::now;
 use crate::failure::Failure;
 use crate::options::TIMEOUT_DEFAULT;
+use crate::output::difference::confirm;
 use crate::output::{Table, wrapped};
 
 pub async fn restart(cluster: &Cluster) -> Result<(), Failure> {

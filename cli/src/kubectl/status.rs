@@ -12,10 +12,10 @@ use super::advice::Kind;
 use super::cluster::{Cluster, Kubectl};
 use super::health::{Assessment, Finding, Health, assess, filled};
 use super::keyspace::Tenant;
-use crate::colours::Colours;
 use crate::failure::Failure;
+use crate::output::colours::Colours;
+use crate::output::text::printable;
 use crate::output::{COLUMNS, Table, wrapped};
-use crate::text::printable;
 
 /// A terminal has 24 rows. The command and the next prompt use two of them.
 const ROWS: usize = 22;

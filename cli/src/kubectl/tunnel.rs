@@ -16,11 +16,11 @@ use tokio::process::Child;
 use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, Kubectl, not_run};
-use crate::endpoints::Endpoints;
+use crate::client::endpoints::Endpoints;
+use crate::client::login::LoginArgs;
+use crate::client::security::TlsArgs;
 use crate::failure::Failure;
-use crate::login::LoginArgs;
 use crate::options::Common;
-use crate::security::TlsArgs;
 
 /// A port forward to one pod. Dropping it stops the forwarding and deletes the certificate files.
 pub struct Tunnel {

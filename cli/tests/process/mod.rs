@@ -5,6 +5,7 @@
 
 mod backup;
 mod browsing;
+mod client;
 mod coordination;
 mod directories;
 mod etcdctl;
@@ -18,10 +19,11 @@ mod interactive;
 mod kill;
 mod metrics;
 mod moving;
-mod partitions;
+pub mod partitions;
 mod pause;
 mod replace;
 mod returning;
+mod routing;
 mod scale;
 mod shell;
 mod short_form;

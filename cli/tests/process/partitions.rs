@@ -26,13 +26,17 @@ impl Shell {
         sh
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
+        let mut command = self.bare();
+        command.arg("--timeout=1m").args(line.split_whitespace());
+        command
+    }
+
+    /// Returns the binary with the contexts and the password, and no arguments.
+    pub fn bare(&self) -> Command {
         let mut command = guard::quorate();
         command
-            .arg("--timeout=1m")
-            .args(line.split_whitespace())
-            .current_dir(&self.0);
-        command
+            .current_dir(&self.0)
             .env("QUORATE_CONTEXTS", "contexts.json")
             .env("QUORATE_PASSWORD", "root");
         command

@@ -613,4 +613,30 @@ Unauthenticated etcdserver: invalid auth token
             assert_eq!(Status::from(error).code, Code::Unavailable);
         }
     }
+
+    #[test]
+    fn each_typed_error_has_the_message_that_clients_recognize() {
+        use quorate_api::client::Kind;
+        for (status, kind) in [
+            (COMPACTED, Kind::Compacted),
+            (INVALID_TOKEN, Kind::InvalidToken),
+            (NOT_SUPPORTED_FOR_LEARNER, Kind::Learner),
+            (departure(&["http://b:1".to_owned()]), Kind::Moved),
+            (departure(&[]), Kind::Moving),
+            (KEYSPACE_MOVING, Kind::Moving),
+            (KEYSPACE_REROUTING, Kind::Moving),
+            (NO_SPACE, Kind::NoSpace),
+            (
+                Status::new(Code::Unknown, SPANS_PARTITIONS),
+                Kind::SpansPartitions,
+            ),
+            (KEYSPACE_SUSPENDED, Kind::Suspended),
+            (REQUEST_TOO_LARGE, Kind::TooLarge),
+            (keyspace_throttled(), Kind::TooManyRequests),
+            (UNHEALTHY, Kind::Unhealthy),
+            (TIMEOUT, Kind::Other),
+        ] {
+            assert_eq!(Kind::of_message(&status.message), kind, "{status}");
+        }
+    }
 }

@@ -75,6 +75,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "quorate-fuzz",
         &[
+            "quorate",
             "quorate-raft",
             "quorate-api",
             "quorate-base",

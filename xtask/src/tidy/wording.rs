@@ -35,7 +35,7 @@ pub fn uses_plain_terms() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for path in [shell::files("", ".md")?, shell::files("", ".rs")?].concat() {
         let name = shell::shown(&path);
-        if path.is_symlink() || name == file!() {
+        if name == file!() {
             continue;
         }
         found.extend(check(&name, &shell::read(&path)?));

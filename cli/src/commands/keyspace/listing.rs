@@ -4,8 +4,8 @@ use quorate_api::keyspace::v1 as pb;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
+use crate::output::text::printable;
 use crate::output::{Printer, size};
-use crate::text::printable;
 
 pub fn tombstones(printer: &Printer, all: &[pb::Tombstone]) -> Result<(), Failure> {
     let describe = |it: &pb::Tombstone| {

@@ -9,8 +9,8 @@ mod usage;
 
 pub use restore::check_revert;
 
+use crate::client::contexts::Contexts;
 use crate::client::{Client, needing_root};
-use crate::contexts::Contexts;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::Printer;

@@ -19,7 +19,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::Printer;
-use crate::progress;
+use crate::output::progress;
 
 /// The default timeout of each call. A checksum reads the whole keyspace.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);

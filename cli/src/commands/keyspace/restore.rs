@@ -9,15 +9,15 @@ use super::transfer::IMPORT_ID;
 use super::{
     Named, list, listing, require_active, set_suspended, stored_prefix, warn_of_partitions,
 };
-use crate::archive::ArchiveArgs;
-use crate::changes::{self, Change, Scan};
 use crate::client::Client;
-use crate::commands::diff::suggest_archive;
-use crate::difference::Preview;
+use crate::commands::backup::archive::ArchiveArgs;
+use crate::commands::keys::changes::{self, Change, Scan};
+use crate::commands::keys::diff::suggest_archive;
 use crate::failure::Failure;
+use crate::input::past::When;
 use crate::options::{Common, Format};
+use crate::output::difference::Preview;
 use crate::output::{Printer, counted};
-use crate::past::When;
 use quorate_api::client::KeyRange;
 
 #[derive(Args, Debug)]

@@ -16,13 +16,14 @@ use super::listing::warn_if_full;
 use super::moving::{patient, require_level};
 use super::{Limits, Named, find, list, require_active, save, stored_prefix, warn_of_partitions};
 use crate::client::Client;
-use crate::commands::snapshot::export;
-use crate::commands::snapshot::part::Part;
-use crate::commands::snapshot::source::failed;
+use crate::commands::backup::archive;
+use crate::commands::backup::snapshot::export;
+use crate::commands::backup::snapshot::part::Part;
+use crate::commands::backup::snapshot::source::failed;
 use crate::failure::Failure;
 use crate::options::Common;
 use crate::output::counted;
-use crate::{archive, progress};
+use crate::output::progress;
 
 /// The move ID that all imports use, so that a repeated import recognizes its unfinished copy.
 pub(super) const IMPORT_ID: u64 = u64::MAX;

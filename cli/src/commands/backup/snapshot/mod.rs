@@ -1,0 +1,295 @@
+//! `quorate snapshot`: saves, exports or inspects a snapshot, or restores a data directory.
+
+pub mod export;
+pub mod part;
+pub mod source;
+
+use clap::builder::BoolishValueParser;
+use clap::{Args, Subcommand};
+use quorate_backup::restore::{self, BUMP_DEFAULT, Restored};
+use quorate_node::snapshot::{BUMP_MAX, Staging, Summary, is_data_directory, summarize};
+use quorate_node::{NodeConfig, flags};
+use serde_json::json;
+use std::path::PathBuf;
+
+use super::archive;
+use super::standby;
+use crate::failure::Failure;
+use crate::interrupt;
+use crate::options::{Common, Format};
+use crate::output::Printer;
+use crate::output::progress;
+use source::{Found, Point, Source, failed};
+
+/// Options of `snapshot`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate snapshot save backup.db
+  quorate snapshot status backup.db
+  quorate snapshot export --format etcd etcd.db
+  quorate snapshot restore backup.db --data-dir new
+  quorate snapshot restore /mnt/backups/demo --at 15m --data-dir new
+  quorate node --data-dir new
+
+`status` and `restore` also accept etcd snapshots, including their history, leases and users.")]
+pub struct SnapshotArgs {
+    #[command(subcommand)]
+    command: SnapshotCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum SnapshotCommand {
+    /// Save a snapshot of a running member to a file.
+    #[command(
+        after_help = "The file is written only after the checksum is verified. If authentication \
+            is enabled, the user needs the root role."
+    )]
+    Save {
+        /// The file to write. An existing file is replaced.
+        file: PathBuf,
+    },
+    /// Write a snapshot that etcd can restore, from a cluster or from stored data.
+    #[command(after_help = "\
+Examples:
+  quorate snapshot export etcd.db
+  quorate snapshot export etcd.db --from backup.db
+  quorate snapshot export etcd.db --from /mnt/backups/demo --at 15m
+  quorate snapshot export etcd.db --from /var/lib/etcd
+
+The file has the history, revisions, leases, users and roles. Restore it with `etcdutl snapshot \
+restore`.")]
+    Export(Box<export::ExportArgs>),
+    /// Show the revision, hash and key count of a snapshot.
+    #[command(
+        after_help = "The snapshot is temporarily restored in $TMPDIR, which needs enough free \
+            space for it."
+    )]
+    Status(Source),
+    /// Restore the data directory of one member of a new cluster.
+    #[command(
+        after_help = "Run this command for each member, with the same snapshot. From a backup \
+            archive, restore one member and add the others to it. The output describes the data \
+            before --bump-revision is applied."
+    )]
+    Restore(Box<RestoreArgs>),
+}
+
+#[derive(Args, Debug)]
+struct RestoreArgs {
+    /// The data directory to create [default: NAME.etcd].
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// The directory of the write-ahead log, if the member is started with --wal-dir.
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// The name of this member.
+    #[arg(long, default_value = "default")]
+    name: String,
+    /// Comma-separated peer URLs of this member.
+    #[arg(long, value_name = "URLS", default_value = "http://localhost:2380")]
+    initial_advertise_peer_urls: String,
+    /// Comma-separated NAME=PEER_URL pairs of all members [default: only this member].
+    #[arg(long, value_name = "LIST")]
+    initial_cluster: Option<String>,
+    /// Required for more than one member. Use the same token for all members, and a new token for
+    /// each restore.
+    #[arg(long, value_name = "TEXT")]
+    initial_cluster_token: Option<String>,
+    /// Increase the revision by this amount and compact the history, so that clients with later
+    /// revisions reload their state. 0 keeps the revision and the history [default: up to the
+    /// time at which the cluster starts, in microseconds, or one billion below feature level 4].
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u64).range(..=BUMP_MAX)
+    )]
+    bump_revision: Option<u64>,
+    /// Accepted for compatibility with etcdutl. --bump-revision always compacts the history.
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_parser = BoolishValueParser::new(),
+        value_name = "BOOL",
+        hide_possible_values = true
+    )]
+    mark_compacted: Option<bool>,
+    /// etcdutl's tuning of bbolt, which is accepted with a warning.
+    #[arg(long, hide = true)]
+    initial_memory_map_size: Option<u64>,
+    #[command(flatten)]
+    point: Point,
+    /// Keep restoring new changes as a standby, until Enter or SIGUSR1 promotes it. The same
+    /// command resumes a standby that was stopped.
+    #[arg(long, conflicts_with = "at")]
+    follow: bool,
+    #[command(flatten)]
+    source: Source,
+}
+
+pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
+    let printer = Printer::new(common, Format::Table);
+    let mut file_bytes = None;
+    let summary = match args.command {
+        SnapshotCommand::Save { file } => return export::save(&file, common).await,
+        SnapshotCommand::Export(args) => {
+            let exported = export::export(*args, common).await;
+            interrupt::yield_to_exit();
+            return exported;
+        }
+        SnapshotCommand::Status(source) => match source.find().await? {
+            Found::File(file, _scratch) => source.read(&file, "Reading", |it| {
+                file_bytes = file.metadata().ok().map(|it| it.len());
+                it.summary().map_err(|error| failed(&source.file, &error))
+            })?,
+            Found::Directory => {
+                let scratch = archive::scratch()?;
+                drop(source.salvage(scratch.destination().clone()).await?);
+                let summary = summarize(scratch.destination());
+                summary.map_err(|error| failed(&source.file, &error))?.1
+            }
+            Found::Archive(_) => {
+                return Err(Failure::usage(format!(
+                    "{} is not a snapshot file. For a backup archive, use `quorate backup list` or \
+                     `quorate backup verify`.",
+                    source.file.display()
+                )));
+            }
+        },
+        SnapshotCommand::Restore(args) => {
+            let restored = args.restore().await;
+            interrupt::yield_to_exit();
+            restored?
+        }
+    };
+    let Summary {
+        revision,
+        hash,
+        keys,
+        leases,
+        users,
+    } = summary;
+    let mut json =
+        json!({"revision": revision, "hash": hash, "keys": keys, "leases": leases, "users": users});
+    // Scripts for etcdutl read these names.
+    if let Some(bytes) = file_bytes {
+        (json["totalKey"], json["totalSize"]) = (keys.into(), bytes.into());
+    }
+    let heading = ["REVISION", "HASH", "KEYS", "LEASES", "USERS"];
+    let row = heading.map(|name| json[name.to_lowercase()].to_string());
+    printer.records(&heading, vec![row.into()], &json)
+}
+
+impl RestoreArgs {
+    async fn restore(self) -> Result<Summary, Failure> {
+        let (member, source) = (self.member()?, &self.source);
+        // Skip `find` for a standby, because it must resume even if its archive is missing.
+        if self.follow && is_data_directory(&source.file) {
+            return Err(source::needs_archive());
+        }
+        if self.follow && !source.file.is_file() && !source.skip_hash_check {
+            let location = source
+                .access
+                .location(&source.file.to_string_lossy(), true)?;
+            let staging = self.stage(&member, true)?;
+            let to = staging.destination().clone();
+            let restored = standby::follow(location, self.point.timeline.clone(), to).await?;
+            return self.finish(staging, &restored);
+        }
+        let found = source.find().await?;
+        if !matches!(found, Found::Archive(_)) {
+            self.point.reject()?;
+        }
+        let opener = match found {
+            Found::File(..) if self.follow => return Err(source::needs_archive()),
+            Found::Directory => {
+                let staging = self.stage(&member, false)?;
+                let store = source.salvage(staging.destination().clone()).await?;
+                let position = format!("{} {}", store.applied(), store.digest());
+                drop(store);
+                let how = |revision| restore::handover(None, revision, self.bump());
+                let restored = staging.finish(&position, how);
+                return restored.map_err(|error| failed(&source.file, &error));
+            }
+            Found::File(file, _scratch) => {
+                return source.read(&file, "Restoring", |it| {
+                    let restored = it.restore_in(self.stage(&member, false)?, self.bump());
+                    restored.map_err(|error| failed(&source.file, &error))
+                });
+            }
+            Found::Archive(_) if source.skip_hash_check => {
+                let why =
+                    "the checksums of an archive cannot be skipped. Remove --skip-hash-check.";
+                return Err(Failure::usage(why));
+            }
+            Found::Archive(opener) => opener,
+        };
+        let staging = self.stage(&member, false)?;
+        let to = staging.destination().clone();
+        let wanted = self.point.selector();
+        let job = move |observer: restore::Observer<'_>| {
+            restore::restore(&opener()?, &wanted, &to, observer)
+        };
+        self.finish(staging, &archive::work("Restoring", job).await?)
+    }
+
+    fn bump(&self) -> u64 {
+        self.bump_revision.unwrap_or(BUMP_DEFAULT)
+    }
+
+    fn stage(&self, member: &NodeConfig, is_standby: bool) -> Result<Staging, Failure> {
+        let mut staging = self.source.stage(member, is_standby)?;
+        staging.follows_clock = self.bump_revision.is_none();
+        staging.on_fixed_bump = || {
+            eprintln!(
+                "Warning: this data is at feature level 3, so its revision rises by one billion. If \
+                 the cluster was later restored or received a keyspace, clients have seen more. In \
+                 that case, restore every member with --bump-revision={}000.",
+                archive::now_ms()
+            );
+        };
+        Ok(staging)
+    }
+
+    fn finish(&self, staging: Staging, restored: &Restored) -> Result<Summary, Failure> {
+        let spinner = progress::spinner("Creating the member");
+        let position = restored.point.position.to_string();
+        let summary = staging.finish(&position, |_| restored.handover(self.bump()));
+        spinner.finish_and_clear();
+        let summary = summary.map_err(|error| failed(&self.source.file, &error))?;
+        archive::describe(if self.follow { "Promoted" } else { "Restored" }, restored);
+        Ok(summary)
+    }
+
+    fn member(&self) -> Result<NodeConfig, Failure> {
+        if self
+            .mark_compacted
+            .is_some_and(|it| it != (self.bump() > 0))
+        {
+            return Err(Failure::usage(
+                "--mark-compacted and --bump-revision conflict. Use --mark-compacted with a \
+                 --bump-revision above 0, or --bump-revision 0 without it.",
+            ));
+        }
+        if self.initial_memory_map_size.is_some() {
+            eprintln!("quorate snapshot: --initial-memory-map-size has no effect.");
+        }
+        let member = flags::initial_member(
+            &self.name,
+            &self.initial_advertise_peer_urls,
+            self.initial_cluster.as_deref(),
+            self.initial_cluster_token.as_deref().unwrap_or_default(),
+        );
+        let member = member.map_err(|error| Failure::usage(error.message))?;
+        Ok(NodeConfig {
+            data_dir: self
+                .data_dir
+                .clone()
+                .unwrap_or_else(|| format!("{}.etcd", self.name).into()),
+            wal_dir: self.wal_dir.clone(),
+            ..member
+        })
+    }
+}

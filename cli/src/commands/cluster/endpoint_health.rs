@@ -1,0 +1,151 @@
+//! `quorate endpoint-health`: checks that each endpoint serves a linearizable read.
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::RangeRequest;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::options::{Common, Format};
+use crate::output::colours::Colours;
+use crate::output::text::printable;
+use crate::output::{Printer, Table};
+use quorate_api::client::Endpoint;
+
+use super::member;
+
+/// The key that is read; it need not exist.
+const PROBE: &[u8] = b"health";
+
+/// Options of `endpoint-health`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate endpoint-health
+  quorate endpoint-health --cluster    check all members
+  quorate endpoint-health --endpoints a:2379,b:2379
+
+An endpoint is healthy if it serves a linearizable read, which requires a quorum. The exit code \
+is 1 if any endpoint is unhealthy.")]
+pub struct EndpointHealthArgs {
+    /// Check all members of the cluster, not only those in --endpoints.
+    #[arg(long)]
+    cluster: bool,
+}
+
+struct Health {
+    endpoint: Endpoint,
+    took_ms: u128,
+    error: Option<String>,
+}
+
+pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failure> {
+    let mut client = Client::new(common)?;
+    if args.cluster {
+        client = client.with_endpoints(&member::client_endpoints(&client).await?.0)?;
+    }
+    let mut results = Vec::new();
+    for endpoint in &client.endpoints().0 {
+        results.push(probe(&client, endpoint).await);
+    }
+    print(&Printer::new(common, Format::Simple), &results)?;
+    let sick: Vec<String> = results
+        .iter()
+        .filter(|health| health.error.is_some())
+        .map(|health| health.endpoint.to_string())
+        .collect();
+    if sick.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::refused(format!(
+        "{} of {} endpoints are unhealthy: {}. Check `quorate status` and the members' logs.",
+        sick.len(),
+        results.len(),
+        sick.join(", ")
+    )))
+}
+
+async fn probe(client: &Client, endpoint: &Endpoint) -> Health {
+    let begun = Instant::now();
+    let request = RangeRequest {
+        key: PROBE.into(),
+        ..RangeRequest::default()
+    };
+    let answer = client
+        .ask(endpoint, async |channel| {
+            api::kv(channel).range(request.clone()).await
+        })
+        .await;
+    let error = match answer {
+        Ok(_) => None,
+        // The read got as far as the permission check, so the cluster has a quorum.
+        Err(status) if status.code() == tonic::Code::PermissionDenied => None,
+        Err(status) => Some(status.message().to_owned()),
+    };
+    Health {
+        endpoint: endpoint.clone(),
+        took_ms: begun.elapsed().as_millis(),
+        error,
+    }
+}
+
+fn print(printer: &Printer, results: &[Health]) -> Result<(), Failure> {
+    match printer.format() {
+        Format::Json => {
+            let list: Vec<Value> = results
+                .iter()
+                .map(|health| {
+                    json!({
+                        "endpoint": health.endpoint.to_string(),
+                        "healthy": health.error.is_none(),
+                        "took_ms": u64::try_from(health.took_ms).unwrap_or(u64::MAX),
+                        "error": health.error,
+                    })
+                })
+                .collect();
+            printer.json(&Value::Array(list))
+        }
+        Format::Table => {
+            let mut table = Table::new(&["ENDPOINT", "HEALTHY", "TOOK", "ERROR"]);
+            for health in results {
+                table.row(vec![
+                    health.endpoint.to_string(),
+                    if health.error.is_none() {
+                        "yes".into()
+                    } else {
+                        "no".into()
+                    },
+                    format!("{} ms", health.took_ms),
+                    health.error.clone().unwrap_or_default(),
+                ]);
+            }
+            printer.table(&table)
+        }
+        Format::Simple => {
+            let colours = Colours::of_stdout();
+            for Health {
+                endpoint,
+                took_ms,
+                error,
+            } in results
+            {
+                match error {
+                    None => printer.painted_line(&format!(
+                        "{endpoint} is {}: answered in {took_ms} ms",
+                        colours.green("healthy")
+                    ))?,
+                    Some(why) => {
+                        printer.painted_line(&format!(
+                            "{endpoint} is {}: {}",
+                            colours.red("not healthy"),
+                            printable(why)
+                        ))?;
+                    }
+                }
+            }
+            Ok(())
+        }
+    }
+}

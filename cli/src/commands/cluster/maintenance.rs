@@ -1,0 +1,174 @@
+//! `quorate alarm`, `quorate defrag` and `quorate hashkv`: commands of etcd's Maintenance service.
+
+use clap::{Args, Subcommand};
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::alarm_request::AlarmAction;
+use quorate_api::etcdserverpb::{AlarmRequest, DefragmentRequest, HashKvRequest};
+use serde_json::json;
+use std::collections::BTreeMap;
+
+use super::member;
+use super::status;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::parse_count;
+use crate::options::{Common, Format};
+use crate::output::{self, Printer, hex};
+
+/// Options of `alarm`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate alarm list
+  quorate alarm disarm    after you free space or raise the quota")]
+pub struct AlarmArgs {
+    #[command(subcommand)]
+    command: AlarmCommand,
+}
+
+#[derive(Debug, PartialEq, Subcommand)]
+enum AlarmCommand {
+    /// List the active alarms.
+    List,
+    /// Disarm all alarms and print them.
+    Disarm,
+}
+
+/// Options of `defrag`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  quorate defrag --cluster
+
+A Quorate member frees the space of compacted data in the background. This command makes it do \
+that now, and waits. The member keeps serving. For a large store, raise --timeout.")]
+pub struct DefragArgs {
+    /// Defragment all members of the cluster, not only those in --endpoints.
+    #[arg(long)]
+    cluster: bool,
+}
+
+/// Options of `hashkv`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate hashkv --cluster                  check that all members agree
+  quorate hashkv --rev 1000 --timeout 5m    allow time to read a long history
+
+Without --cluster, only the members in --endpoints are compared. The exit code is 1 if members \
+with the same compaction revision have different hashes.")]
+pub struct HashkvArgs {
+    /// Compare all members of the cluster, not only those in --endpoints.
+    #[arg(long)]
+    cluster: bool,
+    /// Hash up to this revision [default: the latest revision that all endpoints have].
+    #[arg(long, value_name = "REVISION", value_parser = parse_count)]
+    rev: Option<i64>,
+}
+
+pub async fn alarm(args: &AlarmArgs, common: &Common) -> Result<(), Failure> {
+    let client = Client::new(common)?;
+    let list = async |channel| {
+        api::maintenance(channel)
+            .alarm(AlarmRequest::default())
+            .await
+    };
+    let (mut rows, mut records) = (Vec::new(), Vec::new());
+    for raised in client.read("alarms", list).await?.alarms {
+        let (member, name) = (hex(raised.member_id), raised.alarm().as_str_name());
+        if args.command == AlarmCommand::Disarm {
+            let request = AlarmRequest {
+                action: AlarmAction::Deactivate.into(),
+                member_id: raised.member_id,
+                alarm: raised.alarm,
+            };
+            client
+                .write(name, async |channel| {
+                    api::maintenance(channel).alarm(request).await
+                })
+                .await?;
+        }
+        records.push(json!({"member": member, "alarm": name}));
+        rows.push(vec![member, name.to_owned()]);
+    }
+    Printer::new(common, Format::Simple).records(
+        &["MEMBER", "ALARM"],
+        rows,
+        &json!({"alarms": records}),
+    )
+}
+
+pub async fn defrag(args: &DefragArgs, common: &Common) -> Result<(), Failure> {
+    for member in members(common, args.cluster).await? {
+        let call = async |channel| {
+            api::maintenance(channel)
+                .defragment(DefragmentRequest {})
+                .await
+        };
+        member.write("defragmenting", call).await?;
+    }
+    Printer::new(common, Format::Simple).done()
+}
+
+pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
+    let members = members(common, args.cluster).await?;
+    let asked = args.rev.filter(|revision| *revision > 0);
+    let mut revision = asked.unwrap_or(i64::MAX);
+    for member in members.iter().filter(|_| asked.is_none()) {
+        let status = status::of_member(member, &member.endpoints().0[0]).await;
+        let status = status.map_err(|error| member.refusal("status", &error))?;
+        revision = revision.min(status.header.unwrap_or_default().revision);
+    }
+    let (mut rows, mut records) = (Vec::new(), Vec::new());
+    let (mut by_compaction, mut differ) = (BTreeMap::new(), false);
+    let is_alone = members.len() == 1 && !args.cluster;
+    for member in members {
+        let call = async |channel| {
+            api::maintenance(channel)
+                .hash_kv(HashKvRequest { revision })
+                .await
+        };
+        let answer = member.read(&format!("revision {revision}"), call).await?;
+        let (endpoint, hash, compacted) = (
+            member.endpoints().to_string(),
+            answer.hash,
+            answer.compact_revision,
+        );
+        differ |= *by_compaction.entry(compacted).or_insert(hash) != hash;
+        records.push(json!({
+            "endpoint": endpoint, "hash": hash, "revision": revision, "compacted": compacted,
+        }));
+        rows.push(vec![
+            endpoint,
+            hash.to_string(),
+            revision.to_string(),
+            compacted.to_string(),
+        ]);
+    }
+    let heading = ["ENDPOINT", "HASH", "REVISION", "COMPACTED"];
+    Printer::new(common, Format::Table).records(&heading, rows, &json!({"members": records}))?;
+    if is_alone {
+        output::hint("Only one member was hashed. Add --cluster to compare all members.");
+    }
+    if differ {
+        return Err(Failure::refused(format!(
+            "the members' hashes differ at revision {revision}. Save a snapshot of each member, \
+             and then replace the members in the minority."
+        )));
+    }
+    Ok(())
+}
+
+/// Returns one client for each endpoint, or for each member if `whole_cluster` is set.
+async fn members(common: &Common, whole_cluster: bool) -> Result<Vec<Client>, Failure> {
+    let client = Client::new(common)?;
+    let all = if whole_cluster {
+        member::client_endpoints(&client).await?
+    } else {
+        client.endpoints()
+    };
+    all.0
+        .chunks(1)
+        .map(|one| client.with_endpoints(one))
+        .collect()
+}

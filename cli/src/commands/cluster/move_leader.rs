@@ -1,0 +1,96 @@
+//! `quorate move-leader`: transfers leadership to another voting member.
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::MoveLeaderRequest;
+use serde_json::json;
+
+use crate::client::Client;
+use crate::client::endpoints::Endpoints;
+use crate::failure::Failure;
+use crate::options::{Common, Format};
+use crate::output::{Printer, hex};
+use quorate_api::client::Endpoint;
+
+use super::member;
+use super::status;
+
+/// Options of `move-leader`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate move-leader node2
+  quorate move-leader 8e9e05c52164694d
+
+The command finds the leader through --endpoints. The leader transfers leadership after the \
+target member has caught up.")]
+pub struct MoveLeaderArgs {
+    /// ID or name of the voting member that should become the leader.
+    #[arg(value_name = "MEMBER")]
+    member: String,
+}
+
+pub async fn run(args: &MoveLeaderArgs, common: &Common) -> Result<(), Failure> {
+    let client = Client::new(common)?;
+    let target_id = member::resolve(&client, &args.member).await?;
+    let (leader, endpoint) = leader(&client).await?;
+    if leader != target_id {
+        let at_leader = client.with_endpoints(&endpoint.0)?;
+        let call = async |channel| {
+            api::maintenance(channel)
+                .move_leader(MoveLeaderRequest { target_id })
+                .await
+        };
+        at_leader
+            .write(&format!("member {}", args.member), call)
+            .await?;
+    }
+    let printer = Printer::new(common, Format::Simple);
+    match printer.format() {
+        Format::Json => printer.json(&json!({ "from": hex(leader), "to": hex(target_id) })),
+        Format::Table | Format::Simple if leader == target_id => {
+            printer.line(format!("member {} is already the leader", hex(target_id)))
+        }
+        Format::Table | Format::Simple => printer.line(format!(
+            "leadership moved from {} to {}",
+            hex(leader),
+            hex(target_id)
+        )),
+    }
+}
+
+/// Returns the leader's member ID and its client endpoints.
+async fn leader(client: &Client) -> Result<(u64, Endpoints), Failure> {
+    let mut leader = 0;
+    for endpoint in &client.endpoints().0 {
+        let Ok(answer) = status::of_member(client, endpoint).await else {
+            continue;
+        };
+        leader = answer.leader;
+        let own = answer.header.as_ref().map_or(0, |header| header.member_id);
+        if leader != 0 && own == leader {
+            return Ok((leader, Endpoints(vec![endpoint.clone()])));
+        }
+    }
+    if leader == 0 {
+        return Err(Failure::refused(format!(
+            "no endpoint reports a leader (tried {}). Wait for the election, or start the \
+             members that are down.",
+            client.endpoints()
+        )));
+    }
+    let members = member::list(client, true).await?.members;
+    let urls = members
+        .iter()
+        .filter(|member| member.id == leader)
+        .flat_map(|m| &m.client_urls);
+    let endpoints = urls.filter_map(|url| Endpoint::parse(url).ok()).collect();
+    let endpoints = Endpoints::from_endpoints(endpoints).ok_or_else(|| {
+        Failure::refused(format!(
+            "the leader, member {}, does not advertise a usable client URL. Add its address to \
+             --endpoints.",
+            hex(leader)
+        ))
+    })?;
+    Ok((leader, endpoints))
+}

@@ -1,0 +1,230 @@
+//! `quorate status`: shows the status that each endpoint reports.
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
+use quorate_api::upgrade::v1::VersionsResponse;
+use serde_json::{Value, json};
+use tonic::Status;
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::options::{Common, Format};
+use crate::output::text::printable;
+use crate::output::{self, Printer, Table, header, hex, size};
+use quorate_api::client::Endpoint;
+
+use super::feature_level;
+use super::member;
+
+/// Options of `status`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate status              show the members in --endpoints
+  quorate status --cluster    show all members
+  quorate status --cluster -o json
+
+Each member reports its own state, so this command works without a quorum. The exit code is 1 if \
+an endpoint does not respond.
+
+VERSION (ETCD API on a terminal) is the etcd version that the member reports to clients. QUORATE \
+is the member's Quorate version, and LEVEL is the feature level.")]
+pub struct StatusArgs {
+    /// Show all members of the cluster, not only those in --endpoints.
+    #[arg(long)]
+    cluster: bool,
+}
+
+pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
+    let mut client = Client::new(common)?;
+    if args.cluster {
+        client = client.with_endpoints(&member::client_endpoints(&client).await?.0)?;
+    }
+    let mut answers = Vec::new();
+    for endpoint in &client.endpoints().0 {
+        answers.push((endpoint.clone(), report(&client, endpoint).await));
+    }
+    print(&Printer::new(common, Format::Table), &answers)?;
+    for (endpoint, answer) in &answers {
+        let warnings = answer
+            .iter()
+            .flat_map(|it| [it.clock_warning(), it.disk_warning()]);
+        for warning in warnings.flatten() {
+            eprintln!("Warning: {endpoint}: {}.", printable(warning));
+        }
+    }
+    let known = answers
+        .iter()
+        .filter_map(|(_, it)| it.as_ref().ok()?.release.as_ref());
+    let members = known.map(|it| it.members.len()).max().unwrap_or(0);
+    if !args.cluster && answers.len() < members {
+        let shown = answers.len();
+        output::hint(&format!(
+            "Showing {shown} of {members} members. Add --cluster to show all."
+        ));
+    }
+    let silent: Vec<String> = answers
+        .iter()
+        .filter_map(|(endpoint, answer)| {
+            answer
+                .as_ref()
+                .err()
+                .map(|status| format!("{endpoint} ({})", status.message()))
+        })
+        .collect();
+    if silent.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::refused(format!(
+        "{} of {} endpoints did not return a status: {}. Check that the members are running.",
+        silent.len(),
+        answers.len(),
+        silent.join(", ")
+    )))
+}
+
+/// The response of one member.
+struct Report {
+    status: StatusResponse,
+    /// etcd and Quorate 0.1.0 do not report this.
+    release: Option<VersionsResponse>,
+}
+
+impl Report {
+    fn clock_warning(&self) -> Option<&str> {
+        Some(&*self.release.as_ref()?.clock_warning).filter(|it| !it.is_empty())
+    }
+
+    fn disk_warning(&self) -> Option<&str> {
+        Some(&*self.release.as_ref()?.disk_warning).filter(|it| !it.is_empty())
+    }
+}
+
+async fn report(client: &Client, endpoint: &Endpoint) -> Result<Report, Status> {
+    let status = of_member(client, endpoint).await?;
+    let release = client.ask(endpoint, feature_level::versions).await.ok();
+    Ok(Report { status, release })
+}
+
+pub async fn of_member(client: &Client, endpoint: &Endpoint) -> Result<StatusResponse, Status> {
+    let call = async |channel| {
+        api::maintenance(channel)
+            .status(StatusRequest::default())
+            .await
+    };
+    client.ask(endpoint, call).await
+}
+
+fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> Result<(), Failure> {
+    match printer.format() {
+        Format::Json => {
+            let list = answers
+                .iter()
+                .map(|(endpoint, answer)| document(endpoint, answer));
+            printer.json(&Value::Array(list.collect()))
+        }
+        Format::Table => {
+            // A pipe keeps the heading `VERSION`, because scripts depend on it.
+            let version = if printer.terminal() {
+                "ETCD API"
+            } else {
+                "VERSION"
+            };
+            let mut table = Table::new(&[
+                "ENDPOINT",
+                "MEMBER",
+                version,
+                "ROLE",
+                "TERM",
+                "COMMITTED",
+                "APPLIED",
+                "REVISION",
+                "SIZE",
+                "QUORATE",
+                "LEVEL",
+                "ERRORS",
+            ])
+            .optional(&["COMMITTED", "APPLIED", "LEVEL", version, "TERM", "QUORATE"]);
+            for (endpoint, answer) in answers {
+                let mut row = cells(endpoint, answer);
+                let errors = row.len() - 1;
+                row.splice(errors..errors, release_cells(answer));
+                table.row(row);
+            }
+            printer.table(&table)
+        }
+        Format::Simple => answers
+            .iter()
+            .try_for_each(|(endpoint, answer)| printer.line(cells(endpoint, answer).join(", "))),
+    }
+}
+
+fn cells(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Vec<String> {
+    let status = match answer {
+        Ok(report) => &report.status,
+        Err(error) => {
+            let mut cells = vec![endpoint.to_string()];
+            cells.extend((0..8).map(|_| "-".to_owned()));
+            cells.push(error.message().to_owned());
+            return cells;
+        }
+    };
+    let own = status.header.unwrap_or_default();
+    vec![
+        endpoint.to_string(),
+        hex(own.member_id),
+        status.version.clone(),
+        role(status, own.member_id).to_owned(),
+        status.raft_term.to_string(),
+        status.raft_index.to_string(),
+        status.raft_applied_index.to_string(),
+        own.revision.to_string(),
+        size(status.db_size),
+        status.errors.join("; "),
+    ]
+}
+
+/// Only the table has these columns, because scripts split the simple format by position.
+fn release_cells(answer: &Result<Report, Status>) -> [String; 2] {
+    match answer.as_ref().ok().and_then(|it| it.release.as_ref()) {
+        Some(release) => [release.version.clone(), release.feature_level.to_string()],
+        None => ["-".to_owned(), "-".to_owned()],
+    }
+}
+
+fn role(status: &StatusResponse, own: u64) -> &'static str {
+    if status.is_learner {
+        "learner"
+    } else if own != 0 && status.leader == own {
+        "leader"
+    } else {
+        "follower"
+    }
+}
+
+fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
+    match answer {
+        Ok(report @ Report { status, release }) => json!({
+            "endpoint": endpoint.to_string(),
+            "header": header(status.header.as_ref()),
+            "version": status.version,
+            "quorate_version": release.as_ref().map(|it| &it.version),
+            "feature_level": release.as_ref().map(|it| it.feature_level),
+            "role": role(status, status.header.as_ref().map_or(0, |header| header.member_id)),
+            "leader": hex(status.leader),
+            "raft_term": status.raft_term,
+            "raft_index": status.raft_index,
+            "raft_applied_index": status.raft_applied_index,
+            "db_size_bytes": status.db_size,
+            "db_size_in_use_bytes": status.db_size_in_use,
+            "errors": status.errors,
+            "clock_warning": report.clock_warning(),
+            "disk_warning": report.disk_warning(),
+        }),
+        Err(error) => json!({
+            "endpoint": endpoint.to_string(),
+            "error": error.message(),
+        }),
+    }
+}

@@ -1,0 +1,98 @@
+//! `quorate list`: lists the keys with a prefix, in pages that are all read at one revision.
+//!
+//! The simple format is streamed page by page. The table and JSON formats hold all keys in memory.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+
+use clap::Args;
+use quorate_api::etcdserverpb::RangeResponse;
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::past::When;
+use crate::input::{described, parse_count};
+use crate::options::{Common, Format};
+use crate::output::{Printer, Table};
+use quorate_api::client::KeyRange;
+
+use super::get;
+
+/// Options of `list`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate list                  list all keys
+  quorate list app/             list the keys with the prefix app/
+  quorate list app/ --values    also print the values
+  quorate list app/ --limit 20 -o table
+
+Keys are read in pages, all at the same revision, so the list is consistent. --timeout applies to \
+each page. The command fails if that revision is compacted before the last page is read.")]
+pub struct ListArgs {
+    /// The key prefix. Omit it to list all keys.
+    #[arg(value_name = "PREFIX", default_value = "")]
+    prefix: OsString,
+    /// Also print the values.
+    #[arg(long)]
+    values: bool,
+    /// Maximum number of keys to print. 0 means no limit.
+    #[arg(long, value_name = "N", default_value = "0", value_parser = parse_count)]
+    limit: i64,
+    /// Read at this revision. 0 means the latest revision.
+    #[arg(
+        long,
+        visible_alias = "revision",
+        value_name = "REVISION",
+        default_value = "0",
+        value_parser = parse_count
+    )]
+    rev: i64,
+    /// Read at a revision, an age (90s, 1h30m, 7d) or an RFC 3339 time.
+    #[arg(long, value_name = "WHEN", conflicts_with_all = ["rev", "serializable"])]
+    at: Option<When>,
+    /// Read the member's local state, which may be stale.
+    #[arg(long)]
+    serializable: bool,
+}
+
+pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
+    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    let (range, keys_only) = (KeyRange::prefix(args.prefix.as_bytes()), !args.values);
+    let (what, when) = (
+        described(&range),
+        args.at.unwrap_or(When::Revision(args.rev)),
+    );
+    let mut scan = when.scan(&client, &range).await?;
+    (scan.keys_only, scan.serializable) = (keys_only, args.serializable);
+    let (mut all, explain) = (RangeResponse::default(), client.explain(&what));
+    for _ in 0..if args.limit == 0 {
+        i64::MAX
+    } else {
+        args.limit
+    } {
+        match scan.next().await.map_err(&explain)? {
+            None => break,
+            Some(kv) if printer.format() != Format::Simple => all.kvs.push(kv),
+            Some(kv) => get::print_lines(&printer, &[kv], keys_only)?,
+        }
+    }
+    match printer.format() {
+        Format::Simple => Ok(()),
+        Format::Json => {
+            all.count = scan.count().await.map_err(&explain)?;
+            (all.more, all.header) = (all.count > all.kvs.len() as i64, scan.header());
+            if scan.partitions().len() > 1 {
+                all.header.get_or_insert_default().revision = 0;
+            }
+            printer.json(&get::document(&all, keys_only))
+        }
+        Format::Table => {
+            let mut table = Table::new(get::heading(keys_only));
+            for kv in &all.kvs {
+                table.row(get::row(kv, keys_only));
+            }
+            printer.table(&table)
+        }
+    }
+}

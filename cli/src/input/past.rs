@@ -1,0 +1,114 @@
+//! Parses a point in the history (a revision, an age or a time), and resolves it to a revision.
+
+use std::str::FromStr;
+
+use clap::Args;
+use quorate_api::client::{self as api, KeyRange, Kind};
+use quorate_api::history::v1::RevisionAtRequest;
+use quorate_api::moment::{Moment, shown};
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::described;
+
+/// A time that a member has printed can be this far ahead of this machine's clock.
+const LEEWAY_MS: u64 = 60_000;
+
+#[derive(Clone, Copy, Debug)]
+pub enum When {
+    Revision(i64),
+    Moment(Moment),
+}
+
+impl FromStr for When {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // The console groups the digits of a revision.
+        let is_grouped = text.split(',').skip(1).all(|it| it.len() == 3);
+        match text.replace(',', if is_grouped { "" } else { "," }).parse() {
+            Ok(revision @ 1..) => Ok(Self::Revision(revision)),
+            _ => text
+                .parse()
+                .map(Self::Moment)
+                .map_err(|why| format!("{why}. A number, such as 42, is a revision")),
+        }
+    }
+}
+
+impl When {
+    pub const NOW: Self = Self::Revision(0);
+
+    /// Rejects a time in the future, which usually has the wrong time zone.
+    pub fn check_is_past(self) -> Result<(), Failure> {
+        let now_ms = crate::commands::backup::archive::now_ms();
+        match self {
+            Self::Moment(Moment::At(unix_ms)) if unix_ms > now_ms + LEEWAY_MS => {
+                Err(Failure::refused(format!(
+                    "{} is in the future. It is now {}. Check the time zone.",
+                    shown(unix_ms),
+                    shown(now_ms)
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Prepares a scan of a range, in which each partition is read at this point in its history.
+    pub async fn scan(self, client: &Client, range: &KeyRange) -> Result<api::Scan, Failure> {
+        let revision = if let Self::Revision(it) = self { it } else { 0 };
+        let scan = client.api.scan(range, revision).await;
+        let mut scan = scan.map_err(|error| match error.kind() {
+            Kind::SpansPartitions => Failure::usage(
+                "these keys are in several partitions, and each has its own revisions. Give a time \
+                 instead, or a prefix that is in one partition.",
+            ),
+            _ => client.explain(&described(range))(error),
+        })?;
+        for (partition, revision) in scan.partitions() {
+            *revision = self.revision(&Client::of(partition)).await?;
+        }
+        Ok(scan)
+    }
+
+    /// Returns the revision that was current at this point in the history.
+    pub async fn revision(self, client: &Client) -> Result<i64, Failure> {
+        let (unix_ms, ago_ms) = match self {
+            Self::Revision(revision) => return Ok(revision),
+            Self::Moment(Moment::At(unix_ms)) => (unix_ms, 0),
+            // An `ago_ms` of 0 would make the member use `unix_ms` instead.
+            Self::Moment(Moment::Ago(ago_ms)) => (0, ago_ms.max(1)),
+        };
+        let request = RevisionAtRequest { unix_ms, ago_ms };
+        let call = async |channel| api::history(channel).revision_at(request).await;
+        let found = client
+            .read("finding the revision for that time", call)
+            .await?;
+        // Earlier versions do not return the time. Revision 1 also stands for a compacted one.
+        match (found.unix_ms.max(unix_ms), found.revision) {
+            (0, _) => {}
+            (unix_ms, ..=1) => eprintln!("Reading the state at {}.", shown(unix_ms)),
+            (unix_ms, revision) => {
+                eprintln!(
+                    "Reading the state at {} (revision {revision}).",
+                    shown(unix_ms)
+                );
+            }
+        }
+        Ok(found.revision)
+    }
+}
+
+#[derive(Args, Debug)]
+pub struct At {
+    /// Read at a revision, an age (90s, 1h30m, 7d) or an RFC 3339 time.
+    #[arg(long, alias = "rev", value_name = "WHEN")]
+    pub at: Option<When>,
+}
+
+impl At {
+    /// Returns the value of `--at`. The default is revision 0, which means the latest one.
+    pub fn when(&self) -> When {
+        self.at.unwrap_or(When::NOW)
+    }
+}

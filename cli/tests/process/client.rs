@@ -1,0 +1,112 @@
+//! The Rust client against real members: its connections, pages, logins and typed errors.
+
+use super::harness::Cluster;
+use super::partitions::pool;
+use super::shell::run;
+use quorate_api::client::{Client, ENDPOINTS_METADATA, KIND_METADATA, KeyRange, Kind, Options};
+use quorate_api::etcdserverpb::PutRequest;
+use std::io::{Read as _, copy};
+use std::net::{TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread::spawn;
+use std::time::Duration;
+
+const FILL: &str = r#"seq 2000 | sed 's/.*/{"key":"k\/&","value":"v"}/' | quorate import"#;
+
+/// Listens on a free port, and returns the port and the connections that it accepts. They are
+/// forwarded to `member`. Without one, nothing responds, as with a frozen process.
+fn listen(member: Option<u16>) -> (u16, Receiver<TcpStream>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let (port, (sender, accepted)) = (listener.local_addr().expect("bound").port(), channel());
+    let clone = |stream: &TcpStream| stream.try_clone().expect("a handle");
+    spawn(move || {
+        for client in listener.incoming().flatten() {
+            drop(sender.send(clone(&client)));
+            let Some(port) = member else { continue };
+            let member = TcpStream::connect(("127.0.0.1", port)).expect("the member serves");
+            for (mut from, mut to) in [(clone(&client), clone(&member)), (member, client)] {
+                to.set_nodelay(true).expect("an open socket");
+                spawn(move || copy(&mut from, &mut to));
+            }
+        }
+    });
+    (port, accepted)
+}
+
+fn client(cluster: &Cluster) -> Client {
+    let options = Options {
+        endpoints: cluster.endpoints().split(',').map(str::to_owned).collect(),
+        request_timeout: Duration::from_secs(60),
+        ..Options::default()
+    };
+    Client::new(&options).expect("valid endpoints")
+}
+
+fn put(key: &str, bytes: usize) -> PutRequest {
+    PutRequest {
+        key: key.to_owned().into(),
+        value: vec![b'v'; bytes].into(),
+        ..PutRequest::default()
+    }
+}
+
+#[test]
+fn bulk_commands_use_one_connection_and_wait_for_a_frozen_member_once() {
+    let cluster = Cluster::start();
+    let ((frozen, ignored), (proxy, forwarded)) = (listen(None), listen(Some(cluster.port(0))));
+    let endpoints = format!("--endpoints=127.0.0.1:{frozen},127.0.0.1:{proxy}");
+    for command in [FILL, "quorate export", "quorate put written once"] {
+        run(&cluster, &format!("{command} {endpoints}"));
+        assert_eq!(forwarded.try_iter().count(), 1, "{command}");
+        let [mut attempt] = Vec::from_iter(ignored.try_iter())
+            .try_into()
+            .expect(command);
+        let mut sent = Vec::new();
+        drop(attempt.read_to_end(&mut sent));
+        assert!(!sent.windows(7).any(|bytes| bytes == b"written"));
+    }
+}
+
+#[tokio::test]
+async fn scan_reads_one_revision_across_a_jump_in_value_size_and_a_killed_member() {
+    let mut cluster = Cluster::start();
+    run(&cluster, FILL);
+    let client = client(&cluster);
+    // These follow a page of 500 small values, and together exceed the largest page.
+    for number in 0..20 {
+        client
+            .put(put(&format!("k/5000-{number}"), 1 << 20))
+            .await
+            .unwrap();
+    }
+    let mut scan = client.scan(&KeyRange::prefix(b"k/"), 0).await.unwrap();
+    let mut keys = Vec::from_iter(scan.next().await.unwrap().map(|kv| kv.key));
+    client.put(put("k/later", 1)).await.unwrap();
+    cluster.kill(0);
+    while let Some(kv) = scan.next().await.unwrap() {
+        assert_eq!(kv.value.len() > 1, kv.key.starts_with(b"k/5000-"));
+        keys.push(kv.key);
+    }
+    assert_eq!((keys.len(), scan.count().await.unwrap()), (2020, 2020));
+    assert!(keys.is_sorted_by(|one, next| one < next));
+}
+
+#[tokio::test]
+async fn client_renews_a_revoked_token_and_an_outdated_routing_table() {
+    let ([first, _second], sh) = pool("");
+    let shop = client(&first).with_login("shop", "shop");
+    shop.put(put("a", 1)).await.unwrap();
+    sh.ok("keyspace add shop --client=shop --context=b");
+    sh.ok("keyspace route shop --partition=main=a --partition=orders=b:orders/");
+    sh.ok("auth disable");
+    sh.ok("auth enable");
+    shop.put(put("orders/1", 1)).await.unwrap();
+    assert_eq!(sh.words("list --context=b"), "keyspaces/shop/orders/1");
+
+    let error = shop.without_routing().get(b"orders/1").await.unwrap_err();
+    assert_eq!(error.kind(), Kind::WrongPartition);
+    let status = error.status().unwrap();
+    let metadata = |name| status.metadata().get(name).unwrap().to_str().unwrap();
+    assert_eq!(metadata(KIND_METADATA), "wrong-partition");
+    assert!(status.message().ends_with(metadata(ENDPOINTS_METADATA)));
+}

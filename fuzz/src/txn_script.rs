@@ -1,1 +1,0 @@
-../../cli/src/txn_script.rs
