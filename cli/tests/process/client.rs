@@ -6,18 +6,22 @@ use super::shell::run;
 use quorate_api::client::{Client, ENDPOINTS_METADATA, KIND_METADATA, KeyRange, Kind, Options};
 use quorate_api::etcdserverpb::PutRequest;
 use std::io::{Read as _, copy};
+use std::iter::from_fn;
 use std::net::{TcpListener, TcpStream};
-use std::sync::mpsc::{Receiver, channel};
 use std::thread::spawn;
 use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 const FILL: &str = r#"seq 2000 | sed 's/.*/{"key":"k\/&","value":"v"}/' | quorate import"#;
 
 /// Listens on a free port, and returns the port and the connections that it accepts. They are
 /// forwarded to `member`. Without one, nothing responds, as with a frozen process.
-fn listen(member: Option<u16>) -> (u16, Receiver<TcpStream>) {
+fn listen(member: Option<u16>) -> (u16, UnboundedReceiver<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let (port, (sender, accepted)) = (listener.local_addr().expect("bound").port(), channel());
+    let (port, (sender, accepted)) = (
+        listener.local_addr().expect("bound").port(),
+        unbounded_channel(),
+    );
     let clone = |stream: &TcpStream| stream.try_clone().expect("a handle");
     spawn(move || {
         for client in listener.incoming().flatten() {
@@ -53,12 +57,17 @@ fn put(key: &str, bytes: usize) -> PutRequest {
 #[test]
 fn bulk_commands_use_one_connection_and_wait_for_a_frozen_member_once() {
     let cluster = Cluster::start();
-    let ((frozen, ignored), (proxy, forwarded)) = (listen(None), listen(Some(cluster.port(0))));
+    let ((frozen, mut ignored), (proxy, mut forwarded)) =
+        (listen(None), listen(Some(cluster.port(0))));
     let endpoints = format!("--endpoints=127.0.0.1:{frozen},127.0.0.1:{proxy}");
     for command in [FILL, "quorate export", "quorate put written once"] {
         run(&cluster, &format!("{command} {endpoints}"));
-        assert_eq!(forwarded.try_iter().count(), 1, "{command}");
-        let [mut attempt] = Vec::from_iter(ignored.try_iter())
+        assert_eq!(
+            from_fn(|| forwarded.try_recv().ok()).count(),
+            1,
+            "{command}"
+        );
+        let [mut attempt] = Vec::from_iter(from_fn(|| ignored.try_recv().ok()))
             .try_into()
             .expect(command);
         let mut sent = Vec::new();
