@@ -51,7 +51,7 @@ impl Document {
             },
             _ => return Ok(None),
         };
-        // Duplicate fields are laid out too, so stored JSON is measured by its text.
+        // Measure stored JSON by its text, because duplicate fields are indented too.
         let indentation = match stored.starts_with(b"k8s") {
             true => indentation(&value.to_string()),
             false => indentation(&String::from_utf8_lossy(stored)),
@@ -99,7 +99,7 @@ impl Document {
     /// Returns the document as YAML. Like `kubectl get -o yaml`, it omits `managedFields`.
     pub fn yaml(mut self) -> String {
         if !self.is_exact {
-            // JSON is YAML too.
+            // YAML would lose digits or duplicate fields. The stored JSON is valid YAML as well.
             return self.json();
         }
         if self.kind.is_some()

@@ -32,7 +32,7 @@ impl Moment {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoMoment {
     Unreadable(String),
-    /// No longer returned: fractions of a second are accepted.
+    /// Never returned. The variant exists only to keep the public API compatible.
     TooExact(String),
 }
 
@@ -79,7 +79,7 @@ const UNITS: [(&str, &str); 7] = [
     ("week", "w"),
 ];
 const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
-/// The forms of `date` and of HTTP, without the weekday and the zone.
+/// The time formats of the `date` command and of HTTP, without the weekday and the zone.
 const LAYOUTS: [&str; 4] = [
     "%b %d %H:%M:%S %Y",
     "%b %d %I:%M:%S %p %Y",
@@ -91,7 +91,7 @@ fn parse(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) -> O
     let abbreviated = UNITS.iter().fold(text.to_owned(), |text, (word, unit)| {
         text.replace(&format!("{word}s"), unit).replace(word, unit)
     });
-    // A number without a unit is a revision.
+    // `0` is a valid duration, but a number without a unit means a revision, not an age.
     if let Some(ms) = duration_ms(abbreviated.trim_end_matches("ago")).filter(|_| text != "0") {
         return Some(Moment::Ago(ms));
     }
@@ -108,7 +108,7 @@ fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) ->
         .split([' ', ','])
         .filter(|it| !it.is_empty() && !WEEKDAYS.contains(it));
     let mut words = Some(Vec::from_iter(words)).filter(|it| !it.is_empty())?;
-    // Go prints the offset twice for a zone without a name.
+    // Remove all UTC offsets. Go prints the offset twice for a zone without a name.
     let offsets = Vec::from_iter(words.extract_if(1.., |it| it.starts_with(['+', '-'])));
     let offset = offsets.first();
     let is_name = |it: &mut &str| it.len() > 2 && it.bytes().all(|it| it.is_ascii_uppercase());
@@ -119,7 +119,7 @@ fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) ->
         (None, name) => (local_zone(), name),
     };
     let rest = words.join(" ");
-    // The parsers of civil times would ignore an offset, and a zone in brackets.
+    // Reject a remaining offset or `[zone]`, which the parsers of local times would ignore.
     let after_date = rest.split_once(':').map_or("", |(_, rest)| rest);
     if after_date.contains(['[', '+', '-']) || rest.contains('[') {
         return None;
@@ -143,7 +143,7 @@ fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) ->
         true => rest.parse().ok(),
         false => laid_out().or_else(of_day),
     };
-    // When clocks change, a local time exists twice or not at all. The zone's name can decide.
+    // A daylight saving change repeats or skips local times. The zone's name picks the instant.
     let found = zone.to_ambiguous_timestamp(civil?);
     let Some(name) = name else {
         return found.unambiguous().ok();

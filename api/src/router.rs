@@ -15,7 +15,7 @@ use tonic::{Code, Response, Status};
 #[derive(Debug)]
 pub struct Router {
     table: Option<Table>,
-    /// In the order of the table's partitions. Without a table there is one.
+    /// One client per partition, in the routing table's order, or a single one without a table.
     clients: Vec<Client>,
 }
 
@@ -33,7 +33,7 @@ impl Router {
         Self::of(Client::new(options)?.without_routing(), routes)
     }
 
-    /// Uses a table that `own` has read. `own` must not route.
+    /// Creates a router from a table that the client `own` has read. `own` must have routing off.
     pub(crate) fn of(own: Client, routes: Option<Routes>) -> Result<Self, Error> {
         let Some(routes) = routes.filter(|it| routes::is_routed(&it.partitions)) else {
             let (table, clients) = (None, vec![own]);
@@ -85,7 +85,7 @@ impl Router {
     }
 }
 
-/// Reads the caller's routing table. etcd has none.
+/// Reads the routing table of the caller's keyspace. Returns `None` if the server is etcd.
 pub(crate) async fn read_routes<T>(channel: T) -> Result<Response<Option<Routes>>, Status>
 where
     T: GrpcService<Body, ResponseBody = Body>,

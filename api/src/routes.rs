@@ -30,7 +30,7 @@ const REDIRECTS: [&str; 2] = [
     "quorate: this key belongs to partition ",
 ];
 
-/// A valid table.
+/// A validated routing table, which maps every key to one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Table {
     routes: Routes,
@@ -77,7 +77,7 @@ impl Table {
         &self.routes.partitions
     }
 
-    /// Returns whether this is the partition that the table was read from.
+    /// Returns whether the routing table was read from the partition with this index.
     pub fn is_own(&self, partition: usize) -> bool {
         self.partitions()[partition].name == self.routes.partition
     }
@@ -115,19 +115,19 @@ impl Table {
     }
 }
 
-/// Returns whether the partitions declare prefixes. Otherwise, the client chooses among them.
+/// Returns whether keys are routed by prefix. If not, the application picks a partition itself.
 pub fn is_routed(partitions: &[Partition]) -> bool {
     partitions.iter().any(|it| !it.prefixes.is_empty())
 }
 
-/// Returns the endpoints to which an error sends its client, separated by commas.
+/// Returns the comma-separated endpoints in an error message that redirects to another cluster.
 pub fn redirect(message: &str) -> Option<&str> {
     let is_redirect = REDIRECTS.iter().any(|it| message.starts_with(it));
     let (_, endpoints) = message.rsplit_once("; connect to ")?;
     is_redirect.then_some(endpoints)
 }
 
-/// Returns whether an error is caused by a move or a change of the table, and will soon pass.
+/// Returns whether an error is temporary, because a keyspace is moving or its routes are changing.
 pub fn is_transient(message: &str) -> bool {
     TRANSIENT.contains(&message)
 }
@@ -162,7 +162,7 @@ pub fn check(partitions: &[Partition]) -> Result<(), String> {
     check_prefixes(partitions)
 }
 
-/// Validates the URLs that clients are sent to.
+/// Validates the endpoint URLs of a partition, to which clients are redirected.
 pub fn check_endpoints(endpoints: &[String]) -> Result<(), String> {
     let is_url = |url: &String| {
         let parsed = Endpoint::parse(url);

@@ -25,7 +25,7 @@ pub const NAMES: [&str; 7] = [
 
 pub const BYTES_MAX: usize = 16 << 10;
 
-/// Why a file of settings cannot be read. Each names the line and the remedy.
+/// Why a settings file cannot be parsed. An error about a line includes its number and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     #[error("the file has {0} bytes, which exceeds the limit of {BYTES_MAX}")]

@@ -52,7 +52,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     })
 }
 
-/// Returns JSON as UTF-8 without a BOM. It is neither copied nor checked if it is that already.
+/// Returns JSON as UTF-8 without a BOM. Input in that form is borrowed and not validated.
 pub fn json(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
     if detect(bytes)? == Encoding::Utf8 && !bytes.starts_with("\u{feff}".as_bytes()) {
         return Ok(Cow::Borrowed(bytes));
@@ -142,7 +142,7 @@ fn utf8(bytes: &[u8]) -> (String, usize, bool) {
     (text.into_owned(), used, is_invalid)
 }
 
-/// Like [`utf8`], for UTF-16.
+/// Decodes the valid UTF-16 prefix of `bytes`. The result has the same meaning as in [`utf8`].
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> (String, usize, bool) {
     let units = bytes.as_chunks().0.iter().copied().map(unit);
     let text: String = char::decode_utf16(units).map_while(Result::ok).collect();

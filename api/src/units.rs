@@ -5,7 +5,7 @@ pub const DURATION_EXAMPLES: &str = "500ms, 30s, 1h30m or 7d";
 /// Examples of sizes, for error messages.
 pub const SIZE_EXAMPLES: &str = "1048576, 512Mi or 8GiB";
 
-/// More digits of a fraction are less than a nanosecond, or than a byte, in every unit.
+/// The fraction digits that are parsed. Later ones amount to less than a nanosecond or a byte.
 const FRACTION_DIGITS_MAX: usize = 18;
 
 /// Parses a duration into milliseconds, rounded up so that only zero becomes zero.

@@ -47,7 +47,7 @@ pub fn is_requested() -> bool {
 pub fn remove_on_exit(dir: &Path) {
     let mut dirs = TEMPORARY.lock().unwrap_or_else(PoisonError::into_inner);
     dirs.push(dir.to_owned());
-    // If this fails, the next `Stoppable` reports it.
+    // If the signal listener fails to start, the next `Stoppable::begin` reports the error.
     LISTENING.get_or_init(listen);
 }
 
@@ -55,11 +55,11 @@ pub fn remove_on_exit(dir: &Path) {
 pub fn exit(code: i32) -> ! {
     let dirs = TEMPORARY.lock().unwrap_or_else(PoisonError::into_inner);
     for dir in dirs.iter() {
-        // The command may still be running. After the rename, it can neither add files nor turn a
-        // half-deleted directory into a data directory.
+        // Rename the directory before deleting it, so that the still-running command can neither
+        // add files to it nor install it as a data directory.
         let renamed = dir.with_extension("deleted");
         let is_renamed = std::fs::rename(dir, &renamed).is_ok();
-        // A directory is already gone if its owner was dropped.
+        // Ignore errors, because the command may already have deleted the directory.
         drop(std::fs::remove_dir_all(if is_renamed {
             &renamed
         } else {
@@ -69,8 +69,8 @@ pub fn exit(code: i32) -> ! {
     std::process::exit(code)
 }
 
-/// Never returns if another thread is in [`exit`]. A command that has lost its directories fails,
-/// and it must not end the process before they are deleted.
+/// Blocks forever if another thread is in [`exit`]. Deleting the temporary directories makes the
+/// command fail, and that failure must not end the process before the deletion is complete.
 pub fn yield_to_exit() {
     drop(TEMPORARY.lock());
 }

@@ -207,7 +207,7 @@ fn path(key: &[u8]) -> String {
     format!("/key/{escaped}")
 }
 
-/// Keys and values of every kind.
+/// Returns named key-value pairs that cover edge cases, such as binary data.
 fn pairs() -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
     let every_byte: Vec<u8> = (0..=255).collect();
     let large: Vec<u8> = every_byte.iter().copied().cycle().take(MIB).collect();
@@ -349,7 +349,7 @@ fn a_list_shows_keys_and_values_of_every_kind() {
 type Mistake = (&'static str, &'static str, &'static str, u16, &'static str);
 
 const MISTAKES: &[Mistake] = &[
-    // `curl -d` without `-X PUT`.
+    // This request is what `curl -d` sends if the user forgets `-X PUT`.
     ("POST", "/key/a", "{\"value\":\"x\"}", 405, "PUT"),
     ("PATCH", "/key/a", "{\"value\":\"x\"}", 405, "PUT"),
     ("PUT", "/key/a", "", 400, "{\"value\": \"text\"}"),

@@ -201,7 +201,7 @@ fn in_a_terminal_one_table_is_redrawn_in_place_and_in_colour() {
     command.env_remove("NO_COLOR");
     let mut terminal = Terminal::start(&command, 120, 30);
     let screen = terminal.wait_screen("a ready cluster", |screen| {
-        // The end of a longer table is erased by a separate write.
+        // Wait until the leftover lines of the previous, longer table have been erased.
         let is_complete = count(screen, "to Disabled.") == 1;
         is_complete && screen.contains("ready 1/1") && screen.contains("now: nothing to do")
     });

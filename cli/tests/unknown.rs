@@ -47,10 +47,10 @@ impl OneWay {
         way
     }
 
-    /// Cuts every connection.
+    /// Closes every proxied connection.
     fn cut(&self) {
         for stream in self.open.lock().expect("nobody panics with it").iter() {
-            // It may be closed already.
+            // Ignore errors, because the connection may already be closed.
             let _ = stream.shutdown(Shutdown::Both);
         }
     }

@@ -79,7 +79,7 @@ fn data_survives_a_restore_and_the_promotion_of_a_standby() {
     assert_eq!(first.status("/restore/state"), Some("Empty".into()));
     assert_eq!(first.log().matches("runs no CronJob").count(), 1);
     put_and_archive(&first, "first");
-    // This kills the member and deletes its directory.
+    // Dropping the cluster kills its member and deletes its directory.
     drop(first);
 
     let mut second = start(&same_manifest, "AllReady");

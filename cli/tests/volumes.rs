@@ -26,14 +26,13 @@ fn derived_quota_leaves_enough_free_space_on_any_volume_size() {
         let total = volume - volume / FILE_SYSTEM;
         let quota = history_bytes(volume);
         let segment = |most: u64| segment_bytes_max(total).min(most);
-        // The log also needs four reserve segments and two partly used ones.
+        // Besides its catch-up entries, the WAL needs four reserve segments and two partly used.
         let log = catchup_bytes_max(total) + 6 * segment(u64::from(SEGMENT_BYTES));
         let segment = segment(Options::default().segment_bytes);
-        // The history has live data, up to half as much dead data, and two segments that are never
-        // clean.
+        // The revision log has live data, up to half as much garbage, and two uncollected segments.
         let history = quota + quota / 2 + 2 * segment;
-        // A second history can arrive from the leader, while one segment is rewritten and another
-        // is copied.
+        // A snapshot from the leader adds a second revision log. At the same time, one segment can
+        // be rewritten and another copied.
         let taken = log + 2 * history + 2 * segment + reserve_bytes(total);
         assert!(taken <= total, "{mebibytes} Mi: {taken} of {total}");
     }

@@ -25,7 +25,7 @@ fn damage(disk: &SimDisk, input: &mut Input) {
             0 => input.piece().to_vec(),
             1 => vec![0; SECTOR_BYTES],
             2 => {
-                // A write that went to the wrong place keeps its checksum.
+                // Simulate a misdirected write: bytes copied from elsewhere keep a valid checksum.
                 let other = disk.bytes(&files[usize::from(input.byte()) % files.len()]);
                 let (from, len) = (input.below(other.len()), input.below(8 * SECTOR_BYTES));
                 other.into_iter().skip(from).take(len).collect()

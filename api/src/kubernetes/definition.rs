@@ -17,7 +17,7 @@ pub(crate) fn as_served(object: &mut Value) -> Option<()> {
     let is_old = object["apiVersion"] == "apiextensions.k8s.io/v1beta1"
         && object["kind"] == "CustomResourceDefinition";
     let spec = object.get_mut("spec").filter(|_| is_old)?.as_object_mut()?;
-    // Limit the versions, because each gets a copy of the schema, which can be very large.
+    // Skip a CRD with many versions, because each would get a copy of a possibly huge schema.
     if spec.get("versions")?.as_array()?.len() > 8 {
         return None;
     }

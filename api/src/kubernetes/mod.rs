@@ -161,8 +161,7 @@ impl Decoder {
                 value => drop(object.insert(field.name.to_owned(), value)),
             }
         }
-        // Show fields from later Kubernetes versions by number. Skip empty ones, which are stored
-        // too.
+        // Show non-empty fields from later Kubernetes versions by their field number.
         for (number, all) in message.0 {
             self.spend(all.len())?;
             let shown = all.into_iter().map(|wire| match wire {
@@ -229,7 +228,7 @@ mod tests {
             field(11, [field(1, "app"), field(2, "")].concat()),
         ];
         let volume = [field(1, "scratch"), field(2, field(2, ""))];
-        // A grace period of 0 is not the same as none.
+        // Field 4 is a grace period of 0, which must be decoded as 0 and not as absent.
         let spec = [
             field(1, volume.concat()),
             vec![4 << 3, 0],

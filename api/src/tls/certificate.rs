@@ -47,7 +47,7 @@ impl Certificate {
             match name {
                 GeneralName::DNSName(name) => dns_names.push((*name).to_owned()),
                 GeneralName::IPAddress(bytes) => ip_addresses.extend(address(bytes)),
-                // Other kinds of names are not used to verify a host.
+                // Only DNS names and IP addresses are used to verify a host.
                 _ => {}
             }
         }

@@ -86,7 +86,7 @@ pub fn read(path: &Path) -> Result<Vec<u8>, FileError> {
 pub fn normalize(pem: &[u8]) -> Vec<u8> {
     // Comments between the blocks may be in any encoding.
     let text = crate::text::decode(pem).unwrap_or_else(|_| String::from_utf8_lossy(pem).into());
-    // Files that were joined without a line end have two markers on one line.
+    // Concatenating PEM files that lack a final newline puts END and BEGIN markers on one line.
     let text = text
         .replace('\u{feff}', "")
         .replace("----------", "-----\n-----");

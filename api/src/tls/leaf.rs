@@ -20,7 +20,7 @@ const BASIC_CONSTRAINTS_OID: &[u8] = &[6, 3, 0x55, 0x1d, 0x13];
 #[derive(Debug)]
 pub(super) struct Leaf<'a> {
     pub der: CertificateDer<'a>,
-    /// The signed part as it was re-encoded and as it was issued, if the two differ.
+    /// The re-encoded and the original `TBSCertificate`, or `None` if it was not re-encoded.
     signed: Option<(Vec<u8>, &'a [u8])>,
 }
 
@@ -36,7 +36,7 @@ impl<'a> Leaf<'a> {
         let ([], parsed) = X509Certificate::from_der(der).ok()? else {
             return None;
         };
-        // This fails if an extension appears twice.
+        // `extensions_map` fails if an extension appears twice.
         parsed.extensions_map().ok()?;
         let [issued, algorithm, signature] = children(der)?.try_into().ok()?;
         let fields = children(issued)?;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
 
-/// Returns whether Go processes this kind of name.
+/// Returns whether Go's `crypto/x509` processes this kind of subject alternative name.
 pub(super) fn is_known(name: &GeneralName<'_>) -> bool {
     use GeneralName::{DNSName, IPAddress, RFC822Name, URI};
     matches!(name, DNSName(_) | IPAddress(_) | RFC822Name(_) | URI(_))
@@ -20,8 +20,8 @@ pub(super) fn is_valid(name: &GeneralName<'_>) -> bool {
     }
 }
 
-/// Returns whether a name can be compared with name constraints. Below a CA that has any, every
-/// name must be comparable.
+/// Returns whether a name can be checked against name constraints. If a CA has such constraints,
+/// this must hold for every name in the certificates below it.
 pub(super) fn is_comparable(name: &GeneralName<'_>) -> bool {
     match name {
         GeneralName::DNSName(text) => is_domain(text),

@@ -22,7 +22,7 @@ static ALGORITHMS: [&dyn SignatureVerificationAlgorithm; 3] =
 pub(super) fn provider() -> CryptoProvider {
     let ring = ring::default_provider();
     let known = ring.signature_verification_algorithms;
-    // TLS 1.3 uses only the first algorithm of a scheme. In TLS 1.2, a scheme names just the hash.
+    // TLS 1.2 schemes fix only the hash, not the curve, so add P-521 to the other ECDSA schemes.
     let mut mapping = known.mapping.to_vec();
     mapping.push((SCHEME, &ALGORITHMS[..1]));
     for (scheme, algorithms) in &mut mapping {

@@ -88,7 +88,7 @@ impl HandshakeFailure {
 #[error("{0}")]
 pub struct NotAllowed(pub String);
 
-/// A certificate is rejected for a reason that rustls has no error for. The text has the remedy.
+/// A certificate error that rustls has no variant for. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Unusable(pub String);
@@ -102,7 +102,7 @@ impl From<Unusable> for Error {
 const UNSUPPORTED_ALGORITHM: &str = "its certificate has a signature algorithm that is not \
     supported, such as SHA-1; issue it with `-sha256`";
 
-/// Converts an error of the chain verifier. rustls chooses its alert by the result.
+/// Converts a webpki error to a rustls error, which determines the TLS alert that is sent.
 pub(super) fn webpki_error(error: webpki::Error) -> Error {
     use CertificateError as C;
     use webpki::Error as W;

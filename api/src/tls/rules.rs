@@ -96,7 +96,7 @@ fn is_well_formed(extension: &X509Extension<'_>) -> bool {
             subtrees(limits).next().is_some() && subtrees(limits).all(names::is_valid_constraint)
         }
         ParsedExtension::CRLDistributionPoints(_) => {
-            // Go requires the name of each point to be a full name. Both have the first tag.
+            // Go requires each `distributionPoint` to be a `fullName`. Both fields have tag [0].
             let first_tagged = |der| {
                 children(der)?
                     .first()

@@ -15,8 +15,8 @@ type Change = fn(&mut CertificateParams);
 
 const PLAIN: Change = |_| {};
 
-/// Issues one certificate for each change, from the trusted CA to the leaf. Each has its position
-/// plus one as its serial number.
+/// Issues a chain from the trusted CA to the leaf. Each element of `changes` customizes one
+/// certificate. Serial numbers count from 1.
 fn chain(changes: &[Change]) -> (Trust, Vec<CertificateDer<'static>>) {
     let (mut ders, mut parent) = (Vec::new(), None);
     for (position, change) in changes.iter().enumerate() {
@@ -77,7 +77,7 @@ fn a_subject_that_is_parsed_only_in_part_is_rejected() {
     let mut der = chain(&[PLAIN, named]).1[0].to_vec();
     let end = der.windows(7).position(|part| part == b"xxalice").unwrap() + 7;
     assert!(super::rules::parse(&der).is_ok());
-    // An empty set, followed by CN=alice.
+    // Replace the last subject attribute with an empty ASN.1 SET, followed by CN=alice.
     der[end - 18..end].copy_from_slice(b"\x31\0\x31\x0e\x30\x0c\x06\x03\x55\x04\x03\x0c\x05alice");
     assert!(super::rules::parse(&der).is_err());
 }

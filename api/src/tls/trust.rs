@@ -42,8 +42,8 @@ impl Trust {
         })
     }
 
-    /// Trusts roots without their certificates. Their own validity and limits cannot be checked,
-    /// so prefer [`Trust::new`].
+    /// Trusts a rustls root store. It lacks the full CA certificates, so their validity periods,
+    /// purposes and path lengths cannot be checked. Prefer [`Trust::new`].
     pub fn of_roots(roots: Arc<RootCertStore>) -> Self {
         Self {
             roots,
@@ -52,7 +52,7 @@ impl Trust {
         }
     }
 
-    /// Rejects every chain with a certificate that a revocation list of the file `name` contains.
+    /// Adds a revocation list, read from the file `name`. Chains with a listed certificate fail.
     pub fn revoke(
         &mut self,
         name: &str,
@@ -135,7 +135,7 @@ impl Trust {
         );
         match verified {
             Ok(_) => Ok(()),
-            // webpki has checked the leaf's validity and purpose before it looked for an issuer.
+            // A directly trusted leaf needs no issuer. webpki has checked its validity and purpose.
             Err(
                 webpki::Error::UnknownIssuer
                 | webpki::Error::UnsupportedSignatureAlgorithmContext(_)
@@ -172,7 +172,7 @@ impl Trust {
             chain.push(ca);
         }
         rules::check_policies(&chain)?;
-        // A renewed CA has the name and the key of the old one, and both may be in the file.
+        // Any matching root may pass: a renewed CA has the same name and key as the old one.
         let is_anchor = |it: &TrustAnchor<'_>| it == path.anchor();
         let roots = self.certificates.iter().zip(&self.roots.roots);
         let roots = roots.filter(|(_, anchor)| is_anchor(anchor));

@@ -14,7 +14,7 @@ impl Endpoints {
     /// Reads a comma-separated list of `host:port`, `http://host:port` or `https://host:port`.
     pub fn parse(list: &str) -> Result<Endpoints, String> {
         let parse = |text: &str| match Endpoint::parse(text.trim()) {
-            // The text is not quoted, because it may contain a password.
+            // Do not echo the endpoint in the error, because it may contain a password.
             _ if text.contains('@') && !text.contains("unix://") => {
                 Err("an endpoint cannot contain a user name or password; use --user".to_owned())
             }

@@ -118,7 +118,7 @@ fn run_script(common: &Common) -> Result<(), Failure> {
         if len == 0 {
             return Ok(());
         }
-        // A script without any LF ends its lines with CR.
+        // Input that has no LF is read as one line, so split it at carriage returns.
         let line_end = if line.ends_with('\n') { '\n' } else { '\r' };
         for line in line.split(line_end) {
             if !execute(common, line, false)? {

@@ -24,7 +24,7 @@ impl FromStr for When {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        // The console groups the digits of a revision.
+        // Accept thousands separators, because the web console shows revisions as `1,234`.
         let is_grouped = text.split(',').skip(1).all(|it| it.len() == 3);
         match text.replace(',', if is_grouped { "" } else { "," }).parse() {
             Ok(revision @ 1..) => Ok(Self::Revision(revision)),
@@ -84,7 +84,7 @@ impl When {
         let found = client
             .read("finding the revision for that time", call)
             .await?;
-        // Earlier versions do not return the time. Revision 1 also stands for a compacted one.
+        // Older members return no time. Revision 1 is not printed, since it can mean "compacted".
         match (found.unix_ms.max(unix_ms), found.revision) {
             (0, _) => {}
             (unix_ms, ..=1) => eprintln!("Reading the state at {}.", shown(unix_ms)),

@@ -24,7 +24,7 @@ pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND
         del KEY [END] [--prefix] [--from-key] [--prev-kv]
   else  the operations to run if a condition is false";
 
-/// No member accepts a larger transaction.
+/// The most statements in a script. No member accepts a larger transaction.
 const STATEMENTS_MAX: usize = 1 << 16;
 
 /// The syntax that a transaction was written in.

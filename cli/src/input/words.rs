@@ -63,7 +63,7 @@ fn word(line: &mut Line<'_>) -> Result<Word, String> {
         match c {
             '"' if may_open => double_quoted(line, &mut word.bytes)?,
             '\'' if may_open => single_quoted(line, &mut word.bytes)?,
-            // After a letter, it is an apostrophe.
+            // A single quote after a letter or a digit is a literal apostrophe.
             '\'' if last.is_some_and(char::is_alphanumeric) => push(&mut word.bytes, c),
             '"' | '\'' => {
                 return Err("a quote is inside a word; put the whole word in single quotes".into());

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
-/// How much attention a reason needs. The most urgent kind comes first.
+/// How much attention a condition's reason needs. The most urgent kind comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub enum Kind {
     /// The user has to act.
@@ -148,7 +148,7 @@ pub(super) mod tests {
 
     #[test]
     fn the_operator_uses_every_phrase_that_selects_a_remedy() {
-        // The operator quotes the errors of a restore.
+        // Search the backup crate too, because the operator quotes its restore errors.
         let files =
             ["operator/src", "node/backup/src"].map(|dir| shell::files(dir, ".rs").unwrap());
         let files = files.concat();

@@ -39,7 +39,7 @@ pub struct Assessment<'a> {
     pub health: Health,
     /// Whether the operator has seen the latest spec.
     pub is_current: bool,
-    /// The most urgent comes first.
+    /// The conditions to report, the most urgent first.
     pub findings: Vec<Finding<'a>>,
 }
 
@@ -64,7 +64,7 @@ pub fn assess(cluster: &Cluster) -> Assessment<'_> {
 fn findings(cluster: &Cluster) -> Vec<Finding<'_>> {
     let mut conditions = Vec::from_iter(cluster.status.main_conditions());
     conditions.retain(|condition| !is_expected(cluster, condition));
-    // Ready has the most urgent reason, and the fullest message.
+    // Put the `Ready` condition first, because it has the most urgent reason and the most detail.
     conditions.sort_by_key(|it| it.type_ != Type::Ready);
     let mut findings: Vec<Finding> = Vec::new();
     for condition in conditions {
@@ -80,7 +80,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding<'_>> {
             });
         }
     }
-    // Advice to wait would contradict the remedy for the problem that blocks the work.
+    // If there is a problem, hide in-progress findings, whose advice to wait would be misleading.
     if findings.iter().any(|it| it.kind == Kind::Problem) {
         findings.retain(|it| it.kind != Kind::Progress);
     }
@@ -88,7 +88,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding<'_>> {
     findings
 }
 
-/// Returns whether a condition only reflects the current operation. Ready reports any real problem.
+/// Returns whether a condition is a normal side effect of the current operation, such as scaling.
 fn is_expected(cluster: &Cluster, condition: &ConditionStatus) -> bool {
     let phase = cluster.status.phase.as_deref().unwrap_or_default();
     let mut conditions = cluster.status.conditions.iter();

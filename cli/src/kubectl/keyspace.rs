@@ -138,7 +138,7 @@ pub async fn select(mut kubectl: Kubectl, is_client: bool) -> Result<Kubectl, Fa
 
 /// Returns the cluster of the named or the only partition. An error lists the partitions.
 fn cluster_of(keyspace: &Value, partition: Option<&str>) -> Result<String, String> {
-    // The status has the cluster that serves a partition, also during a move.
+    // Prefer the status to the spec, because it names the serving cluster even during a move.
     let all = keyspace["status"]["partitions"].as_array();
     let all = all.or(keyspace["spec"]["partitions"].as_array());
     let all = all.map_or(&[][..], Vec::as_slice);

@@ -252,7 +252,7 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
         let command = command
             .args(shell::flags(&tunnel.common))
             .args(words)
-            // The tunnel reaches only one partition.
+            // Disable routing, because the port forward reaches only one partition's cluster.
             .env(crate::client::ROUTING_VARIABLE, "off")
             .kill_on_drop(true);
         command
@@ -260,8 +260,7 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
             .await
             .map_err(|why| Failure::refused(why.to_string()))
     };
-    // These commands handle Ctrl-C themselves, and need the port forward to stay open while they
-    // do.
+    // These commands handle Ctrl-C themselves, and the port forward must stay open meanwhile.
     let is_patient = matches!(
         typed.command,
         Command::Shell(_) | Command::Lock(_) | Command::Elect(_)

@@ -286,7 +286,7 @@ mod tests {
     use super::*;
     use clap::Parser as _;
 
-    /// Seven members, of which the second is not ready.
+    /// Returns a seven-member cluster with these conditions. Its second member is not ready.
     fn cluster(name: &str, conditions: &[(&str, &str, &str, &str)]) -> Cluster {
         let member = |at: u32| json!({"ordinal": at, "pod": format!("{name}-{at}"), "role": "Voter", "state": "Running", "ready": at != 1});
         let condition = |(type_, status, reason, message): &(&str, &str, &str, &str)| {

@@ -172,7 +172,7 @@ pub fn json_text(value: &Value) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         if is_hidden(c) {
-            // Every hidden character is below U+10000, so four hexadecimal digits are enough.
+            // Every character that is escaped here is below U+10000, so four hex digits suffice.
             shown.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {
             shown.push(c);

@@ -53,7 +53,7 @@ fn in_its_place(dir: &Path, file: &str) {
     fs::create_dir(dir.join(file)).expect("our folder");
 }
 
-/// The expected log texts for a damaged log. A single voter has no peer to repair it from.
+/// The messages expected when the only voter has a damaged WAL, which no peer can repair.
 const HALTS: &[&str] = &["only voter", "00000001.wal", "was not changed", "backup"];
 const MISPLACED: &str = "in place of";
 
@@ -345,7 +345,7 @@ const CASES: &[(&str, Harm, Fate)] = &[
     ),
 ];
 
-/// Returns the contents of every file, except the lock and the identity files, which count starts.
+/// Returns the contents of all files except the lock and identity files, which each start changes.
 fn tree(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut found = BTreeMap::new();
     let Ok(entries) = fs::read_dir(dir) else {

@@ -26,7 +26,7 @@ fn tell(member: &Member, bytes: &[u8]) -> Vec<u8> {
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
     let mut said = Vec::new();
-    // It may close with unread bytes, which resets the connection.
+    // Ignore a connection reset, which occurs if the member closes with unread input.
     let _ = stream.read_to_end(&mut said);
     said
 }
@@ -200,7 +200,7 @@ fn hello_with_a_wrong_identity_is_rejected_with_the_reason() {
             HelloRefusal::OtherMember,
         ),
     ];
-    // After this hello, the member knows the peer's current incarnation.
+    // This valid handshake tells the member the peer's current incarnation (its start counter).
     assert_eq!(reply(&member, &good).refusal, None);
     let seen = HelloRefusal::Stale(good.life.start);
     let life = |secret, incarnation, nonce| {
@@ -261,7 +261,7 @@ fn invalid_messages_after_a_valid_hello_close_the_connection() {
         // The member replies to the hello, and must then close the connection on its own.
         let mut stream = connect(&member);
         stream.write_all(&hello).expect("it takes a hello");
-        // It may have closed before all was written.
+        // The member may close the connection before all bytes are written.
         let _ = stream.write_all(&bytes);
         let mut said = Vec::new();
         let ended = stream.read_to_end(&mut said);

@@ -18,7 +18,7 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 const MB: usize = 1 << 20;
-/// Each stalled watcher holds at least one value of 1 MB, so this many always exceed the budget.
+/// The number of stalled watchers that exceeds the member's memory budget, at 1 MB or more each.
 const STALLED: usize = 270;
 
 fn scaled(count: usize) -> usize {
@@ -75,8 +75,7 @@ fn watch_request(key: &'static str, end: &'static str, start: i64) -> pb::WatchR
     }
 }
 
-/// Opens a connection with this many watchers of `abuse/`. Its window fits only their
-/// confirmations.
+/// Opens `watchers` watches of `abuse/`, with an HTTP/2 window too small to receive any event.
 fn stalled_watchers(member: &Member, watchers: usize, start: i64) -> Http2 {
     let window = u32::try_from(64 * watchers).expect("a few thousand watchers");
     let mut client = Http2::connect(member.client_port(), window);
@@ -109,7 +108,7 @@ fn delete_watched(member: &Member, watchers: usize) {
     });
 }
 
-/// Hands a lock from one lease to another, which waits for it. Elections share the code of locks.
+/// Passes a lock from one lease to a waiting one, using the Election service that locks build on.
 async fn hand_over_lock(channel: &Channel, [first, second]: [i64; 2]) -> Result<(), Status> {
     let acquire = async |lease| {
         let (name, value) = ("lock".into(), Default::default());
@@ -185,7 +184,7 @@ fn survives<T>(member: &Member, abuse: impl FnOnce() -> T) {
         let _end = scopeguard::guard((), |()| ends.store(true, Relaxed));
         let neighbor = scope.spawn(|| connected(member, async |it| behave(it, &done, &ends).await));
         let await_rounds = |more| {
-            // Each round must finish in time. Their total time depends on the machine.
+            // Apply the timeout to each iteration, because the total time depends on the machine.
             for goal in (done.load(Relaxed) + 1..).take(more) {
                 wait_for("the well-behaved client", || {
                     done.load(Relaxed) >= goal || neighbor.is_finished()

@@ -159,7 +159,7 @@ fn serve(
     let asked = hello.purpose == Purpose::Confirm;
     let answer = *answer.lock().expect("nobody panicked");
     let refusal = match answer {
-        // Always confirm its identity, whatever `answer` is.
+        // Always accept a connection that only checks this peer's identity.
         _ if asked => None,
         Answer::Welcome => None,
         Answer::Refuse(why) => Some(why),

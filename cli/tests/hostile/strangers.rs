@@ -35,7 +35,7 @@ fn check_restarts(cluster: &mut Cluster, case: &str) {
     }
 }
 
-/// Returns a `Stale` rejection whose seal does not come from any member's data directory.
+/// Returns a forged rejection that claims that the member's data directory is an outdated copy.
 fn forged() -> HelloRefusal {
     HelloRefusal::Stale(OwnIncarnation::new([66; 16], 1 << 40, 1).told_to(1).start)
 }
@@ -110,7 +110,7 @@ fn false_rejections_from_one_peer_do_not_stop_any_member() {
         check(&cluster, &case);
         liar.remove(port);
     }
-    // A lying voter costs the cluster only its own vote.
+    // A voter that sends false rejections must cost the cluster only that one vote.
     let liar = FakePeer::start(Answer::Refuse(HelloRefusal::OtherDirectory));
     liar.add(port, false);
     wait_for("everybody to hear a voter", || liar.callers().len() == 3);
@@ -129,7 +129,7 @@ fn forged_messages_from_an_added_learner_do_not_stop_any_member() {
         .collect();
     for (slot, hello) in hellos.iter().enumerate() {
         let port = cluster.port(slot);
-        // Impersonate each other member, using the incarnations that the liar legitimately knows.
+        // Impersonate each other member, with the incarnations that the fake peer has seen.
         for other in hellos.iter().filter(|other| other.to != hello.to) {
             for life in [hello.life, liar.callers()[&other.to]] {
                 let forged = Hello {
@@ -154,7 +154,7 @@ fn forged_messages_from_an_added_learner_do_not_stop_any_member() {
         }
         for kind in 0..20 {
             let (mut stream, _) = call(port, hello);
-            // It may have closed before all was written.
+            // The member may close the connection before all bytes are written.
             let _ = stream.write_all(&framed(kind, &[0xff; 60]));
         }
     }

@@ -240,7 +240,7 @@ fn report_covers_all_members_without_keys_and_bench_cleans_up() {
                 "3",
             ),
             ("! quorate report", "Specify another file"),
-            // How fast this machine is does not matter here.
+            // Ignore the exit code of `bench`, which fails on a slow machine.
             (
                 "quorate bench cluster --duration 100ms || true; quorate list; echo .",
                 "put by 64, rate",

@@ -156,8 +156,8 @@ fn removed_member_does_not_rejoin_with_its_old_data() {
     cluster.spawn(2);
     assert_eq!(cluster.wait_exit(2), Some(0));
     assert!(cluster.log(2).contains("no longer participates"));
-    // It is also rejected after another start. With an admin port, it keeps running so that it can
-    // be given a new identity.
+    // The removed member is rejected after a restart too. With an admin port, it keeps running so
+    // that it can be given a new identity.
     cluster.spawn_with(2, &["--listen-admin=127.0.0.1:0".to_owned()]);
     let gone = cluster.port(2);
     wait_for("it to say so", || {

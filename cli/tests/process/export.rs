@@ -1,4 +1,4 @@
-//! Exports for etcd, restores from data directories, and keeps etcd out of those.
+//! Tests snapshot export for etcd, restores from data directories, and their protection from etcd.
 //! `cargo xtask compat round-trip` gives the same files to a real etcd.
 
 use super::harness::{Cluster, http, wait_for};
@@ -40,7 +40,7 @@ fn every_source_exports_the_same_data() {
     assert!(earlier.contains("may have seen revision 5"), "{earlier}");
     assert!(earlier.contains(r#""keys":2"#), "{earlier}");
 
-    // A copy of a member with --wal-dir has a link to the original's log.
+    // Simulate a copy of a member that uses --wal-dir: it has a symlink to the original's WAL.
     let linked = "mkdir w; mv m0/wal w; ln -s $PWD/w/wal m0; ! quorate snapshot status m0 2>&1";
     assert!(run(&cluster, linked).contains("Set --source-wal-dir"));
     let given = run(&cluster, &format!("{STATUS} m0 --source-wal-dir w"));
@@ -115,7 +115,7 @@ fn a_directory_is_restored_with_its_log_or_up_to_its_last_revision() {
     (0..3).for_each(|slot| cluster.kill(slot));
     let restore = "rm -rf new; quorate snapshot restore m0 --data-dir new 2>&1";
 
-    // In a copy of a running member, the watermark can be newer than the segments.
+    // Simulate copying a running member: the revision log's segments are older than its metadata.
     let replayed = run(&cluster, &format!("cp early/*.rev m0/history; {restore}"));
     assert!(replayed.contains("last revision in m0 is 3"), "{replayed}");
     assert!(!replayed.contains("may be lost"), "{replayed}");
@@ -146,7 +146,7 @@ fn a_member_stops_when_a_procedure_for_etcd_has_changed_its_directory() {
     };
     rejects("rm m0/member", "To wipe this member, delete everything");
     rejects("mkdir -p m0/member/snap", "To serve etcd's data");
-    // Simulate a directory of an earlier version, which created neither file.
+    // Simulate an earlier version's directory, which has neither `member` nor `member.txt`.
     run(&cluster, "rm -r m0/member*");
     cluster.spawn(0);
     cluster.wait_ready(&[0]);

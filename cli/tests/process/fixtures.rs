@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::process::Output;
 use tempfile::TempDir;
 
-/// These depend on which member responds and on elections.
+/// JSON fields that are not compared, because they depend on the responding member or on elections.
 const VARYING: [&str; 3] = ["raft_term", "member_id", "leader"];
 
 struct Fixture {
@@ -114,7 +114,7 @@ fn cluster_opens_in_full(name: &str) {
         "{compacted:?}"
     );
 
-    // Equal hashes extend the comparison above to every revision on every member.
+    // Compare `hashkv` results, which cover every revision on every member.
     let put = fixture.json(cluster.port(2), "put new value");
     let hash = |slot| {
         let port = cluster.port(slot);

@@ -153,7 +153,7 @@ fn interrupted_migration_resumes_and_keeps_keys_of_other_clients() {
 fn clients_are_served_on_a_unix_socket_and_on_a_port_for_http_alone() {
     let mut cluster = Cluster::start();
     let (socket, port) = (cluster.dir.path().join("socket"), cluster.port(0));
-    // The second start finds the socket that the first has left.
+    // Start twice, so that the second start must replace the socket file left by the first.
     for _ in 0..2 {
         cluster.kill(0);
         cluster.spawn_with(

@@ -32,7 +32,7 @@ impl Shell {
         command
     }
 
-    /// Returns the binary with the contexts and the password, and no arguments.
+    /// Returns a `quorate` command with the contexts file and the password set, and no arguments.
     pub fn bare(&self) -> Command {
         let mut command = guard::quorate();
         command
@@ -154,7 +154,7 @@ fn commands_go_to_the_partition_of_their_key_and_listings_merge_all() {
     assert!(sh.ok(&format!("keyspace routes {SHOP}")).contains("carts/"));
     assert_eq!(sh.json(&format!("import all.jsonl {SHOP}"))["created"], 2);
     assert_eq!(sh.words("list --context=b"), "");
-    // An empty keyspace cannot take the place of a partition.
+    // A new, empty keyspace with the same name must not be accepted as a removed partition.
     sh.ok("keyspace remove shop --context=b");
     sh.ok("keyspace add shop --client=shop --context=b");
     sh.fails(&route("carts/"), "use `quorate keyspace move`");
@@ -218,7 +218,7 @@ fn a_move_keeps_every_write_the_largest_value_and_a_held_lock() {
         "keyspace move shop --context=b --to=a",
         "an earlier move has left",
     );
-    // The archive continues across the gap in the revisions.
+    // The target's backup must stay restorable although the move made its revision jump.
     sh.ok("backup wait --context=b");
     sh.ok(&format!("backup verify {url}"));
     let archived = sh.ok(&format!("export keyspaces/shop/w/ --archive {url}"));

@@ -104,8 +104,7 @@ fn up_reports_swapped_directories_and_resumes_when_they_are_restored() {
         fs::rename(directory(up, 2), directory(up, 1)).expect("the directory was there");
         fs::rename(&aside, directory(up, 2)).expect("the directory was there");
     };
-    // Stop gracefully, so that each member has persisted the membership. It detects the swap from
-    // that.
+    // Stop gracefully, so that each member persists the membership that reveals the swap.
     assert_eq!(up.interrupt(), Some(0));
     swap(&up);
     up.start();

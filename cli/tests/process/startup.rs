@@ -17,7 +17,7 @@ fn the_first_request_succeeds_and_status_never_reports_an_old_revision() {
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster=default={peer}"),
         ];
-        // A first start that begins with either call, then a restart after SIGKILL.
+        // On the first start, send either a put or a status call first. Then SIGKILL and restart.
         let first = [("kv/put", "2"), ("maintenance/status", "1")][round % 2];
         let last = ["3", "2"][round % 2];
         for calls in [
@@ -28,7 +28,7 @@ fn the_first_request_succeeds_and_status_never_reports_an_old_revision() {
             let _member = scopeguard::guard(member, |mut member| {
                 member.kill().and_then(|()| member.wait()).unwrap();
             });
-            // Sleeping between the attempts would miss the window.
+            // Connect in a tight loop, so that the request arrives right after the port opens.
             wait_for("the client port", || {
                 (0..1000).any(|_| TcpStream::connect(("127.0.0.1", port)).is_ok())
             });

@@ -102,8 +102,7 @@ fn remove(cluster: &Cluster, slot: usize, through: usize) {
     let remove = format!("quorate member remove {id} --endpoints 127.0.0.1:{port} 2>&1");
     wait_for("connections that are old enough", || {
         let said = run(cluster, &format!("{remove} && echo done || true"));
-        // A member serves shortly before its name is published, and counts as started only after
-        // that.
+        // "not enough started" is transient: a member counts as started once its name is published.
         let expected = ["done", "unhealthy", "not enough started"];
         assert!(expected.iter().any(|it| said.contains(it)), "{said}");
         said.contains("done")
@@ -140,7 +139,7 @@ fn after_a_crash_a_serializable_read_does_not_go_back_in_time() {
     let port = cluster.port(0);
     http(port, "PUT", "/key/a", r#"{"value":"newest"}"#).unwrap();
     (0..3).for_each(|slot| cluster.kill(slot));
-    // A long election timeout makes its reads wait for a leader, even on a busy machine.
+    // The long election timeout keeps member 0 waiting for a leader, even on a busy machine.
     cluster.spawn_with(0, &["--election-timeout=20000".to_owned()]);
     (1..3).for_each(|slot| cluster.spawn(slot));
     wait_for("an answer", || {

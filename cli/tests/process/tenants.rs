@@ -24,7 +24,7 @@ fn restore(cluster: &mut Cluster, sh: &Shell, file: &str) {
     cluster.wait_ready(&[0, 1, 2]);
 }
 
-/// Runs the steps of a move of the empty keyspace, up to and including sealing the source.
+/// Moves the empty keyspace until the source stops serving it, and leaves the target inactive.
 fn seal(clusters: &[Cluster; 2]) {
     let [source, target] =
         [0, 1].map(|at| Admin::logged_in(clusters[at].endpoint(0), "root").expect("it serves"));

@@ -79,7 +79,7 @@ impl AccessArgs {
         let url = match url.contains("://") {
             true => url.to_owned(),
             false => {
-                // A standby resumes even if its archive is gone.
+                // With `may_be_gone`, accept a missing directory, so that a standby can resume.
                 let path = Path::new(url);
                 let path = path.canonicalize().or_else(|error| {
                     let path = std::path::absolute(path)
@@ -98,7 +98,7 @@ impl AccessArgs {
             key_file: self.backup_key_file.clone(),
             ..Backup::default()
         };
-        // The variables for a bucket may be set in the shell, and a directory needs none of them.
+        // Ignore bucket options for a local archive, since they may come from the environment.
         if !url.starts_with("file:") {
             settings.endpoint.clone_from(&self.backup_endpoint);
             settings.region.clone_from(&self.backup_region);
@@ -141,7 +141,7 @@ pub struct ArchiveArgs {
 }
 
 impl ArchiveArgs {
-    /// Returns whether `--archive` names an archive, and not one of its kept snapshots.
+    /// Returns whether `--archive` names a whole archive, and not a single named snapshot in it.
     pub fn has_many_points(&self) -> bool {
         let parent = |url: &String| {
             Path::new(url)
@@ -204,7 +204,7 @@ pub fn now_ms() -> u64 {
     since.map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Prints which point was restored, on standard error.
+/// Prints the restored revision and its source on standard error.
 pub fn describe(verb: &str, restored: &Restored) {
     match restored.timeline {
         Some(timeline) => eprintln!("{verb} {} of timeline {timeline}.", restored.point),

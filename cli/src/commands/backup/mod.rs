@@ -24,11 +24,10 @@ use crate::output::{Printer, size};
 use inspect::{ChooseArgs, ListArgs, PruneArgs, VerifyArgs};
 use quorate_api::client::Connection;
 
-/// The default timeout of `wait`, which may have to wait for the first base.
+/// The default timeout of `backup wait`. It is long because the first full backup may be pending.
 const WAIT_DEFAULT: Duration = Duration::from_mins(10);
 const POLL: Duration = Duration::from_millis(100);
-/// The most times that `status` polls while the health is unknown. A member waits two seconds each
-/// time.
+/// The most requests that `backup status` sends while the health is unknown. Each can take 2 s.
 const STATUS_POLLS_MAX: usize = 3;
 
 /// Options of `backup`.
@@ -106,7 +105,7 @@ async fn status(common: &Common, printer: &Printer) -> Result<(), Failure> {
     let mut state = State::default();
     for _ in 0..STATUS_POLLS_MAX {
         state = client.read("reading the backup status", call).await?;
-        // A follower of version 0.1.1 does not know the leader's report.
+        // A follower that runs 0.1.1 lacks the leader's backup status, so ask the other endpoints.
         for endpoint in &client.endpoints().0 {
             if !state.uploads && (!state.from_leader || state.health() == Health::Unspecified) {
                 let other = client.ask(endpoint, call).await;

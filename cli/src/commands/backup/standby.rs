@@ -15,7 +15,7 @@ use crate::failure::Failure;
 /// How often an interrupt is checked for.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Returns when the standby has been promoted. Its data is then in `to`.
+/// Keeps restoring the archive's new changes into `to`, until the user promotes the standby.
 pub async fn follow(
     location: Location,
     timeline: Option<String>,
@@ -102,7 +102,7 @@ fn promotion_requests() -> Result<(Receiver<()>, String), Failure> {
     let mut how = format!("run `kill -USR1 {}`", std::process::id());
     let mut signals = signal(SignalKind::user_defined1())
         .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?;
-    // A script's input is not a request, and a background job that reads the terminal is stopped.
+    // Enter promotes only in a foreground terminal. A background job that reads it gets SIGTTIN.
     let foreground = rustix::termios::tcgetpgrp(std::io::stdin());
     if std::io::stdin().is_terminal() && foreground == Ok(rustix::process::getpgrp()) {
         how = format!("press Enter or {how}");

@@ -315,7 +315,7 @@ fn show(permission: &authpb::Permission, printer: &Printer) -> (Vec<String>, Val
     let (key, range_end) = (permission.key.to_vec(), permission.range_end.to_vec());
     let json = json!({"access": access, "key": escaped(&key), "range_end": escaped(&range_end)});
     let range = KeyRange::new(&key, &range_end);
-    // Scripts read the bounds of the range.
+    // In a pipe, print the range's start and end instead of its prefix, for scripts to parse.
     let keys = match printer.terminal() {
         true => described(&range),
         false => bounds(&range),

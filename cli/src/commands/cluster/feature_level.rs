@@ -44,7 +44,7 @@ pub async fn run(args: &FeatureLevelArgs, common: &Common) -> Result<(), Failure
     }
 }
 
-/// Asks the first upgraded member among the endpoints.
+/// Returns the members' versions from the first endpoint that supports the `Versions` call.
 async fn ask(client: &Client) -> Result<VersionsResponse, Failure> {
     for endpoint in &client.endpoints().0 {
         if let Ok(versions) = client.ask(endpoint, versions).await {

@@ -87,7 +87,7 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
 /// The response of one member.
 struct Report {
     status: StatusResponse,
-    /// etcd and Quorate 0.1.0 do not report this.
+    /// The member's version and feature level. It is `None` for etcd and for Quorate 0.1.0.
     release: Option<VersionsResponse>,
 }
 
@@ -125,7 +125,7 @@ fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> R
             printer.json(&Value::Array(list.collect()))
         }
         Format::Table => {
-            // A pipe keeps the heading `VERSION`, because scripts depend on it.
+            // Piped output uses the heading `VERSION`, because scripts depend on it.
             let version = if printer.terminal() {
                 "ETCD API"
             } else {
@@ -185,7 +185,7 @@ fn cells(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Vec<String> {
     ]
 }
 
-/// Only the table has these columns, because scripts split the simple format by position.
+/// Returns the cells for the Quorate version and the feature level. Only the table format has them.
 fn release_cells(answer: &Result<Report, Status>) -> [String; 2] {
     match answer.as_ref().ok().and_then(|it| it.release.as_ref()) {
         Some(release) => [release.version.clone(), release.feature_level.to_string()],

@@ -63,7 +63,7 @@ pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
             .collect();
         text = next;
     }
-    // Split lines the same way as the diffs above, which also end a line at a lone carriage return.
+    // Let the diff library split the lines, because it also ends a line at a lone carriage return.
     let whole = of_lines("", &text);
     let (mut rows, mut objects) = (Vec::new(), Vec::new());
     for (text, change) in whole.iter_all_changes().zip(authors) {

@@ -164,9 +164,9 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Rejects a keyspace's client. It sees its keys without the prefix that they have in the archive.
+/// Fails if the caller is confined to a keyspace, because an archive stores its keys with a prefix.
 async fn reject_tenant(client: &Client) -> Result<(), Failure> {
-    // Only the client of a keyspace is denied this call.
+    // The `Rights` call is denied only to clients that are confined to a keyspace.
     let call = async |channel| match api::inspect(channel).rights(RightsRequest {}).await {
         Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => {
             Ok(Response::new(status.code() == Code::PermissionDenied))

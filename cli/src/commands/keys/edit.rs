@@ -46,7 +46,7 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
             shown(&key)
         )));
     }
-    // End the file name like the key, because editors choose syntax highlighting by the extension.
+    // Give the temporary file the key's extension, so that the editor picks the right syntax.
     let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
     let name = name
         .iter()

@@ -64,7 +64,7 @@ struct Named {
     id: i64,
 }
 
-/// A lease that was granted or renewed. It is valid for at least `ttl` after `asked`.
+/// A granted or renewed lease. It lasts at least `ttl` from `asked`, when the request was sent.
 #[derive(Clone, Copy)]
 pub struct Held {
     pub id: i64,

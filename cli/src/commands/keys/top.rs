@@ -21,7 +21,7 @@ use crate::options::{Common, Format, parse_duration};
 use crate::output::{Printer, escaped, put_bytes, size};
 use quorate_api::client::KeyRange;
 
-/// The most distinct names per interval. After that, writes are counted under the watched prefix.
+/// The most prefixes counted per interval. Writes to any others count toward the watched prefix.
 const NAMES_MAX: usize = 100_000;
 const ROWS: usize = 20;
 const NAME_WIDTH: usize = 44;
@@ -50,7 +50,7 @@ pub struct TopArgs {
     count: Option<u64>,
 }
 
-/// Puts, deletions and bytes, by name.
+/// The number of puts, deletions and written bytes for each key prefix.
 type Counts = BTreeMap<Vec<u8>, [u64; 3]>;
 
 pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {

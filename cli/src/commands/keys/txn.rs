@@ -16,7 +16,7 @@ use crate::output::{Printer, Table, escaped, header, key_value};
 
 use super::get;
 
-/// No member accepts a larger request.
+/// The size limit of a transaction script, in MiB. No member accepts a larger request.
 const SCRIPT_MIB_MAX: u64 = 16;
 
 /// Options of `txn`.
@@ -111,7 +111,7 @@ fn branch(answer: &TxnResponse) -> &'static str {
     if answer.succeeded { "then" } else { "else" }
 }
 
-/// A transaction in etcdctl's syntax gets etcdctl's output.
+/// Prints a transaction's result, in etcdctl's format if the input used etcdctl's syntax.
 fn print_lines(printer: &Printer, answer: &TxnResponse, syntax: Syntax) -> Result<(), Failure> {
     printer.line(match (syntax, answer.succeeded) {
         (Syntax::Quorate, _) => branch(answer),

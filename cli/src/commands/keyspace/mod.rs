@@ -313,7 +313,7 @@ fn stored_prefix(name: &str) -> String {
     format!("keyspaces/{name}/")
 }
 
-/// Reads the settings, changes them, and saves them unless another request has changed them.
+/// Applies `change` to a keyspace's settings. Fails if they were modified concurrently.
 async fn edit(
     client: &Client,
     Named { name }: Named,

@@ -61,8 +61,8 @@ pub(super) fn require_level(cluster: &pb::ListResponse, action: &str) -> Result<
     }
 }
 
-/// Returns the target's copy if it belongs to an unfinished move from this source. The source may
-/// have been restored, or the keyspace removed from it, since that move began.
+/// Returns the keyspace in the target cluster if an unfinished move from this source created it.
+/// Since then, the source may have been restored, or the keyspace removed from it.
 fn begun_copy<'a>(from: &pb::ListResponse, to: &'a pb::ListResponse) -> Option<&'a pb::Keyspace> {
     let copy = to.keyspaces.first()?;
     let is_filling = copy.stage() == Stage::Filling;
@@ -132,7 +132,7 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
     Printer::new(&common, Format::Simple).done()
 }
 
-/// Activates a copy of a keyspace without contacting the other cluster of its move.
+/// Makes this cluster serve a keyspace whose move is stuck, without contacting the other cluster.
 pub async fn activate(client: &Client, name: &str) -> Result<(), Failure> {
     let (keyspace, cluster) = (find(client, name).await?, list(client, name).await?);
     let why = match keyspace.stage() {

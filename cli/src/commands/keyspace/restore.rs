@@ -72,7 +72,7 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
     }
     let was_suspended = keyspace.settings.as_ref().is_some_and(|it| it.suspended);
     let current = set_suspended(&client, name, true).await?;
-    // Clients may have written since the changes were listed.
+    // List the changes again, because clients may have written before the keyspace was suspended.
     let listed = match check_same_tenant(&current, &mut then, args.force) {
         Ok(()) => changes_to(&mut then, &client, &range).await,
         Err(failure) => Err(failure),
@@ -120,7 +120,7 @@ async fn changes_to(
     Ok(all)
 }
 
-/// Rejects a revert of a keyspace's stored keys to a state that was not that keyspace's.
+/// Rejects reverting a keyspace to a time before it existed here, or to another tenant's data.
 pub async fn check_revert(
     client: &Client,
     range: &KeyRange,
@@ -173,7 +173,7 @@ fn check_same_tenant(
             "was not in the archive's cluster then. Choose another time, or the archive of the \
              cluster that had it"
         }
-        // Version 0.1.1 reports no identity.
+        // An identity of 0 matches any keyspace, because version 0.1.1 reports none.
         Some(Some(other)) if ![0, other].contains(&keyspace.identity) && !accepts_other => {
             "in the archive was another tenant or another partition then. To take its keys anyway, \
              use `quorate keyspace restore --force`"

@@ -31,7 +31,7 @@ pub struct RouteArgs {
     partitions: Vec<(String, pb::Partition)>,
 }
 
-/// Returns the context, and the partition without its endpoints.
+/// Parses `NAME=CONTEXT:PREFIXES` into the context name and a partition without endpoints.
 fn parse_partition(text: &str) -> Result<(String, pb::Partition), String> {
     let (name, rest) = text
         .split_once('=')

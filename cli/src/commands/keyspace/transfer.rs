@@ -25,7 +25,7 @@ use crate::options::Common;
 use crate::output::counted;
 use crate::output::progress;
 
-/// The move ID that all imports use, so that a repeated import recognizes its unfinished copy.
+/// An import runs as a keyspace move with this ID, so a retry recognizes its own unfinished copy.
 pub(super) const IMPORT_ID: u64 = u64::MAX;
 /// A page ends before it exceeds either limit, unless it has only one key.
 const PAGE_BYTES_MAX: usize = 512 << 10;

@@ -77,7 +77,7 @@ fn document(checked: &Checked) -> Value {
             .iter()
             .map(|it| json!({"name": it.name, "replicas": it.replicas, "warnings": it.warnings})),
     );
-    // Scripts read the fields of a single cluster at the top level.
+    // With a single cluster, repeat its fields at the top level, where scripts expect them.
     let mut document = match &clusters[..] {
         [only] => only.clone(),
         _ => json!({}),

@@ -183,7 +183,7 @@ fn users_added_during_an_outage_restore_by_time_or_the_restore_fails() {
 #[test]
 fn the_moment_before_the_removal_of_a_keyspace_can_be_restored() {
     let mut sh = Shell::new();
-    // With this interval, the put and the removal are in one log.
+    // The long backup interval puts the write and the keyspace removal in one archived log object.
     let site = start(&mut sh, "a", 1, "--backup-interval=1h --bcrypt-cost=4");
     quorate_support::keyspaces::Admin::enable(site.endpoint(0)).unwrap();
     let root = |line: &str| sh.ok(&format!("{line} --user=root:root"));

@@ -12,7 +12,7 @@ use quorate_support::shell;
 use std::fs;
 use std::path::PathBuf;
 
-/// The arguments for each archive, and the hash that its source reported at the end.
+/// The CLI arguments that open each archive, and the final hash of the cluster that wrote it.
 const ARCHIVES: [(&str, u32); 2] = [
     ("plain", 1_896_971_465),
     ("encrypted --backup-key-file=keys", 262_422_896),
@@ -87,7 +87,7 @@ fn a_damaged_missing_or_renamed_object_is_rejected_by_name() {
     let restore = "snapshot restore encrypted --backup-key-file=keys --data-dir=new";
     let is_needed = |path: &PathBuf| {
         let path = path.to_string_lossy();
-        // The first log has no records, and ends where the base is.
+        // A restore needs neither the named snapshots nor the first log object, which is empty.
         !path.contains("/kept/") && !path.contains("/log/0000000000000004-")
     };
     let objects = Vec::from_iter(files(sh.path("encrypted")).into_iter().filter(is_needed));
@@ -107,7 +107,7 @@ fn a_damaged_missing_or_renamed_object_is_rejected_by_name() {
             sh.fails(restore, &format!("{name} is damaged"));
         }
         fs::remove_file(path).unwrap();
-        // Without its last log, an archive is only shorter.
+        // A missing last log object cannot be detected: the archive only ends earlier.
         if Some(path) != last_log {
             let is_marker = path.parent().unwrap().ends_with("base");
             sh.fails(

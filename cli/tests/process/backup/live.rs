@@ -28,7 +28,7 @@ impl Standby {
         standby
     }
 
-    /// Expects the first request for a promotion to fail with `text`, and repeats it.
+    /// Forces a promotion: the first request must fail with `text`, and the second must succeed.
     pub fn force(self, text: &str) -> Value {
         shell::signal(self.0.id(), "USR1").expect("it runs");
         let log = || shell::read(&self.1).expect("it exists");
@@ -108,7 +108,7 @@ fn leader_kills_leave_one_timeline_with_restorable_revisions() {
     });
     let timelines = list();
     assert_eq!(timelines.as_array().unwrap().len(), 1, "{timelines}");
-    // Every key is written once, so the last state shows all earlier ones.
+    // Each key is written once, so filtering the final state by revision gives any earlier state.
     let (last, targets) = (source.len() + 1, (5 * rounds()).div_ceil(2));
     for revision in (0..targets).map(|number| 1 + (number * 7919 + last / 2) % last) {
         let is_earlier = |it: &&Value| it["mod_revision"].as_u64() <= Some(revision as u64);

@@ -92,7 +92,7 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     } else {
         args.point.reject()?;
         match download(common, file, format).await? {
-            // Earlier versions send only their own format.
+            // Older members ignore the requested format, so convert the download locally.
             part if part.format().ok() != Some(format) => {
                 convert(&source(part.path().to_owned()), &args.point, file, format).await?
             }
@@ -228,8 +228,8 @@ async fn receive(client: &Client, file: &Path, format: Format) -> Result<Part, B
             .await
             .map_err(client.explain("not saved"))?;
         let broken = |status| client.refusal("not saved", &status);
-        // The last piece is the digest of the others. They are checked on arrival, because reading
-        // gigabytes once more would take a core from a member on the same host.
+        // The last chunk is the SHA-256 of the others. Hash them on arrival, because rereading
+        // gigabytes would take CPU time from a member on the same host.
         let (mut digest, mut last, mut bar) = (Context::new(&SHA256), Vec::new().into(), None);
         while let Some(piece) = stream.message().await.map_err(broken)? {
             part.write(&piece.blob)?;

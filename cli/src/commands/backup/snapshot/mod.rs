@@ -173,7 +173,7 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
     } = summary;
     let mut json =
         json!({"revision": revision, "hash": hash, "keys": keys, "leases": leases, "users": users});
-    // Scripts for etcdutl read these names.
+    // Scripts that were written for etcdutl expect `totalKey` and `totalSize`.
     if let Some(bytes) = file_bytes {
         (json["totalKey"], json["totalSize"]) = (keys.into(), bytes.into());
     }
@@ -185,7 +185,7 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
 impl RestoreArgs {
     async fn restore(self) -> Result<Summary, Failure> {
         let (member, source) = (self.member()?, &self.source);
-        // Skip `find` for a standby, because it must resume even if its archive is missing.
+        // A standby must resume even if its archive is missing, so do not detect the source type.
         if self.follow && is_data_directory(&source.file) {
             return Err(source::needs_archive());
         }

@@ -59,7 +59,7 @@ impl Point {
         archive::selector(self.at, self.timeline.clone())
     }
 
-    /// Fails if a point is given, for a source that has only one state.
+    /// Fails if `--at` or `--timeline` is given, because only a backup archive supports them.
     pub fn reject(&self) -> Result<(), Failure> {
         match (self.at, &self.timeline) {
             (None, None) => Ok(()),
@@ -112,7 +112,7 @@ impl Source {
         let opener = self.access.opener(&url)?;
         archive::work("Downloading", move |observer| {
             let archive = opener()?;
-            // The credentials may cover only the archive's path, or only the file.
+            // The URL names an archive or a file. The credentials may allow only one of the checks.
             let bytes = match archive.has_objects() {
                 Ok(true) => None,
                 Ok(false) => archive.file_bytes()?,

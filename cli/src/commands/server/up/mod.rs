@@ -29,7 +29,7 @@ use crate::output::{COLUMNS, Table, json_text, terminal_columns, wrapped};
 /// The default timeout of `--once`.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// In a pipe, a step is printed only if no milestone was reached for this long.
+/// In a pipe, the current step is printed only if the status has not changed for this long.
 const SLOW_STEP: Duration = Duration::from_secs(3);
 
 /// The data directory of the built-in manifest, whose cluster has the name `local`.
@@ -182,7 +182,7 @@ struct Screen {
     last: Option<Picture>,
     /// The last warning that was printed.
     trouble: String,
-    /// The user has been told that no CronJob verifies the archive.
+    /// Whether the warning that a local cluster does not verify its backups has been printed.
     knows_unverified: bool,
 }
 
@@ -230,7 +230,7 @@ impl Screen {
         };
         match (self.format, self.once) {
             (Format::Json, _) => say(&json_text(&picture.json())),
-            // A live display already shows the table.
+            // Print the final table, unless the in-place terminal display already shows it.
             (_, true) if !self.live => say(picture.table(self.colours, None).trim_end()),
             _ => {}
         }
@@ -342,7 +342,7 @@ impl Report for Screen {
 }
 
 impl Picture {
-    /// Returns the phase, the count of ready members and the problems. A change is a milestone.
+    /// Returns the phase, ready count and problems. In a pipe, a change in these prints a line.
     fn milestone(&self) -> (&Option<String>, &Option<String>, &[String]) {
         (&self.status.phase, &self.status.ready, &self.problems)
     }
@@ -428,7 +428,7 @@ impl Picture {
         }
         text.push('\n');
         text.push_str(&match columns {
-            // Blocks would be too tall to redraw, so a narrower terminal wraps or cuts the rows.
+            // Use at least 80 columns: the table's narrow layout is too tall to redraw in place.
             Some(columns) => self.members("ORDINAL").fitted(columns.max(COLUMNS)),
             None => self.members("SLOT").to_string(),
         });

@@ -24,9 +24,9 @@ pub enum Dialect {
 #[derive(Clone, Copy, Default)]
 pub struct Unmarked {
     all: u64,
-    /// The records whose key and value are both valid base64.
+    /// The number of records whose key and value are both valid base64.
     base64: u64,
-    /// The records in `base64` whose key also decodes to a plausible name.
+    /// The number of base64 records whose key decodes to a plausible key name.
     encoded_names: u64,
 }
 
@@ -46,26 +46,26 @@ impl Unmarked {
     }
 }
 
-/// What the input shows about its origin and its completeness.
+/// Facts collected while parsing an import, used to detect its format and whether it is truncated.
 #[derive(Default)]
 pub struct Evidence {
     pub marks: Vec<Dialect>,
     /// Records with revision fields, which both `quorate export` and etcdctl write.
     pub stamped: Unmarked,
-    /// Whether a `stamped` record starts with a field other than `key`, which etcdctl never writes.
+    /// Whether a record with revision fields does not start with `key`, which rules out etcdctl.
     pub is_reordered: bool,
     /// Records with only a key and a value.
     pub bare: Unmarked,
-    /// A document has `kvs` but no header.
+    /// Whether the input has a JSON object with `kvs` but no `header`.
     pub has_bare_document: bool,
     pub records: u64,
     /// The number of values that are not empty.
     pub values: u64,
     /// Whether the input is from `GET /key`, which shows empty values when only keys are requested.
     pub is_http_listing: bool,
-    /// The number of keys that matched the query of a document.
+    /// The sum of the `count` fields of the range responses in the input.
     pub counted: u64,
-    /// The number of records that the headings announce.
+    /// The number of records that the heading lines of `quorate export` declare.
     pub announced: u64,
     pub is_partial: bool,
     pub has_consul_flags: bool,
@@ -122,7 +122,7 @@ impl Evidence {
 
     fn guess(&self, marked: Option<Dialect>) -> Option<Dialect> {
         let (stamped, bare) = (self.stamped, self.bare);
-        // A few short keys of a text export decode to names by chance.
+        // Require only a majority, because short plain-text keys can be valid base64 by chance.
         let is_text = stamped.base64 < stamped.all && 2 * stamped.encoded_names < stamped.all;
         let is_quorates = (stamped.all == 0 || is_text)
             && (self.is_reordered || stamped.encoded_names == 0)

@@ -30,7 +30,7 @@ use crate::output::{Printer, counted, shown};
 use dialect::Dialect;
 use spool::{Pair, Spool};
 
-/// Every member accepts a key and a value of this size.
+/// A record up to this size needs no size check, because every member accepts it.
 const SMALL_BYTES: usize = 256;
 
 /// Options of `import`.
@@ -89,7 +89,7 @@ fn check(source: impl Read, format: Option<Dialect>) -> Result<Input, String> {
     })
 }
 
-/// Members do not publish their size limit, so the largest write is sent with a false condition.
+/// Tests the server's size limit by sending the largest record in a transaction that never applies.
 async fn check_size(client: &Client, largest: Pair) -> Result<(), String> {
     let what = format!(
         "{}: key {} and its value have {} bytes",

@@ -27,7 +27,7 @@ struct Progress {
     bytes: Cell<usize>,
 }
 
-/// Passes on at most a line at a time, so that [`Progress`] is never ahead of the parser's line.
+/// A reader that returns at most one line per call, so that [`Progress`] has the parser's line.
 struct Tracked<'a, R> {
     text: R,
     progress: &'a Progress,
@@ -95,7 +95,7 @@ pub fn parse(source: impl Read, spool: &mut Spool) -> Result<Evidence, String> {
 enum Scalar {
     Null,
     Bool(bool),
-    /// A number's magnitude. Only the counts need the value. Other fields only check for zero.
+    /// A number's magnitude. It is used for record counts, and otherwise only compared with zero.
     Number(u64),
     Text(String),
 }
@@ -184,7 +184,7 @@ impl<'de> Visitor<'de> for Header {
                 _ => {}
             }
         }
-        // etcdctl writes both as numbers, and the gateway writes both as strings.
+        // etcdctl writes the ID and revision as numbers, and etcd's gateway writes them as strings.
         Ok(if has_text_id && has_numeric_revision {
             Dialect::Quorate
         } else {

@@ -127,10 +127,10 @@ impl Replica {
         self.write(self.marker()).await
     }
 
-    /// Raises the target's revision far above the source's, unless it is above it. A client's
-    /// cached revision then matches no copied key. Returns why the target cannot do that.
+    /// Raises the target's revision far above the source's if needed, so that no client's cached
+    /// revision matches a copied key. Returns `Some(reason)` if the target cannot do that.
     pub async fn overtake(&mut self) -> Result<Option<String>, Failure> {
-        // A watcher resumes at the revision after the source's, which must be compacted.
+        // A watcher resumes at `source_revision + 1`, so compaction must go beyond that.
         if self.written > self.source_revision + 1 {
             return Ok(None);
         }
@@ -153,8 +153,8 @@ impl Replica {
         Ok(why.filter(|_| self.written <= self.source_revision + 1))
     }
 
-    /// Makes every watcher that resumes at a revision of the source list again, or returns why the
-    /// target cannot do that.
+    /// Compacts the target, so that watchers that resume at a source revision must list again.
+    /// Returns `Some(reason)` if the target cannot do that.
     pub async fn compact(&mut self) -> Result<Option<String>, Failure> {
         if let Some(why) = self.overtake().await? {
             return Ok(Some(why));
@@ -164,7 +164,7 @@ impl Replica {
             let request = pb::CompactionRequest { revision, physical };
             match api::kv(channel).compact(request).await {
                 Ok(_) => Ok(Response::new(None)),
-                // An earlier attempt has compacted it.
+                // An earlier attempt has already compacted this revision.
                 Err(status) if status.code() == Code::OutOfRange => Ok(Response::new(None)),
                 Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(Some(
                     "compacting it needs the root role".to_owned(),
@@ -210,7 +210,7 @@ impl Replica {
         let guarded = std::mem::take(&mut self.pending)
             .into_iter()
             .map(|(key, request)| {
-                // The marker must be unchanged. If it was deleted, another run has finished.
+                // Require an unchanged marker key. If it is missing, another run has finished.
                 let (result, revision) = if key == MARKER {
                     (CompareResult::Equal, self.written)
                 } else {

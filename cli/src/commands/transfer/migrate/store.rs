@@ -14,7 +14,7 @@ use crate::failure::Failure;
 pub const ALL: Bytes = Bytes::from_static(&[0]);
 /// The key that marks a target as an unfinished copy and names its source. It is never copied.
 pub const MARKER: Bytes = Bytes::from_static(b"\0quorate/migrate");
-/// The least timeout after the first request, because a large etcd counts its keys for seconds.
+/// The minimum request timeout once connected. A large etcd needs seconds to count its keys.
 const TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 pub struct Store {
@@ -26,7 +26,7 @@ impl Store {
     pub async fn connect(name: &'static str, mut client: Client) -> Result<Self, Failure> {
         client.connect(name).await?;
         let timeout = client.api.timeout().max(TIMEOUT_MIN);
-        // A migration compares revisions, and each partition has its own.
+        // Disable routing, because a migration compares revisions and each partition has its own.
         client.api = client.api.with_timeout(timeout).without_routing();
         Ok(Self { name, client })
     }
