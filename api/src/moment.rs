@@ -111,7 +111,7 @@ fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) ->
     // Remove all UTC offsets. Go prints the offset twice for a zone without a name.
     let offsets = Vec::from_iter(words.extract_if(1.., |it| it.starts_with(['+', '-'])));
     let offset = offsets.first();
-    let is_name = |it: &mut &str| it.len() > 2 && it.bytes().all(|it| it.is_ascii_uppercase());
+    let is_name = |word: &mut &str| word.len() > 2 && word.bytes().all(|c| c.is_ascii_uppercase());
     let name = words.extract_if(1.., is_name).next();
     let (zone, name) = match (offset, name) {
         (Some(offset), _) => (DateTimeParser::new().parse_time_zone(offset).ok()?, None),

@@ -204,7 +204,7 @@ pub fn check_prefixes(partitions: &[Partition]) -> Result<(), String> {
 
 fn sorted_prefixes(partitions: &[Partition]) -> Vec<(&Bytes, usize)> {
     let numbered = partitions.iter().enumerate();
-    let prefixes = numbered.flat_map(|(index, it)| it.prefixes.iter().map(move |it| (it, index)));
+    let prefixes = numbered.flat_map(|(at, owner)| owner.prefixes.iter().map(move |it| (it, at)));
     let mut prefixes = Vec::from_iter(prefixes);
     prefixes.sort();
     prefixes

@@ -72,8 +72,8 @@ pub fn hint(error: &clap::Error) -> Option<String> {
         }
     }
     let is_top_level = || {
-        context(ContextKind::Usage).is_some_and(|it| {
-            it.contains("quorate [OPTIONS]") || it.contains("quorate backup [OPTIONS]")
+        context(ContextKind::Usage).is_some_and(|usage| {
+            usage.contains("quorate [OPTIONS]") || usage.contains("quorate backup [OPTIONS]")
         })
     };
     let (problem, typed, known) = match error.kind() {

@@ -20,13 +20,13 @@ const MIB: usize = 1 << 20;
 
 /// An interface through which a client accesses the store.
 #[derive(Clone, Copy, Debug)]
-enum Door {
+enum Api {
     CommandLine,
     Rest,
     Grpc,
 }
 
-const DOORS: [Door; 3] = [Door::CommandLine, Door::Rest, Door::Grpc];
+const APIS: [Api; 3] = [Api::CommandLine, Api::Rest, Api::Grpc];
 
 /// The state of a key that a read returns.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,14 +59,14 @@ impl Client {
         }
     }
 
-    /// Writes a key through `door`, and returns the revision in the response.
-    fn put(&self, door: Door, key: &[u8], value: &[u8]) -> i64 {
-        match door {
-            Door::CommandLine => {
+    /// Writes a key through `via`, and returns the revision in the response.
+    fn put(&self, via: Api, key: &[u8], value: &[u8]) -> i64 {
+        match via {
+            Api::CommandLine => {
                 let answer = self.command("put", key, &["-", "--output=json"], value);
                 number(&document(&answer)["header"]["revision"])
             }
-            Door::Rest => {
+            Api::Rest => {
                 let body = match std::str::from_utf8(value) {
                     Ok(text) => json!({ "value": text }),
                     Err(_) => json!({ "value_base64": BASE64.encode(value) }),
@@ -76,7 +76,7 @@ impl Client {
                 assert_eq!(status, 200, "{reply}");
                 number(&reply["revision"])
             }
-            Door::Grpc => {
+            Api::Grpc => {
                 let request = PutRequest {
                     key: key.to_vec().into(),
                     value: value.to_vec().into(),
@@ -89,10 +89,10 @@ impl Client {
         }
     }
 
-    /// Reads a key through `door`. Returns `None` if it does not exist.
-    fn get(&self, door: Door, key: &[u8]) -> Option<Seen> {
-        match door {
-            Door::CommandLine => {
+    /// Reads a key through `via`. Returns `None` if it does not exist.
+    fn get(&self, via: Api, key: &[u8]) -> Option<Seen> {
+        match via {
+            Api::CommandLine => {
                 let details = self.command("get", key, &["--output=json"], b"");
                 let details = document(&details);
                 let row = details["kvs"].get(0)?;
@@ -103,7 +103,7 @@ impl Client {
                     mod_revision: number(&row["mod_revision"]),
                 })
             }
-            Door::Rest => {
+            Api::Rest => {
                 let (status, row) = http_json(self.port, "GET", &path(key), "").expect("an answer");
                 if status == 404 {
                     return None;
@@ -115,7 +115,7 @@ impl Client {
                     mod_revision: number(&row["mod_revision"]),
                 })
             }
-            Door::Grpc => {
+            Api::Grpc => {
                 let request = RangeRequest {
                     key: key.to_vec().into(),
                     ..RangeRequest::default()
@@ -131,20 +131,20 @@ impl Client {
         }
     }
 
-    /// Deletes a key through `door`, and returns the number of deleted keys.
-    fn delete(&self, door: Door, key: &[u8]) -> i64 {
-        match door {
-            Door::CommandLine => {
+    /// Deletes a key through `via`, and returns the number of deleted keys.
+    fn delete(&self, via: Api, key: &[u8]) -> i64 {
+        match via {
+            Api::CommandLine => {
                 let answer = self.command("del", key, &["--output=json"], b"");
                 number(&document(&answer)["deleted"])
             }
-            Door::Rest => {
+            Api::Rest => {
                 let (status, reply) =
                     http_json(self.port, "DELETE", &path(key), "").expect("an answer");
                 assert_eq!(status, 200, "{reply}");
                 number(&reply["deleted"])
             }
-            Door::Grpc => {
+            Api::Grpc => {
                 let request = DeleteRangeRequest {
                     key: key.to_vec().into(),
                     ..DeleteRangeRequest::default()
@@ -241,8 +241,8 @@ fn cli_http_and_grpc_return_the_same_data_on_every_member() {
     let clients: Vec<Client> = (0..3).map(|slot| Client::new(cluster.port(slot))).collect();
     for (kind, key, value) in pairs() {
         let mut revision_before = 0;
-        for ((writer, door), version) in DOORS.into_iter().enumerate().zip(1..) {
-            let revision = clients[writer].put(door, &key, &value);
+        for ((writer, via), version) in APIS.into_iter().enumerate().zip(1..) {
+            let revision = clients[writer].put(via, &key, &value);
             assert!(revision > revision_before, "{kind}: revisions grow");
             revision_before = revision;
             let expected = Seen {
@@ -251,27 +251,27 @@ fn cli_http_and_grpc_return_the_same_data_on_every_member() {
                 mod_revision: revision,
             };
             for (member, client) in clients.iter().enumerate() {
-                for reader in DOORS {
+                for reader in APIS {
                     // `assert_eq` would print megabytes of numbers on a failure.
                     let seen = client.get(reader, &key);
                     assert!(
                         seen.as_ref() == Some(&expected),
-                        "{kind}: written through {door:?} on m{writer} at {revision}, \
+                        "{kind}: written through {via:?} on m{writer} at {revision}, \
                          read otherwise through {reader:?} on m{member}: {:?}",
                         seen.map(|seen| (seen.value.len(), seen.version, seen.mod_revision))
                     );
                 }
             }
         }
-        for (slot, door) in DOORS.into_iter().enumerate() {
-            let deleted = clients[slot].delete(door, &key);
+        for (slot, via) in APIS.into_iter().enumerate() {
+            let deleted = clients[slot].delete(via, &key);
             assert_eq!(
                 deleted,
                 i64::from(slot == 0),
-                "{kind}: deleted through {door:?}"
+                "{kind}: deleted through {via:?}"
             );
             for client in &clients {
-                for reader in DOORS {
+                for reader in APIS {
                     assert_eq!(
                         client.get(reader, &key),
                         None,
@@ -289,7 +289,7 @@ fn every_member_reports_the_same_history_and_serves_reads_by_time() {
     let cluster = Cluster::start();
     let clients: Vec<Client> = (0..3).map(|slot| Client::new(cluster.port(slot))).collect();
     for client in &clients {
-        client.put(Door::CommandLine, KEY, b"value");
+        client.put(Api::CommandLine, KEY, b"value");
     }
     let history = |client: &Client| document(&client.command("history", KEY, &["-o=json"], b""));
     let told = history(&clients[0]);
@@ -319,7 +319,7 @@ fn a_list_shows_keys_and_values_of_every_kind() {
     let clients: Vec<Client> = (0..3).map(|slot| Client::new(cluster.port(slot))).collect();
     let mut expected: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
     for (_, key, value) in pairs() {
-        clients[0].put(Door::Grpc, &key, &value);
+        clients[0].put(Api::Grpc, &key, &value);
         expected.push((key, value));
     }
     expected.sort();

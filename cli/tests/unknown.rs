@@ -15,16 +15,16 @@ use crate::process::harness::{Cluster, http, wait_for};
 const MARK: &[u8] = b"unsure";
 
 /// A proxy to a member that forwards requests, and drops the responses once it has seen [`MARK`].
-struct OneWay {
+struct LossyProxy {
     port: u16,
     passed: Arc<AtomicBool>,
     open: Arc<Mutex<Vec<TcpStream>>>,
 }
 
-impl OneWay {
-    fn to(member: u16) -> OneWay {
+impl LossyProxy {
+    fn to(member: u16) -> LossyProxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let way = OneWay {
+        let way = LossyProxy {
             port: listener.local_addr().expect("bound").port(),
             passed: Arc::new(AtomicBool::new(false)),
             open: Arc::new(Mutex::new(Vec::new())),
@@ -125,7 +125,7 @@ fn assert_unknown(output: &Output, verb: &str) {
 fn write_without_a_response_exits_with_code_3_and_is_not_retried() {
     let cluster = Cluster::start();
     let port = cluster.port(0);
-    let way = OneWay::to(port);
+    let way = LossyProxy::to(port);
 
     let put = way.run(&["put", "unsure", "1"], "", || {
         key(port, "/key/unsure").0 == 200
@@ -153,7 +153,7 @@ fn write_without_a_response_exits_with_code_3_and_is_not_retried() {
 #[test]
 fn write_that_times_out_exits_with_code_3() {
     let cluster = Cluster::start();
-    let way = OneWay::to(cluster.port(0));
+    let way = LossyProxy::to(cluster.port(0));
     let output = way
         .command(&["put", "unsure", "1", "--timeout=1s"])
         .output()
@@ -165,7 +165,7 @@ fn write_that_times_out_exits_with_code_3() {
 #[test]
 fn timed_out_read_and_unsent_write_exit_with_code_1() {
     let cluster = Cluster::start();
-    let way = OneWay::to(cluster.port(0));
+    let way = LossyProxy::to(cluster.port(0));
     let read = way
         .command(&["get", "unsure", "--timeout=1s"])
         .output()

@@ -40,7 +40,7 @@ fn start(fields: &[&str], reason: &str) -> Up {
 }
 
 fn wait_ready(up: &Up, reason: &str) {
-    let is_ready = |it: &Value| it["type"] == "Ready" && it["reason"] == reason;
+    let is_ready = |entry: &Value| entry["type"] == "Ready" && entry["reason"] == reason;
     wait_for(&format!("Ready with the reason {reason}"), || {
         let conditions = up.status("/conditions").unwrap_or_default();
         conditions

@@ -45,8 +45,8 @@ impl<'a> Leaf<'a> {
             (X509Version::V3, (last, others)) if parsed.is_ca() => {
                 let [list] = children(last)?.try_into().ok()?;
                 let mut extensions = children(list)?;
-                extensions.retain(|it| {
-                    children(it).is_none_or(|it| it.first() != Some(&BASIC_CONSTRAINTS_OID))
+                extensions.retain(|extension| {
+                    children(extension).is_none_or(|it| it.first() != Some(&BASIC_CONSTRAINTS_OID))
                 });
                 let extensions = match extensions.concat() {
                     none if none.is_empty() => none,

@@ -173,7 +173,7 @@ impl Trust {
         }
         rules::check_policies(&chain)?;
         // Any matching root may pass: a renewed CA has the same name and key as the old one.
-        let is_anchor = |it: &TrustAnchor<'_>| it == path.anchor();
+        let is_anchor = |anchor: &TrustAnchor<'_>| anchor == path.anchor();
         let roots = self.certificates.iter().zip(&self.roots.roots);
         let roots = roots.filter(|(_, anchor)| is_anchor(anchor));
         let verdicts = roots

@@ -159,10 +159,10 @@ fn place<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option
             continue;
         }
         if word.starts_with('-') {
-            let is_named = |it: &&Arg| {
-                it.get_long()
+            let is_named = |arg: &&Arg| {
+                arg.get_long()
                     .is_some_and(|long| *word == format!("--{long}"))
-                    || it
+                    || arg
                         .get_short()
                         .is_some_and(|short| *word == format!("-{short}"))
             };

@@ -152,7 +152,9 @@ pub(super) mod tests {
         let files =
             ["operator/src", "node/backup/src"].map(|dir| shell::files(dir, ".rs").unwrap());
         let files = files.concat();
-        let shipped = files.iter().filter(|it| !it.iter().any(|it| it == "tests"));
+        let shipped = files
+            .iter()
+            .filter(|path| !path.iter().any(|dir| dir == "tests"));
         let source = String::from_iter(shipped.map(|path| shell::read(path).unwrap()));
         let words = source.split_whitespace().filter(|word| *word != "\\");
         let full = std::io::Error::from_raw_os_error(28).to_string();

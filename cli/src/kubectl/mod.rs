@@ -261,13 +261,13 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
             .map_err(|why| Failure::refused(why.to_string()))
     };
     // These commands handle Ctrl-C themselves, and the port forward must stay open meanwhile.
-    let is_patient = matches!(
+    let handles_interrupt = matches!(
         typed.command,
         Command::Shell(_) | Command::Lock(_) | Command::Elect(_)
     );
     let code = tokio::select! {
         status = verb => status?.code(),
-        _ = interrupt.recv(), if !is_patient => None,
+        _ = interrupt.recv(), if !handles_interrupt => None,
         _ = terminate.recv() => None,
         _ = hangup.recv() => None,
     };

@@ -23,8 +23,8 @@ pub async fn run(cluster: &Cluster, file: &Path) -> Result<(), Failure> {
         .await;
     let events = kubectl.get(&["events"]).await.map(|list| {
         let all = list["items"].as_array().into_iter().flatten();
-        let is_ours = |it: &&Value| {
-            it["involvedObject"]["name"]
+        let is_ours = |event: &&Value| {
+            event["involvedObject"]["name"]
                 .as_str()
                 .is_some_and(|name| name.contains(&cluster.name))
         };

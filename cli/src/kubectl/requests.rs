@@ -189,10 +189,10 @@ fn holdings(found: &[(&MemberStatus, Option<Held>)]) -> Table {
     for (member, held) in found {
         let [entry, revision] = held
             .as_ref()
-            .map_or(["no data seen".into(), "-".into()], |it| {
+            .map_or(["no data seen".into(), "-".into()], |log| {
                 [
-                    format!("{} of term {}", it.last_index, it.last_term),
-                    it.revision.to_string(),
+                    format!("{} of term {}", log.last_index, log.last_term),
+                    log.revision.to_string(),
                 ]
             });
         table.row(vec![

@@ -110,7 +110,7 @@ impl Table {
         let indent = columns.iter().map(|it| name(it).len()).max().unwrap_or(0) + NARROW_GAP;
         let left = width.saturating_sub(indent).max(1);
         let block = |row: &Vec<String>| {
-            let line = |it| hanging(&padded(name(it), indent), cell(row, *it), left);
+            let line = |column| hanging(&padded(name(column), indent), cell(row, *column), left);
             String::from_iter(columns.iter().map(line))
         };
         Vec::from_iter(self.rows[1..].iter().map(block)).join("\n")

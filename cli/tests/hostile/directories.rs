@@ -11,14 +11,14 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 /// The expected result of starting a member on a damaged directory.
-enum Fate {
+enum Expected {
     /// The member starts and serves the key.
     Served,
     /// The member exits with code 4 and logs all these texts. Only the lock file and the start
     /// counter may have changed.
     Refused(&'static [&'static str]),
 }
-use Fate::{Refused, Served};
+use Expected::{Refused, Served};
 
 type Harm = fn(&Path);
 
@@ -57,7 +57,7 @@ fn in_its_place(dir: &Path, file: &str) {
 const HALTS: &[&str] = &["only voter", "00000001.wal", "was not changed", "backup"];
 const MISPLACED: &str = "in place of";
 
-const CASES: &[(&str, Harm, Fate)] = &[
+const CASES: &[(&str, Harm, Expected)] = &[
     ("nothing is wrong", |_| {}, Served),
     (
         "identity cut, its copy whole",

@@ -121,7 +121,7 @@ fn take_keys(member: &Member) -> String {
 }
 
 #[test]
-fn manifests() {
+fn manifest_parses_identically_in_any_encoding_and_layout() {
     let cluster = json!({
         "apiVersion": "quorate.dev/v1alpha1", "kind": "KvCluster",
         "metadata": {"name": "a", "labels": {"tier": "n"}, "managedFields": [{"manager": "x"}]},
@@ -192,7 +192,7 @@ fn pem_files() {
 }
 
 #[test]
-fn contexts() {
+fn contexts_file_parses_identically_in_any_encoding_and_layout() {
     let contexts = json!({"current": "a", "contexts": {"a": {"endpoints": "h:1", "user": "jörg"}}});
     let file = tempfile::NamedTempFile::new().unwrap();
     check(
@@ -211,7 +211,7 @@ fn contexts() {
 }
 
 #[test]
-fn imports() {
+fn import_input_parses_identically_in_any_encoding_and_layout() {
     let member = Member::with_a_key();
     let samples = [
         json!([{"keys": 1, "revision": 2}, {"key": "k/a", "value": "ö\r\n", "version": 1}]),
@@ -292,7 +292,7 @@ fn resaved_txn_and_shell_scripts_are_read_identically() {
 }
 
 #[test]
-fn passwords() {
+fn password_on_stdin_is_read_identically_in_any_encoding() {
     let member = Member::with_a_key();
     for line in [
         "user add root",

@@ -70,7 +70,7 @@ fn ports(up: &Up, slots: u16) -> Vec<u16> {
 }
 
 /// Asserts that the cluster has exactly `voters` members and processes, and no learner.
-fn assert_no_ghost(up: &Up, voters: u16) {
+fn assert_only_voters(up: &Up, voters: u16) {
     for port in ports(up, voters) {
         let found = runtime()
             .block_on(members(port))
@@ -111,7 +111,7 @@ fn scaled_under_writes_by_editing_the_manifest() {
                 "round {round}: {from} -> {to}, longest write gap {:?}",
                 writers.longest_gap()
             );
-            assert_no_ghost(&up, u16::try_from(to).expect("a small size"));
+            assert_only_voters(&up, u16::try_from(to).expect("a small size"));
             from = to;
         }
     }
@@ -163,7 +163,7 @@ fn up_killed_at_random_moments_of_scaling_resumes_and_converges() {
     for size in [5, 3] {
         up.write(size);
         up.wait_voters(size);
-        assert_no_ghost(&up, u16::try_from(size).expect("a small size"));
+        assert_only_voters(&up, u16::try_from(size).expect("a small size"));
     }
     assert_eq!(uuid(&up), cluster);
     let acknowledged = writers.stop();
@@ -199,6 +199,6 @@ fn up_killed_at_random_moments_of_its_first_start_forms_one_cluster() {
             1,
             "round {round}: more than one cluster: {seen:?}"
         );
-        assert_no_ghost(&up, 3);
+        assert_only_voters(&up, 3);
     }
 }

@@ -4,7 +4,7 @@ use super::harness::{Cluster, http, json, rounds, wait_for};
 use super::shell::run;
 
 /// Returns a member's log since its last SIGTERM.
-fn since_told(cluster: &Cluster, slot: usize) -> String {
+fn log_since_sigterm(cluster: &Cluster, slot: usize) -> String {
     let log = cluster.log(slot);
     let (_, since) = log
         .rsplit_once("stopping: SIGTERM")
@@ -14,7 +14,7 @@ fn since_told(cluster: &Cluster, slot: usize) -> String {
 
 /// Asserts that a stopping leader did not wait for an election timeout, either for a leadership
 /// transfer that never completes or until it detects the loss of quorum.
-fn assert_waited_for_nobody(log: &str) {
+fn assert_no_timeout(log: &str) {
     let count = |what| log.matches(what).count();
     assert_eq!(count("QuorumLost"), 0, "{log}");
     let (given_up, gone) = (
@@ -53,7 +53,7 @@ fn members_that_stop_together_exit_without_waiting_and_keep_their_data() {
         }
         for slot in 0..3 {
             assert_eq!(cluster.wait_exit(slot), Some(0));
-            assert_waited_for_nobody(&since_told(&cluster, slot));
+            assert_no_timeout(&log_since_sigterm(&cluster, slot));
         }
         for slot in 0..3 {
             cluster.spawn(slot);
@@ -75,7 +75,7 @@ fn a_leader_whose_followers_have_left_stops_without_a_successor() {
     }
     cluster.terminate(leader);
     assert_eq!(cluster.wait_exit(leader), Some(0));
-    assert_waited_for_nobody(&since_told(&cluster, leader));
+    assert_no_timeout(&log_since_sigterm(&cluster, leader));
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn stopping_leader_transfers_leadership_immediately() {
     let old = wait_leader(&cluster, &[0, 1, 2]);
     cluster.terminate(old);
     assert_eq!(cluster.wait_exit(old), Some(0));
-    assert_waited_for_nobody(&since_told(&cluster, old));
+    assert_no_timeout(&log_since_sigterm(&cluster, old));
     let others: Vec<usize> = (0..3).filter(|slot| *slot != old).collect();
     let new = wait_leader(&cluster, &others);
     let log = cluster.log(new);

@@ -163,22 +163,22 @@ fn point(point: Point) -> Value {
 }
 
 fn document(catalog: &Catalog) -> Value {
-    let timelines = catalog.timelines.iter().map(|it| {
-        let spans = it.spans().into_iter();
+    let timelines = catalog.timelines.iter().map(|timeline| {
+        let spans = timeline.spans().into_iter();
         let spans = spans.map(|it| json!({"from": point(it.from), "to": point(it.to)}));
         json!({
-            "name": it.name.to_string(),
-            "encrypted": it.name.is_encrypted,
-            "state": state(catalog, it),
-            "origin": it.origin.map(|it| json!({
+            "name": timeline.name.to_string(),
+            "encrypted": timeline.name.is_encrypted,
+            "state": state(catalog, timeline),
+            "origin": timeline.origin.map(|it| json!({
                 "kind": it.kind.to_string(),
-                "parent": it.parent.map(|it| it.to_string()),
+                "parent": it.parent.map(|parent| parent.to_string()),
                 "revision": it.parent.and(Some(it.revision)),
             })),
             "restorable": Vec::from_iter(spans),
-            "bases": it.bases.len(),
-            "logs": it.logs.len(),
-            "bytes": it.stored_bytes,
+            "bases": timeline.bases.len(),
+            "logs": timeline.logs.len(),
+            "bytes": timeline.stored_bytes,
         })
     });
     let kept = catalog.kept.iter();
@@ -298,8 +298,8 @@ pub async fn prune(args: PruneArgs) -> Result<(), Failure> {
         )));
     }
     let (timeline, kept) = (timeline.map(|it| it.name), args.kept.unwrap_or_default());
-    let what = timeline.map_or(format!("the kept snapshot {kept:?}"), |it| {
-        format!("timeline {it}")
+    let what = timeline.map_or(format!("the kept snapshot {kept:?}"), |name| {
+        format!("timeline {name}")
     });
     if !args.yes {
         confirm(&format!("delete {what}"), "yes")?;

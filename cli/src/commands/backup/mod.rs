@@ -206,7 +206,7 @@ fn print(printer: &Printer, state: &State) -> Result<(), Failure> {
         Health::Unreachable => "Unreachable",
         Health::Misconfigured => "Misconfigured",
     };
-    let text = |it: &str| Some(it.to_owned()).filter(|it| !it.is_empty());
+    let text = |field: &str| Some(field.to_owned()).filter(|it| !it.is_empty());
     let time = |unix_ms: u64| (unix_ms > 0 && state.base_unix_ms > 0).then(|| shown(unix_ms));
     let (from, to) = (time(state.first_unix_ms), time(state.last_unix_ms));
     let is_known = state.uploads || state.from_leader && state.health() != Health::Unspecified;

@@ -149,16 +149,16 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
         }
         Subject::Cluster => cluster(&Client::new(common)?, args.duration).await?,
     };
-    let row = |it: &Figure| {
+    let row = |figure: &Figure| {
         let Figure {
             what,
             value,
             unit,
             bound,
             ..
-        } = it;
+        } = figure;
         let needed = format!("{} {bound} {unit}", if *unit == "ms" { "≤" } else { "≥" });
-        let verdict = if it.is_good() { "ok" } else { "TOO SLOW" };
+        let verdict = if figure.is_good() { "ok" } else { "TOO SLOW" };
         vec![
             (*what).to_owned(),
             format!("{value:.2} {unit}"),
@@ -166,10 +166,10 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
             verdict.to_owned(),
         ]
     };
-    let object = |it: &Figure| {
+    let object = |figure: &Figure| {
         json!({
-            "what": it.what, "value": it.value, "unit": it.unit, "bound": it.bound,
-            "ok": it.is_good(),
+            "what": figure.what, "value": figure.value, "unit": figure.unit, "bound": figure.bound,
+            "ok": figure.is_good(),
         })
     };
     let document = json!({"figures": Vec::from_iter(figures.iter().map(object))});

@@ -76,11 +76,11 @@ pub async fn of_member(client: &Client) -> Value {
             .slow_requests(SlowRequestsRequest {})
             .await
     };
-    let without_names = |it: &SlowRequest| {
+    let without_names = |slow: &SlowRequest| {
         json!({
-            "time": moment::shown(it.unix_ms), "kind": it.kind, "error": it.error,
-            "check_us": it.check_us, "room_us": it.room_us, "quorum_us": it.quorum_us,
-            "read_us": it.read_us,
+            "time": moment::shown(slow.unix_ms), "kind": slow.kind, "error": slow.error,
+            "check_us": slow.check_us, "room_us": slow.room_us, "quorum_us": slow.quorum_us,
+            "read_us": slow.read_us,
         })
     };
     let slow: Value = match client.read("slow requests", call).await {

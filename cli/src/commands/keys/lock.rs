@@ -108,7 +108,7 @@ pub async fn elect(args: ElectArgs, common: &Common) -> Result<(), Failure> {
                     let kv = last.insert(leader.kv.unwrap_or_default());
                     printer.records(&[], vec![vec![escaped(&kv.value)]], &key_value(kv, false))?;
                 }
-                Err(status) if !is_passing(&status) => return Err(client.refusal(&what, &status)),
+                Err(status) if !is_transient(&status) => return Err(client.refusal(&what, &status)),
                 Ok(None) | Err(_) => break,
             }
         }
@@ -224,7 +224,7 @@ async fn campaign(
             .await
         {
             Ok(answer) => return Ok(answer.into_inner().leader.unwrap_or_default()),
-            Err(status) if is_passing(&status) => tokio::time::sleep(RETRY_PAUSE).await,
+            Err(status) if is_transient(&status) => tokio::time::sleep(RETRY_PAUSE).await,
             Err(status) => return Err(client.refusal(what, &status)),
         }
     }
@@ -232,7 +232,7 @@ async fn campaign(
 
 /// Returns whether an error is transient. This checks the message, because the Election service
 /// uses one status code for all errors.
-fn is_passing(status: &tonic::Status) -> bool {
+fn is_transient(status: &tonic::Status) -> bool {
     let passing = [
         "leader",
         "timed out",

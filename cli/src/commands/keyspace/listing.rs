@@ -8,12 +8,12 @@ use crate::output::text::printable;
 use crate::output::{Printer, size};
 
 pub fn tombstones(printer: &Printer, all: &[pb::Tombstone]) -> Result<(), Failure> {
-    let describe = |it: &pb::Tombstone| {
-        let cause = if it.move_id == 0 { "removed" } else { "moved" };
-        let row = vec![it.client.clone(), it.keyspace.clone(), cause.to_owned()];
+    let describe = |old: &pb::Tombstone| {
+        let cause = if old.move_id == 0 { "removed" } else { "moved" };
+        let row = vec![old.client.clone(), old.keyspace.clone(), cause.to_owned()];
         (
             row,
-            json!({"client": it.client, "keyspace": it.keyspace, "cause": cause}),
+            json!({"client": old.client, "keyspace": old.keyspace, "cause": cause}),
         )
     };
     let (rows, documents): (_, Vec<Value>) = all.iter().map(describe).unzip();

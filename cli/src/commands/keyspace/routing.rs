@@ -90,9 +90,9 @@ async fn previous_routes(
     clients: &[Client],
     wanted: &[pb::Partition],
 ) -> Result<Vec<pb::Partition>, Failure> {
-    let unrouted = |it: &pb::Partition| pb::Partition {
+    let unrouted = |routed: &pb::Partition| pb::Partition {
         prefixes: Vec::new(),
-        ..it.clone()
+        ..routed.clone()
     };
     let (mut before, mut clusters) = (Vec::from_iter(wanted.iter().map(unrouted)), BTreeSet::new());
     let mut new = Vec::new();
@@ -207,17 +207,17 @@ pub async fn show(name: Option<String>, common: &Common) -> Result<(), Failure> 
     } else {
         "(any key)"
     };
-    let describe = |it: &pb::Partition| {
-        let prefixes = Vec::from_iter(it.prefixes.iter().map(|it| escaped(it)));
+    let describe = |route: &pb::Partition| {
+        let prefixes = Vec::from_iter(route.prefixes.iter().map(|prefix| escaped(prefix)));
         let shown = if prefixes.is_empty() {
             others.to_owned()
         } else {
             prefixes.join(",")
         };
-        let row = vec![it.name.clone(), shown, it.endpoints.join(",")];
+        let row = vec![route.name.clone(), shown, route.endpoints.join(",")];
         (
             row,
-            json!({"name": it.name, "prefixes": prefixes, "endpoints": it.endpoints}),
+            json!({"name": route.name, "prefixes": prefixes, "endpoints": route.endpoints}),
         )
     };
     let (rows, documents): (_, Vec<Value>) = partitions.iter().map(describe).unzip();

@@ -37,7 +37,7 @@ pub fn is_file_name(name: &[u8]) -> bool {
 
 /// Fails if a name would be both a file and a directory, as with the keys `a` and `a/b`. `changes`
 /// must be sorted by key.
-pub fn has_room(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
+pub fn check_names(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
     let path = |name: &[u8]| folder.join(OsStr::from_bytes(name));
     let will_be_file = |name: &[u8]| match changes.binary_search_by(|it| it.key[..].cmp(name)) {
         Ok(at) => changes[at].after.is_some(),
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn key_that_would_be_both_a_file_and_a_directory_is_rejected() {
         let folder = Path::new("absent");
-        has_room(folder, &[put("a", None), put("ab/c", None)]).unwrap();
-        has_room(folder, &[put("a", None), put("a/b", None)]).unwrap_err();
+        check_names(folder, &[put("a", None), put("ab/c", None)]).unwrap();
+        check_names(folder, &[put("a", None), put("a/b", None)]).unwrap_err();
     }
 }

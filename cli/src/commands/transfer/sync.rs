@@ -222,7 +222,7 @@ pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
         );
     }
     if let Place::Directory(folder) = &to {
-        directory::has_room(folder, &all)?;
+        directory::check_names(folder, &all)?;
     }
     let deletes = all
         .iter()

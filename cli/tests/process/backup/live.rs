@@ -111,7 +111,7 @@ fn leader_kills_leave_one_timeline_with_restorable_revisions() {
     // Each key is written once, so filtering the final state by revision gives any earlier state.
     let (last, targets) = (source.len() + 1, (5 * rounds()).div_ceil(2));
     for revision in (0..targets).map(|number| 1 + (number * 7919 + last / 2) % last) {
-        let is_earlier = |it: &&Value| it["mod_revision"].as_u64() <= Some(revision as u64);
+        let is_earlier = |kv: &&Value| kv["mod_revision"].as_u64() <= Some(revision as u64);
         let restored = sh.export(&format!("--at {revision} --archive {archive}"));
         assert!(
             restored.iter().eq(source.iter().filter(is_earlier)),

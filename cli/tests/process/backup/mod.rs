@@ -88,7 +88,7 @@ impl Shell {
 
     /// Returns the exported keys as `KEY=VALUE`, separated by spaces.
     fn pairs(&self, args: &str) -> String {
-        let pair = |it: &Value| format!("{}={}", it["key"], it["value"]).replace('"', "");
+        let pair = |kv: &Value| format!("{}={}", kv["key"], kv["value"]).replace('"', "");
         Vec::from_iter(self.export(args).iter().map(pair)).join(" ")
     }
 }

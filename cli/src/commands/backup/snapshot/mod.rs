@@ -140,9 +140,9 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
             return exported;
         }
         SnapshotCommand::Status(source) => match source.find().await? {
-            Found::File(file, _scratch) => source.read(&file, "Reading", |it| {
+            Found::File(file, _scratch) => source.read(&file, "Reading", |snapshot| {
                 file_bytes = file.metadata().ok().map(|it| it.len());
-                it.summary().map_err(|error| failed(&source.file, &error))
+                snapshot.summary().map_err(|why| failed(&source.file, &why))
             })?,
             Found::Directory => {
                 let scratch = archive::scratch()?;
@@ -214,8 +214,8 @@ impl RestoreArgs {
                 return restored.map_err(|error| failed(&source.file, &error));
             }
             Found::File(file, _scratch) => {
-                return source.read(&file, "Restoring", |it| {
-                    let restored = it.restore_in(self.stage(&member, false)?, self.bump());
+                return source.read(&file, "Restoring", |snapshot| {
+                    let restored = snapshot.restore_in(self.stage(&member, false)?, self.bump());
                     restored.map_err(|error| failed(&source.file, &error))
                 });
             }

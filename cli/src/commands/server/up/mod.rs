@@ -183,7 +183,7 @@ struct Screen {
     /// The last warning that was printed.
     trouble: String,
     /// Whether the warning that a local cluster does not verify its backups has been printed.
-    knows_unverified: bool,
+    has_warned_unverified: bool,
 }
 
 /// The cluster's state after one reconcile pass, for display.
@@ -209,7 +209,7 @@ impl Screen {
             shown_at: Instant::now(),
             last: None,
             trouble: String::new(),
-            knows_unverified: false,
+            has_warned_unverified: false,
         }
     }
 
@@ -262,7 +262,7 @@ impl Screen {
             // A long line, such as a command to copy, may wrap into the rows that the later lines
             // do not need.
             let rows_max = left - (lines.len() - at - 1);
-            let rows = letters(line).div_ceil(width).clamp(1, rows_max);
+            let rows = visible_len(line).div_ceil(width).clamp(1, rows_max);
             // Clear before writing. Clearing after a line that fills the row would erase its last
             // character.
             let _ = match rows {
@@ -284,8 +284,8 @@ impl Screen {
 
 impl Report for Screen {
     fn progress(&mut self, progress: &Progress<'_>) {
-        if let Some(url) = progress.unverified.filter(|_| !self.knows_unverified) {
-            self.knows_unverified = true;
+        if let Some(url) = progress.unverified.filter(|_| !self.has_warned_unverified) {
+            self.has_warned_unverified = true;
             self.trouble(&format!(
                 "a local cluster runs no CronJob, so its archive is not verified. Run `quorate \
                  backup verify {url}` yourself, and set spec.backup.verifySchedule to \"\"."
@@ -516,7 +516,7 @@ fn condition_line(condition: &ConditionStatus, colours: Colours) -> String {
 }
 
 /// Returns the number of visible characters in a line, excluding color codes.
-fn letters(line: &str) -> usize {
+fn visible_len(line: &str) -> usize {
     let codes = line.split('\x1b').skip(1);
     let in_codes = codes.map(|code| 1 + code.find('m').map_or(code.len(), |end| end + 1));
     line.chars().count() - in_codes.sum::<usize>()
@@ -560,7 +560,7 @@ mod tests {
             converged: false,
         };
         let shown = picture.table(Colours::of_stdout(), Some(80));
-        assert!(shown.lines().all(|line| letters(line) <= 80), "{shown}");
+        assert!(shown.lines().all(|line| visible_len(line) <= 80), "{shown}");
         assert_eq!(shown.matches("waiting").count(), 15);
         let piped = picture.table(Colours::of_stdout(), None);
         assert!(piped.contains(&picture.doing) && piped.contains("SLOT"));
@@ -571,6 +571,6 @@ mod tests {
         assert_eq!(cut("abc", 5), "abc");
         assert_eq!(cut("abcdef", 3), "abc");
         assert_eq!(cut("\x1b[31mabcdef\x1b[0mgh", 3), "\x1b[31mabc\x1b[0m");
-        assert_eq!(letters("\x1b[31mäbcdef\x1b[0mgh"), 8);
+        assert_eq!(visible_len("\x1b[31mäbcdef\x1b[0mgh"), 8);
     }
 }

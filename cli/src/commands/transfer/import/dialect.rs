@@ -88,7 +88,7 @@ impl Evidence {
                 self.announced, self.records
             ));
         }
-        let name = |it: Dialect| format!("{it:?}").to_lowercase();
+        let name = |dialect: Dialect| format!("{dialect:?}").to_lowercase();
         let dialect = match (&self.marks[..], given) {
             ([], Some(given)) => return Ok(given),
             ([marked], Some(given)) if *marked == given => return Ok(given),
