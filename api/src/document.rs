@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_laid_out_and_other_text_is_left_alone() {
+    fn json_value_renders_as_yaml_and_other_text_is_not_parsed() {
         let document = Document::read(br#" {"b":[1,"no"],"a":null}"#, 7).unwrap();
         assert_eq!(document.unwrap().yaml(), "a: null\nb:\n- 1\n- \"no\"\n");
         for other in [&b"hello"[..], b"{broken", b"12", b"", &[b'['; 10_000]] {

@@ -20,7 +20,7 @@ mod tests {
     use super::is_host;
 
     #[test]
-    fn a_host_is_a_name_or_an_address_and_nothing_else() {
+    fn is_host_accepts_only_dns_names_and_ip_addresses() {
         for good in ["localhost", "a_b-1.example", "10.0.0.1", "[::1]"] {
             assert!(is_host(good), "{good}");
         }

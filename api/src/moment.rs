@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_accepted_as_tools_print_them() {
+    fn timestamps_in_date_go_and_http_formats_are_parsed() {
         let berlin = || TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         let now = Timestamp::from_second(100_000).unwrap();
         for (text, expected) in [

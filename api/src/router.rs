@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_routed_and_own_partition_keeps_its_given_endpoint() {
+    fn router_picks_partition_by_prefix_and_keeps_the_configured_endpoint() {
         let router = router("tunnel:1").unwrap();
         let endpoint = |client: &Client| String::from_iter(client.endpoints());
         assert_eq!(endpoint(router.for_key(b"orders/1")), "http://orders:2379");

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn split_puts_each_key_in_exactly_one_piece_of_its_owner() {
+    fn splitting_a_range_assigns_each_key_once_to_its_partition() {
         let prefixes: [&[&[u8]]; 3] = [&[b"a", b"b\xff"], &[], &[b"\0", b"ba", b"c", b"\xff"]];
         let table = table(&prefixes).unwrap();
         let bytes = [0, 1, b'a', b'b', b'c', b'd', 0xff];
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ambiguous_table_is_rejected() {
+    fn routing_table_with_ambiguous_prefixes_or_bad_urls_is_rejected() {
         let error = |prefixes: &[&[&'static [u8]]]| table(prefixes).unwrap_err();
         assert!(error(&[&[], &[b"a/"], &[b"a/b"]]).contains("\"a/\" contains the prefix \"a/b\""));
         assert!(error(&[&[], &[b"a", b"a"]]).contains("contains the prefix"));

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn every_encoding_gives_the_same_text_however_it_arrives() {
+    fn utf8_and_utf16_decode_to_the_same_text_whole_or_streamed() {
         let text = "größe 😀\n\na\u{feff}b\rc\n";
         for saved in [
             text.to_owned(),

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_have_the_syntax_of_go_and_days() {
+    fn durations_parse_in_go_syntax_plus_days_and_weeks() {
         for (text, ms) in [
             ("+1h", 3_600_000),
             ("30m1h", 5_400_000),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_have_the_syntax_of_kubernetes_and_of_our_tables() {
+    fn sizes_parse_as_kubernetes_quantities_with_an_optional_b_suffix() {
         for (text, size) in [
             ("12", 12),
             ("12 B", 12),

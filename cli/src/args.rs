@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_well_formed() {
+    fn clap_definition_passes_its_debug_assertions() {
         Cli::command().debug_assert();
     }
 

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_quotes_a_server_without_its_control_characters() {
+    fn error_message_escapes_control_characters_from_the_server() {
         let failure = Failure::refused("the member says: \u{1b}[2Jgone");
         assert_eq!(failure.to_string(), "the member says: \\u{1b}[2Jgone");
     }

@@ -314,7 +314,7 @@ fn every_member_reports_the_same_history_and_serves_reads_by_time() {
 }
 
 #[test]
-fn a_list_shows_keys_and_values_of_every_kind() {
+fn http_and_cli_listings_preserve_unusual_keys_and_values() {
     let cluster = Cluster::start();
     let clients: Vec<Client> = (0..3).map(|slot| Client::new(cluster.port(slot))).collect();
     let mut expected: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();

@@ -68,7 +68,7 @@ fn an_unreachable_cluster_is_named_with_the_endpoints_tried() {
 }
 
 #[test]
-fn help_before_or_after_a_verb_is_the_same() {
+fn help_subcommand_and_help_flag_print_the_same_text() {
     let run = |words: &[&str]| {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
         crate::guard::run(&words, b"", Path::new("."))

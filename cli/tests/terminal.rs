@@ -253,7 +253,7 @@ fn small_terminal_shows_the_top_of_the_table_and_honors_no_color() {
 }
 
 #[test]
-fn a_pipe_gets_plain_lines() {
+fn up_prints_no_escape_sequences_to_a_pipe() {
     let up = Up::new(1);
     let mut command = up.command(&["--once", "--timeout=60s"]);
     let output = command

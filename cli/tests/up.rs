@@ -168,7 +168,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn once_converges_prints_the_table_and_leaves_nothing_running() {
+fn up_once_prints_the_ready_status_and_stops_all_members() {
     let up = Up::new(3);
     let output = up.once();
     assert!(
@@ -244,7 +244,7 @@ fn invalid_manifest_is_rejected_while_the_cluster_keeps_running() {
 }
 
 #[test]
-fn a_member_that_cannot_start_says_why_and_starts_when_it_can() {
+fn up_reports_a_busy_peer_port_and_starts_the_member_once_it_is_free() {
     let mut up = Up::new(1);
     let peers = up.port(1) + 1;
     let foreign = std::net::TcpListener::bind(("127.0.0.1", peers)).expect("a free port");
@@ -356,7 +356,7 @@ fn wal_inspect_reports_the_log_of_a_running_member_as_in_use() {
 }
 
 #[test]
-fn volumes_do_not_shrink() {
+fn up_rejects_a_manifest_that_reduces_the_storage_size() {
     let mut up = Up::new(1);
     let manifest = fs::read_to_string(up.manifest()).expect("the manifest");
     up.write_text(&format!("{manifest}  storage: {{size: 2Gi}}\n"));
@@ -384,7 +384,7 @@ fn second_up_on_the_same_directory_reports_the_holder_pid() {
 }
 
 #[test]
-fn a_directory_of_another_cluster_or_port_is_refused() {
+fn up_rejects_another_clusters_directory_and_a_repeated_port_flag() {
     let up = Up::new(1);
     fs::create_dir(up.data()).expect("a directory");
     let output = up.once();
@@ -427,7 +427,7 @@ fn invalid_manifest_at_first_start_exits_with_code_2() {
 }
 
 #[test]
-fn users_and_roles_are_what_the_manifest_declares() {
+fn up_reconciles_users_and_roles_with_the_manifest() {
     let mut up = Up::new(1);
     let manifest = |auth: &str, password: &str| {
         format!(

@@ -30,7 +30,7 @@ mod tests {
     use quorate_base::env::sim::Tape;
 
     #[test]
-    fn no_target_fails_on_its_earlier_findings_or_on_noise() {
+    fn fuzz_targets_pass_on_saved_crash_inputs_and_random_bytes() {
         let findings = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/findings")).unwrap();
         for file in findings.map(Result::unwrap) {
             let name = file.file_name().into_string().unwrap();

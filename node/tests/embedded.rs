@@ -16,7 +16,7 @@ async fn open(dir: &TempDir) -> Store {
 }
 
 #[test]
-fn the_examples_run() {
+fn embedding_examples_run_successfully() {
     registry::main().unwrap();
     counter::main().unwrap();
 }

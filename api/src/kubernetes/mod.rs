@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn every_type_that_a_field_names_is_known() {
+    fn every_type_referenced_in_the_kubernetes_schema_is_decodable() {
         let named = SCHEMA.types.values().flatten().map(|field| field.of);
         for of in named.chain(SCHEMA.kinds.values().copied()) {
             let mut decoder = Decoder { left: VALUES_MAX };

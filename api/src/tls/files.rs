@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_used_is_named_with_the_remedy() {
+    fn unusable_pem_file_error_has_the_file_name_and_a_remedy() {
         let (certificate, key) = issue();
         let dir = tempfile::tempdir().unwrap();
         let missing = refusal(read(&dir.path().join("absent.pem")));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_another_certificate_is_refused() {
+    fn private_key_that_does_not_match_the_certificate_is_rejected() {
         let provider = crate::tls::provider();
         let (mine, my_key) = issue();
         let (_, other_key) = issue();

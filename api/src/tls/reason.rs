@@ -366,7 +366,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_reason_has_a_label_of_its_own() {
+    fn handshake_failure_reasons_have_distinct_metric_labels() {
         let labels: BTreeSet<_> = Reason::ALL.iter().map(|reason| reason.label()).collect();
         assert_eq!(labels.len(), Reason::ALL.len());
     }

@@ -68,7 +68,7 @@ fn the_last_common_name_is_the_user() {
 }
 
 #[test]
-fn a_subject_that_is_parsed_only_in_part_is_rejected() {
+fn certificate_with_a_partly_parsable_subject_is_rejected() {
     let named: Change = |params| {
         let subject = &mut params.distinguished_name;
         subject.push(DnType::CommonName, "root");
@@ -83,7 +83,7 @@ fn a_subject_that_is_parsed_only_in_part_is_rejected() {
 }
 
 #[test]
-fn the_limits_of_a_trusted_ca_apply() {
+fn root_ca_key_usage_path_length_and_critical_extensions_are_enforced() {
     let for_servers: Change =
         |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let no_sub_ca: Change = |params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -131,7 +131,7 @@ fn a_revoked_intermediate_ca_admits_no_client() {
 }
 
 #[test]
-fn a_short_wildcard_covers_exactly_one_label() {
+fn wildcard_san_with_a_one_label_suffix_matches_exactly_one_label() {
     let wildcard: Change = |params| {
         params.subject_alt_names = vec![rcgen::SanType::DnsName("*.etcd".try_into().unwrap())];
     };

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_members_is_sorted_and_has_no_repetitions() {
+    fn endpoint_list_is_sorted_and_deduplicated() {
         let one = Endpoint::parse("b:1").unwrap();
         let two = Endpoint::parse("a:1").unwrap();
         let list = Endpoints::from_endpoints(vec![one.clone(), two, one]).unwrap();

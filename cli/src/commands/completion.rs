@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn node_completes_its_own_flags() {
+    async fn shell_completion_offers_the_flags_of_the_node_subcommand() {
         let tree = Command::new("quorate").subcommand(Command::new("node"));
         assert_eq!(
             complete(&tree, "quorate node --conf").await,

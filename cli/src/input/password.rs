@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_that_could_not_be_typed_again_is_rejected() {
+    fn empty_overlong_or_unprintable_password_is_rejected() {
         for (file, cause) in [
             (&b"gr\xf6\xdfe\n"[..], "not valid UTF-8"),
             (b"secret\t\n", "control character"),

@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_has_conditions_and_two_branches() {
+    fn txn_script_parses_into_compares_and_success_and_failure_ops() {
         let txn = parse(
             b"# take the lock\n\
               if version lock = 0\n\
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_line() {
+    fn txn_script_syntax_error_reports_its_cause_and_line_number() {
         let cases = [
             ("", "empty"),
             ("put a 1", "line 1: start with"),
@@ -515,13 +515,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_of_zero_means_none() {
+    fn txn_condition_accepts_lease_id_zero() {
         let txn = parse(b"if lease a = 0\nthen get a").unwrap();
         assert_eq!(txn.compare[0].target_union, Some(TargetUnion::Lease(0)));
     }
 
     #[test]
-    fn both_syntaxes_give_the_same_request() {
+    fn etcdctl_and_native_txn_syntax_parse_to_the_same_request() {
         for (theirs, ours) in [
             (
                 "mod(\"a\") > \"0\"\nval(\"b \\\")\") = \"x y\"\n\nput a 1 --lease=ff\n\nget a\n\n",
@@ -543,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misplaced_line_is_rejected() {
+    fn malformed_or_misplaced_line_in_etcdctl_txn_syntax_is_rejected() {
         for (script, cause) in [
             (
                 "mod(\"a\") > \"0\"\nput a 1",

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_printed_key_is_read_back() {
+    fn escaped_key_in_double_quotes_parses_to_the_original_bytes() {
         let key = [&b"a\xff\0\\\n \x1b"[..], "\u{202e}ü".as_bytes()].concat();
         let words = split(&format!("\"{}\"", crate::output::text::escaped(&key))).unwrap();
         assert_eq!(words[0].bytes, key);

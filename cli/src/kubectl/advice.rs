@@ -121,7 +121,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_manual_is_rendered_from_the_table() {
+    fn troubleshooting_page_matches_the_remedy_table() {
         let path = shell::root().join("docs/troubleshooting.md");
         let page = shell::read(&path).unwrap();
         let mut rendered = page.split_once(MARKER).unwrap().0.to_owned() + MARKER;
@@ -147,7 +147,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_operator_uses_every_phrase_that_selects_a_remedy() {
+    fn every_phrase_in_the_remedy_table_occurs_in_the_operator_source() {
         // Search the backup crate too, because the operator quotes its restore errors.
         let files =
             ["operator/src", "node/backup/src"].map(|dir| shell::files(dir, ".rs").unwrap());
@@ -165,7 +165,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_remedy_follows_the_message() {
+    fn remedy_for_a_condition_depends_on_its_message() {
         let remedy = |reason, message| of(reason, message).unwrap().1;
         let switch = remedy("CertificatesRefused", "Set spec.hibernate to true, and");
         assert!(switch.contains("quorate hibernate") && !switch.contains("ca.crt"));

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_in_a_variable_or_an_annotation_is_left_out() {
+    fn support_bundle_redacts_env_values_and_third_party_annotations() {
         let mut list = json!({"items": [{
             "metadata": {"annotations": {"last-applied": "hunter2", "quorate.dev/epoch": "2"}},
             "spec": {"containers": [{"env": [{"name": "PASSWORD", "value": "hunter2"}]}]},

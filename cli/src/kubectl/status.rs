@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_is_shown_with_its_remedy_on_one_screen() {
+    fn status_fits_every_condition_reason_and_its_remedy_on_one_screen() {
         for (reason, phrase) in advice::tests::cases() {
             for (name, words) in [("demo".to_owned(), 20), ("n".repeat(45), 400)] {
                 let message = "what ".repeat(words) + phrase;
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_is_healthy_and_shows_its_data() {
+    fn status_reports_a_standby_as_healthy_with_its_restored_revision() {
         let conditions = [
             ("Ready", "True", "Standby", "demo-0 follows the archive."),
             ("Available", "False", "Standby", "It serves no clients."),
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failing_backup_is_a_problem_of_a_ready_cluster() {
+    fn status_reports_a_ready_cluster_with_a_failing_backup_as_unhealthy() {
         let conditions = [
             ("Ready", "True", "AllReady", "All are ready."),
             (
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blocked_operation_does_not_advise_waiting() {
+    fn status_does_not_advise_waiting_when_an_operator_step_has_failed() {
         let conditions = [
             ("Ready", "False", "StepFailed", "The quota is exceeded."),
             (

@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn json_keeps_every_byte() {
+    fn json_output_uses_base64_for_bytes_that_are_not_utf8() {
         let mut object = Map::new();
         put_bytes(&mut object, "key", b"text");
         put_bytes(&mut object, "value", b"\xff\xfe");
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_readable() {
+    fn byte_sizes_are_formatted_in_binary_units() {
         assert_eq!(
             [size(0), size(1023), size(1536), size(3 << 30)],
             ["0 B", "1023 B", "1.5 KiB", "3.0 GiB"]

@@ -248,7 +248,7 @@ fn stalled_watchers_are_evicted_over_http_1_too() {
 }
 
 #[test]
-fn fan_out_does_not_cost_memory_for_each_watcher_and_event() {
+fn fan_out_to_thousands_of_stalled_watchers_uses_bounded_memory() {
     let member = Member::with_a_key();
     fill(&member, 4000, b"");
     survives(&member, || {
@@ -259,7 +259,7 @@ fn fan_out_does_not_cost_memory_for_each_watcher_and_event() {
 }
 
 #[test]
-fn a_large_deletion_is_not_built_for_every_watcher_at_once() {
+fn large_range_delete_buffers_only_one_chunk_per_stalled_watcher() {
     let member = Member::with_a_key();
     fill(&member, 5000, &[b'x'; 8000]);
     survives(&member, || {
@@ -301,7 +301,7 @@ fn unread_render_responses_use_bounded_memory() {
 }
 
 #[test]
-fn half_sent_requests_are_bounded() {
+fn partly_sent_http_requests_use_bounded_memory() {
     let member = Member::with_a_key();
     let head = format!(
         "PUT /key/half HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n",

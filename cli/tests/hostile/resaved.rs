@@ -249,7 +249,7 @@ fn an_import_with_a_value_that_is_too_large_writes_nothing() {
 }
 
 #[test]
-fn printed_times_and_lock_keys_are_accepted_again() {
+fn history_timestamps_work_with_get_at_and_lock_keys_are_not_escaped() {
     let member = Member::with_a_key();
     run(&member, "put before later", b"");
     let history = run(&member, "history before -o simple", b"");

@@ -172,7 +172,7 @@ fn export_import_and_sync_copy_keys_and_never_escape_the_directory() {
 }
 
 #[test]
-fn contexts_the_prompt_and_completion_reach_the_cluster() {
+fn saved_contexts_shell_and_tab_completion_work_against_a_cluster() {
     let tab = r#"PATH=$(dirname $0):$PATH bash -c 'source <(quorate completion bash)
         COMP_LINE="quorate --timeout 30 get app/" COMP_POINT=29
         _quorate quorate app/; echo ${COMPREPLY[@]} .'"#;

@@ -23,7 +23,7 @@ fn watch_resumes_and_lease_expires_after_their_member_is_killed() {
 }
 
 #[test]
-fn commands_under_one_lock_run_one_at_a_time_with_growing_tokens() {
+fn lock_serializes_commands_and_gives_increasing_fencing_tokens() {
     let cluster = Cluster::start();
     let work =
         r#"mkdir inside; "$0" status >&2; echo $QUORATE_LOCK_REVISION >>tokens; rmdir inside"#;
@@ -86,7 +86,7 @@ fn lock_exits_on_command_exit_key_deletion_or_timeout() {
 }
 
 #[test]
-fn a_user_may_do_what_the_roles_allow() {
+fn user_is_limited_to_the_permissions_of_its_roles() {
     let script = "
         { echo secret | quorate user add root; echo other | quorate user add ada
           quorate role add app; quorate role grant-permission app readwrite app/ --prefix

@@ -45,7 +45,7 @@ fn swapped_directories_are_refused() {
 }
 
 #[test]
-fn an_old_copy_of_a_directory_never_votes_again() {
+fn member_started_from_a_stale_copy_of_its_data_directory_cannot_vote() {
     let mut cluster = Cluster::start();
     let ports = [cluster.port(0), cluster.port(1), cluster.port(2)];
     cluster.kill(2);

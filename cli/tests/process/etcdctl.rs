@@ -4,7 +4,7 @@ use super::harness::Cluster;
 use super::shell::run;
 
 #[test]
-fn the_spellings_of_etcdctl_work() {
+fn etcdctl_command_names_and_flags_are_accepted() {
     let cluster = Cluster::start();
     let txn = r#"printf 'mod("a") > "0"\n\nput a 2\n\nput a 1\nget a\n\n' | quorate txn"#;
     for (script, expected) in [

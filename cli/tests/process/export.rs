@@ -10,7 +10,7 @@ use std::fs;
 const STATUS: &str = "quorate snapshot status -o simple";
 
 #[test]
-fn every_source_exports_the_same_data() {
+fn snapshot_export_is_identical_from_cluster_file_directory_or_backup() {
     let archive = tempfile::tempdir().unwrap();
     let url = format!("file://{}", archive.path().display());
     let mut cluster = Cluster::start_with(&format!("--backup-url={url}"));
@@ -50,7 +50,7 @@ fn every_source_exports_the_same_data() {
 }
 
 #[test]
-fn a_file_that_etcd_has_changed_has_no_keyspaces_and_no_wider_access() {
+fn restoring_an_export_modified_by_etcd_gives_tenants_no_extra_access() {
     let mut cluster = Cluster::start_with("--bcrypt-cost=4");
     let admin = Admin::enable(cluster.endpoint(0)).unwrap();
     admin.add_keyspace("shop", json!({})).unwrap();
@@ -97,7 +97,7 @@ fn an_interrupted_export_leaves_no_file() {
 }
 
 #[test]
-fn a_directory_is_restored_with_its_log_or_up_to_its_last_revision() {
+fn restore_from_a_data_directory_replays_the_wal_or_warns_if_missing() {
     let mut cluster = Cluster::start();
     let on_first = format!("--endpoints {}", cluster.endpoint(0));
     run(
@@ -134,7 +134,7 @@ fn a_directory_is_restored_with_its_log_or_up_to_its_last_revision() {
 }
 
 #[test]
-fn a_member_stops_when_a_procedure_for_etcd_has_changed_its_directory() {
+fn member_exits_if_etcds_member_directory_was_deleted_or_created() {
     let mut cluster = Cluster::start();
     run(&cluster, "test -f m0/member");
     let mut rejects = |script: &str, remedy: &str| {
@@ -200,7 +200,7 @@ fn defragmenting_waits_until_the_space_is_free() {
 }
 
 #[test]
-fn defrag_frees_the_space_that_a_backup_holds() {
+fn defrag_frees_compacted_data_that_was_retained_for_the_backup() {
     let bucket = tempfile::tempdir().unwrap();
     let url = format!("file://{}/archive", bucket.path().display());
     let cluster = Cluster::start_with(&format!("--backup-url={url} --backup-interval=1h"));

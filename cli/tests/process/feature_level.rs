@@ -27,7 +27,7 @@ fn restart(cluster: &mut Cluster, slot: usize, flag: &str) {
 }
 
 #[test]
-fn the_level_rises_on_request_once_no_member_holds_it_back() {
+fn feature_level_can_be_raised_only_when_all_members_support_it() {
     let server = Server {
         name: "quorate",
         program: env!("CARGO_BIN_EXE_quorate").into(),

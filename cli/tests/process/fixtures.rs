@@ -131,37 +131,37 @@ fn cluster_opens_in_full(name: &str) {
 }
 
 #[test]
-fn a_cluster_of_format_1_is_migrated_in_full() {
+fn data_in_disk_format_1_is_migrated_without_loss() {
     cluster_opens_in_full("format-1");
 }
 
 #[test]
-fn a_cluster_of_format_2_opens_in_full() {
+fn data_in_disk_format_2_opens_without_loss() {
     cluster_opens_in_full("format-2");
 }
 
 #[test]
-fn a_cluster_of_format_3_opens_in_full() {
+fn data_in_disk_format_3_opens_without_loss() {
     cluster_opens_in_full("format-3");
 }
 
 #[test]
-fn a_cluster_of_format_4_opens_with_its_keyspaces() {
+fn data_in_disk_format_4_opens_with_its_keyspaces() {
     cluster_opens_in_full("format-4");
 }
 
 #[test]
-fn a_cluster_of_release_0_1_1_opens_in_full() {
+fn data_written_by_release_0_1_1_opens_without_loss() {
     cluster_opens_in_full("release-0.1.1");
 }
 
 #[test]
-fn a_cluster_of_format_5_opens_in_full() {
+fn data_in_disk_format_5_opens_without_loss() {
     cluster_opens_in_full("format-5");
 }
 
 #[test]
-fn the_current_format_has_a_fixture() {
+fn current_disk_format_has_a_test_fixture() {
     assert!(
         fixtures::ALL
             .iter()
@@ -188,7 +188,7 @@ fn a_data_directory_is_exported_for_etcd_and_restored_in_full() {
 
 /// The file was written by `quorate snapshot export` from the snapshot in the format 5 fixture.
 #[test]
-fn an_etcd_snapshot_with_our_bucket_of_format_1_restores_in_full() {
+fn etcd_snapshot_with_version_1_of_quorate_metadata_restores_fully() {
     let fixture = Fixture::unpack("format-5", &["expected.json"]);
     fixtures::unpack("etcd-snapshot-1", &[], fixture.dir.path()).unwrap();
     restores_in_full(&fixture, "etcd.db");

@@ -12,7 +12,7 @@ fn restart(cluster: &mut Cluster, slot: usize, flags: &[&str]) {
 }
 
 #[test]
-fn a_log_is_moved_to_another_directory_and_never_given_to_another_member() {
+fn wal_can_move_to_wal_dir_but_a_wiped_member_cannot_reuse_it() {
     let mut cluster = Cluster::start();
     run(&cluster, "quorate put a kept");
     let flag = format!("--wal-dir={}", cluster.dir.path().join("fast").display());

@@ -32,7 +32,7 @@ fn reported(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_request_is_logged_only_when_it_takes_longer_than_is_allowed() {
+fn request_is_logged_only_if_slower_than_the_warning_threshold() {
     let mut cluster = Cluster::start();
     for (allowed, is_logged) in [("1h", false), ("0s", true)] {
         cluster.kill(0);

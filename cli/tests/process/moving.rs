@@ -150,7 +150,7 @@ fn interrupted_migration_resumes_and_keeps_keys_of_other_clients() {
 }
 
 #[test]
-fn clients_are_served_on_a_unix_socket_and_on_a_port_for_http_alone() {
+fn clients_are_served_on_a_unix_socket_and_on_an_http_only_port() {
     let mut cluster = Cluster::start();
     let (socket, port) = (cluster.dir.path().join("socket"), cluster.port(0));
     // Start twice, so that the second start must replace the socket file left by the first.
@@ -196,7 +196,7 @@ fn clients_are_served_on_a_unix_socket_and_on_a_port_for_http_alone() {
 }
 
 #[test]
-fn a_copy_is_not_emptied_because_its_source_has_lost_its_data() {
+fn migrate_rejects_a_wiped_source_and_keeps_the_copied_keys() {
     let (mut old, new) = (Cluster::start(), Cluster::start());
     run(&old, "quorate put a precious");
     copy_and_kill(&old, &new);

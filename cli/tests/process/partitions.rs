@@ -175,7 +175,7 @@ fn a_tenant_sees_the_usage_and_the_quota_of_another_partition() {
 }
 
 #[test]
-fn a_move_keeps_every_write_the_largest_value_and_a_held_lock() {
+fn keyspace_move_preserves_concurrent_writes_large_values_and_locks() {
     let archive = tempfile::tempdir().unwrap();
     let url = format!("file://{}", archive.path().display());
     let (_clusters, sh) = pool(&format!("--backup-url={url}"));

@@ -88,7 +88,7 @@ fn uuid(up: &Up) -> Value {
 }
 
 #[test]
-fn scaled_under_writes_by_editing_the_manifest() {
+fn scaling_by_editing_the_manifest_loses_no_acknowledged_write() {
     let mut up = Up::new(3);
     up.start();
     up.wait_voters(3);

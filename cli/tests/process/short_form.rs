@@ -38,7 +38,7 @@ fn start(dir: &std::path::Path, base: u16, node: u16) -> Child {
 }
 
 #[test]
-fn nodes_with_different_lists_log_both() {
+fn mismatched_peer_lists_at_bootstrap_are_both_logged() {
     let (dir, base) = (tempfile::tempdir().expect("a folder"), free_ports());
     let args = [
         "--id=node2".to_owned(),

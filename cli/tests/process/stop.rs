@@ -111,7 +111,7 @@ fn remove(cluster: &Cluster, slot: usize, through: usize) {
 
 /// Clients treat the learner error as their own mistake, and would not retry on another member.
 #[test]
-fn a_member_that_is_being_removed_never_calls_itself_a_learner() {
+fn member_being_removed_never_returns_the_learner_error() {
     let cluster = Cluster::start();
     let follower = (wait_leader(&cluster, &[0, 1, 2]) + 1) % 3;
     std::thread::scope(|scope| {

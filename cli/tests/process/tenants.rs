@@ -60,7 +60,7 @@ fn seal(clusters: &[Cluster; 2]) {
 }
 
 #[test]
-fn a_restore_follows_the_identity_of_a_keyspace() {
+fn keyspace_restore_works_after_moves_and_rejects_a_reused_name() {
     let archive = tempfile::tempdir().unwrap();
     let url = format!("file://{}", archive.path().display());
     let (_clusters, sh) = pool(&format!("--backup-url={url}"));
@@ -107,7 +107,7 @@ fn a_restore_follows_the_identity_of_a_keyspace() {
 }
 
 #[test]
-fn an_export_and_an_import_keep_every_field_and_lower_no_revision() {
+fn keyspace_export_and_import_preserve_keys_leases_and_revisions() {
     let (_clusters, sh) = pool("");
     std::fs::write(sh.0.path().join("large"), vec![b'x'; 400_000]).unwrap();
     let lease = sh.json(&format!("lease grant 600 {SHOP}"))["id"]
@@ -163,7 +163,7 @@ fn restored_cluster_exceeds_the_revisions_seen_after_a_keyspace_move() {
 }
 
 #[test]
-fn a_sealed_move_is_finished_after_its_source_was_removed() {
+fn keyspace_move_stopped_at_cutover_finishes_after_source_removal() {
     let (clusters, sh) = pool("");
     seal(&clusters);
     sh.ok("keyspace remove shop");
@@ -173,7 +173,7 @@ fn a_sealed_move_is_finished_after_its_source_was_removed() {
 }
 
 #[test]
-fn either_copy_of_a_sealed_move_can_be_activated_by_force() {
+fn keyspace_move_stopped_at_cutover_can_force_activate_either_copy() {
     let (clusters, sh) = pool("");
     seal(&clusters);
     sh.fails("keyspace activate shop --context=b", "--force");
@@ -186,7 +186,7 @@ fn either_copy_of_a_sealed_move_can_be_activated_by_force() {
 }
 
 #[test]
-fn a_partition_with_prefixes_is_healthy_and_is_found_by_sync() {
+fn endpoint_health_and_sync_work_on_a_prefix_routed_partition() {
     let (_clusters, sh) = pool("");
     sh.ok("keyspace add shop --client=shop --context=b");
     sh.ok("keyspace route shop --partition=main=a --partition=orders=b:orders/");
@@ -197,7 +197,7 @@ fn a_partition_with_prefixes_is_healthy_and_is_found_by_sync() {
 }
 
 #[test]
-fn a_move_reports_a_source_that_a_restore_has_revived() {
+fn keyspace_move_fails_if_a_restore_made_both_clusters_serve_it() {
     let (mut clusters, sh) = pool("");
     sh.ok("snapshot save a.db");
     sh.ok("keyspace move shop --to=b");

@@ -126,7 +126,7 @@ fn serving() -> (World, KvClusterStatus) {
 }
 
 #[test]
-fn a_pending_volume() {
+fn status_reports_an_unbound_pvc() {
     let mut world = beginning();
     let words = "its PVC data-example-0 of StorageClass fast is not bound: 0/1 nodes are \
                  available: pod has unbound immediate PersistentVolumeClaims. Run `kubectl \
@@ -166,7 +166,7 @@ fn status_reports_a_missing_image() {
 }
 
 #[test]
-fn a_lost_quorum() {
+fn status_reports_a_lost_quorum() {
     let (mut world, before) = serving();
     let words = "it cannot be scheduled: 0/3 nodes are available. Free up resources, add nodes, \
                  or relax spec.resources and spec.scheduling.";
@@ -286,7 +286,7 @@ fn status_reports_exhausted_space_and_stalled_disks() {
 }
 
 #[test]
-fn a_paused_cluster() {
+fn status_reports_a_paused_cluster() {
     let (mut world, before) = serving();
     world.desired.paused = true;
     let after = status(&world, &Troubles::new(), Some(before.clone()));

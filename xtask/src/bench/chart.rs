@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_escaped() {
+    fn svg_chart_escapes_xml_characters_in_text() {
         let svg = chart("a < b & c", &[0.5]);
         assert!(svg.contains(">A &lt; b &amp; c<"), "{svg}");
         assert!(svg.contains(">2 x &lt;cpu&gt;<"), "{svg}");

@@ -162,7 +162,7 @@ pub fn run() -> Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_tree_is_tidy() {
+    fn repository_passes_all_tidy_lint_rules() {
         super::run().expect("the violations are printed above");
     }
 }

@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_or_ambiguous_member_is_refused_with_the_choices() {
+    fn unknown_or_ambiguous_member_name_error_lists_the_candidates() {
         let unknown = choose(&members(), "five").unwrap_err();
         assert!(unknown.contains("a1 (one), b2 (two)"), "{unknown}");
         let ambiguous = choose(&members(), "two").unwrap_err();

@@ -53,7 +53,7 @@ fn wait_for_health(sh: &Shell, health: &str) {
 }
 
 #[test]
-fn a_cluster_that_starts_empty_is_reported_and_never_chosen() {
+fn backup_of_a_wiped_cluster_does_not_silently_supersede_the_old_backup() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 1, "");
     let old = put(&sh, "precious 1");
@@ -88,7 +88,7 @@ fn a_cluster_that_starts_empty_is_reported_and_never_chosen() {
 }
 
 #[test]
-fn a_restored_cluster_replaces_its_parent_unless_that_continues() {
+fn backup_of_restored_cluster_supersedes_the_original_unless_it_resumes() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 1, "");
     let parent = put(&sh, "a good");
@@ -203,7 +203,7 @@ fn backup_wait_returns_only_after_a_lost_timeline_or_base_is_replaced() {
 }
 
 #[test]
-fn every_member_reports_an_outage_and_its_lag_survives_a_restart() {
+fn every_member_reports_a_backup_outage_and_its_lag_after_a_restart() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 3, "");
     put(&sh, "a 1");
@@ -226,7 +226,7 @@ fn every_member_reports_an_outage_and_its_lag_survives_a_restart() {
 }
 
 #[test]
-fn a_member_with_another_url_than_the_leader_is_reported() {
+fn member_whose_backup_url_differs_from_the_leaders_is_misconfigured() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 3, "");
     put(&sh, "a 1");
@@ -240,7 +240,7 @@ fn a_member_with_another_url_than_the_leader_is_reported() {
 }
 
 #[test]
-fn a_standby_resumes_without_its_archive_and_is_promoted_into_a_link() {
+fn standby_in_a_symlinked_directory_is_promoted_after_losing_its_archive() {
     let mut sh = Shell::new();
     let site = start(&mut sh, "a", 1, "");
     put(&sh, "a precious");
@@ -271,7 +271,7 @@ fn a_standby_resumes_without_its_archive_and_is_promoted_into_a_link() {
 }
 
 #[test]
-fn a_standby_without_a_timeline_keeps_its_data_until_one_is_chosen() {
+fn standby_keeps_its_data_when_another_cluster_replaces_its_archive() {
     let mut sh = Shell::new();
     let site = start(&mut sh, "a", 1, "");
     put(&sh, "a old");

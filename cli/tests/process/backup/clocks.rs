@@ -40,7 +40,7 @@ fn sources() -> [String; 2] {
 }
 
 #[test]
-fn a_jump_of_any_one_clock_is_reported_and_changes_no_timestamp() {
+fn clock_jump_on_one_member_is_reported_and_does_not_affect_timestamps() {
     let mut sh = Shell::new();
     let site = start(&mut sh, "a", 3, "");
     put(&sh, "a before");
@@ -66,7 +66,7 @@ fn a_jump_of_any_one_clock_is_reported_and_changes_no_timestamp() {
 }
 
 #[test]
-fn writes_after_a_correct_step_forward_have_the_new_time() {
+fn writes_use_the_new_time_after_slow_clocks_are_corrected() {
     for size in [1, 3] {
         let mut sh = Shell::new();
         let mut site = start(&mut sh, "a", size, "");
@@ -143,7 +143,7 @@ fn future_timestamp_stays_untrusted_after_real_time_passes_it() {
 }
 
 #[test]
-fn below_level_4_a_future_timestamp_is_reported() {
+fn future_timestamp_causes_a_warning_below_feature_level_4() {
     let mut sh = Shell::new();
     let mut site = describe(&sh, "a", 1);
     sh.endpoints = site.endpoints();
@@ -157,7 +157,7 @@ fn below_level_4_a_future_timestamp_is_reported() {
 }
 
 #[test]
-fn users_added_during_an_outage_restore_by_time_or_the_restore_fails() {
+fn restore_to_a_time_in_a_backup_outage_has_the_right_users_or_fails() {
     for level in [3, 4] {
         let mut sh = Shell::new();
         let _site = start(&mut sh, "a", 1, &format!("--max-feature-level={level}"));

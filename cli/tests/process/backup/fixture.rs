@@ -82,7 +82,7 @@ fn an_archive_of_format_1_restores_every_revision_and_time() {
 }
 
 #[test]
-fn a_damaged_missing_or_renamed_object_is_rejected_by_name() {
+fn restore_error_names_the_damaged_missing_or_renamed_backup_object() {
     let sh = unpack();
     let restore = "snapshot restore encrypted --backup-key-file=keys --data-dir=new";
     let is_needed = |path: &PathBuf| {
@@ -130,7 +130,7 @@ fn a_damaged_missing_or_renamed_object_is_rejected_by_name() {
 }
 
 #[test]
-fn wrong_keys_targets_and_options_are_explained() {
+fn backup_commands_explain_wrong_encryption_keys_urls_and_options() {
     let sh = unpack();
     sh.write("other", &random_key());
     sh.write("short", "c2hvcnQ=");
@@ -174,7 +174,7 @@ fn wrong_keys_targets_and_options_are_explained() {
 }
 
 #[test]
-fn pruning_deletes_only_what_it_names() {
+fn backup_prune_deletes_only_the_selected_timeline_or_snapshot() {
     let sh = unpack();
     sh.ok("backup prune plain --timeline=2026 --yes --force");
     let listed = sh.json("backup list plain");

@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_line_keeps_its_colour_codes() {
+    fn truncated_line_keeps_its_ansi_color_codes() {
         assert_eq!(cut("abc", 5), "abc");
         assert_eq!(cut("abcdef", 3), "abc");
         assert_eq!(cut("\x1b[31mabcdef\x1b[0mgh", 3), "\x1b[31mabc\x1b[0m");

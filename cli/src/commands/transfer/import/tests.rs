@@ -22,7 +22,7 @@ fn expand(input: &str) -> String {
 }
 
 #[test]
-fn each_program_is_recognized_as_a_document_an_array_or_lines() {
+fn import_detects_quorate_etcd_and_consul_exports_in_any_json_layout() {
     for input in [
         "{'keys':1,'revision':2}\nOURS",
         "[{'keys':1,'revision':2},OURS]",
@@ -58,7 +58,7 @@ fn each_program_is_recognized_as_a_document_an_array_or_lines() {
 }
 
 #[test]
-fn an_ambiguous_shape_needs_a_format() {
+fn import_of_ambiguously_encoded_records_requires_the_format_flag() {
     for input in [
         "{'key':'aS9h','value':'MQ=='}",
         "{'mod_revision':2,'key':'aS9h','value':'MQ=='}",
@@ -72,7 +72,7 @@ fn an_ambiguous_shape_needs_a_format() {
 }
 
 #[test]
-fn a_rejection_names_the_cause() {
+fn invalid_import_input_is_rejected_with_the_cause() {
     for (input, cause) in [
         (
             "OURS\n{'key':'a','value':8080}",
