@@ -384,21 +384,14 @@ fn second_up_on_the_same_directory_reports_the_holder_pid() {
 }
 
 #[test]
-fn up_rejects_another_clusters_directory_and_a_repeated_port_flag() {
-    let up = Up::new(1);
+fn up_rejects_another_clusters_directory_and_another_base_port() {
+    let mut up = Up::new(1);
     fs::create_dir(up.data()).expect("a directory");
     let output = up.once();
     assert!(output.status.success(), "{}", text(&output.stderr));
-    let moved = up
-        .command(&["--once"])
-        .arg("--base-port=1")
-        .output()
-        .expect("up runs");
-    assert_eq!(
-        moved.status.code(),
-        Some(2),
-        "a flag given twice is a mistake"
-    );
+    let base = std::mem::replace(&mut up.base, free_ports());
+    assert_eq!(up.once().status.code(), Some(4), "the base port is fixed");
+    up.base = base;
     let other = fs::read_to_string(up.manifest())
         .expect("the manifest")
         .replace("demo", "other");

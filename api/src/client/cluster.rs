@@ -49,7 +49,7 @@ impl Service<http::Request<Body>> for Connection {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Access {
     Read,
-    /// Repeated only if it had no effect.
+    /// A write, which is repeated only if the failed attempt had no effect.
     Write,
     /// Never repeated, because running the call consumes it.
     WriteOnce,
@@ -130,7 +130,7 @@ impl Login {
                 Ok(token)
             }
             Err(status) if status.message().ends_with("authentication is not enabled") => Ok(None),
-            // etcd returns this rejection with the status code of an outage.
+            // etcd rejects a user who has no password with the code `Unknown`. Do not retry it.
             Err(status) if status.message().ends_with("for no password user") => {
                 Err(Status::invalid_argument(status.message()))
             }
@@ -141,7 +141,7 @@ impl Login {
 
 #[derive(Debug)]
 pub(super) struct Cluster {
-    /// Never empty.
+    /// The members in the order of their endpoints. There is at least one.
     members: Vec<Arc<Member>>,
     /// The index of the member to try first, modulo their number.
     preferred: AtomicUsize,
@@ -209,12 +209,15 @@ impl Cluster {
         for step in 0..count {
             let index = (first + step) % count;
             let member = &*self.members[index];
-            let patience = match step + 1 == count {
+            let connect_limit = match step + 1 == count {
                 true => limit(),
                 false => limit().min(share).min(member.connect_timeout),
             };
             let is_checked = access != Access::Read || count > 1;
-            let (error, has_run) = match self.connect(member, is_checked, patience, limit()).await {
+            let (error, has_run) = match self
+                .connect(member, is_checked, connect_limit, limit())
+                .await
+            {
                 Err(error) => (error, false),
                 Ok(connection) => match member.call(limit(), call(connection)).await {
                     Ok(response) => {
@@ -247,16 +250,16 @@ impl Cluster {
         Err(refused.unwrap_or(Error::Unreachable { tried }))
     }
 
-    /// Connects to a member within `patience`, and logs in within `limit` if there is no token.
+    /// Connects to a member, and logs in if there is a user but no auth token yet.
     async fn connect(
         &self,
         member: &Member,
         is_checked: bool,
-        patience: Duration,
+        connect_limit: Duration,
         limit: Duration,
     ) -> Result<Connection, Error> {
         let deadline = Deadline::after(limit);
-        let connected = timeout(patience, member.connect(is_checked)).await;
+        let connected = timeout(connect_limit, member.connect(is_checked)).await;
         let connected = connected.unwrap_or_else(|_| Err("the connection timed out".to_owned()));
         let channel = connected.map_err(|why| member.unreachable(why))?;
         let mut token = lock(&self.token).clone();
@@ -367,8 +370,8 @@ impl Member {
         }
     }
 
-    /// Awaits a call, and drops the connection if the member does not respond. Only a status that
-    /// did not come from the member has a source.
+    /// Awaits a call, and drops the connection after a timeout or a transport error. Those are the
+    /// only errors for which `Status::source` is set.
     async fn call<T>(
         &self,
         limit: Duration,

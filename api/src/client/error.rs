@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 
 /// The gRPC metadata in which a member names the [`Kind`] of an error.
 pub const KIND_METADATA: &str = "quorate-error";
-/// The gRPC metadata with the comma-separated endpoints to which an error sends its client.
+/// The gRPC metadata that lists the endpoints of a redirect, separated by commas.
 pub const ENDPOINTS_METADATA: &str = "quorate-endpoints";
 
 /// The error for the clients of a suspended keyspace. Its code is `Unavailable`, but the request
@@ -129,8 +129,8 @@ pub enum Kind {
     Other,
 }
 
-/// Each kind, with its name in [`KIND_METADATA`] and the start of its message. etcd and earlier
-/// versions send only the message, and earlier clients read only that, so neither can change.
+/// Each error kind, its name in [`KIND_METADATA`], and the start of its error message. The messages
+/// cannot change, because etcd sends no metadata and Quorate 0.1 clients match on the text.
 #[rustfmt::skip]
 const KINDS: [(Kind, &str, &str); 12] = [
     (Kind::Compacted, "compacted", "etcdserver: mvcc: required revision has been compacted"),
@@ -172,7 +172,7 @@ impl Kind {
     }
 }
 
-/// Returns the comma-separated endpoints to which an error sends its client.
+/// If an error redirects the client to another cluster, returns its comma-separated endpoints.
 pub(super) fn redirect(status: &Status) -> Option<&str> {
     let endpoints = status.metadata().get(ENDPOINTS_METADATA);
     let endpoints = endpoints.and_then(|value| value.to_str().ok());

@@ -156,7 +156,7 @@ impl Client {
             return Ok(router);
         }
         let routes = match self.query(read_routes).await {
-            // A learner serves serializable reads, but not the table.
+            // A learner serves serializable reads, but not the routing table.
             Err(error) if error.kind() == Kind::Learner => {
                 return Router::of(own(), None).map(Arc::new);
             }

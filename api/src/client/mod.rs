@@ -82,7 +82,7 @@ pub struct Client {
     options: Arc<Options>,
     /// Receives the requests. It is replaced when the caller's keyspace moves to another cluster.
     cluster: Arc<Mutex<Arc<Cluster>>>,
-    /// The routing table, once it has been read. A client that does not route has `None`.
+    /// A cache for the keyspace's routing table, or `None` if routing is turned off.
     router: Option<Arc<Mutex<Option<Arc<Router>>>>>,
     timeout: Duration,
     /// If false, a request fails as soon as each endpoint has been tried once.

@@ -16,19 +16,19 @@ use tonic::{Code, Response, Status};
 const PAGE_BYTES: usize = 4 << 20;
 /// A larger page is not read, unless it has only one key.
 const PAGE_BYTES_MAX: usize = 4 * PAGE_BYTES;
-/// The number of keys in the first and in the largest listing.
+/// The initial and the maximum number of keys in a request that lists keys without values.
 const LISTED_KEYS: [usize; 2] = [1_024, 16_384];
-/// The number of values in the first and in the largest page. etcd holds a whole page in memory.
+/// The initial and the maximum number of values in a request. etcd buffers a response in memory.
 const FETCHED_KEYS: [usize; 2] = [8, 500];
 
 /// The keys of a range in ascending order. Each partition is read at one revision.
 #[derive(Debug)]
 pub struct Scan {
-    /// The client of each partition, and its revision. That is 0 until the first response.
+    /// Each partition's client and the revision to read. The first response replaces a 0.
     partitions: Vec<(Client, i64)>,
     /// The parts of the range in key order, each with its index in `partitions`.
     parts: Vec<(usize, KeyRange)>,
-    /// The parts, or the rest of them, whose keys have not been listed yet.
+    /// The key ranges that remain to be listed, each with its index in `partitions`.
     unlisted: VecDeque<(usize, KeyRange)>,
     /// The keys whose values have not been fetched yet. All are in the partition `listed_from`.
     listed: VecDeque<KeyValue>,
@@ -222,8 +222,8 @@ fn after(kv: &KeyValue) -> Bytes {
     [&kv.key[..], &[0]].concat().into()
 }
 
-/// Returns how many keys like those of `page` fill a page. The limit changes at most fourfold if it
-/// grows, or if the page was abandoned.
+/// Returns the key limit of the next request, so that keys of the size of those in `page` add up to
+/// [`PAGE_BYTES`]. It grows at most fourfold. After a page that was too large, it is a quarter.
 fn next_limit(limit: usize, page: Option<&RangeResponse>) -> usize {
     let Some(RangeResponse { kvs, .. }) = page else {
         return limit.div_ceil(4);

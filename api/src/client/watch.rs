@@ -38,8 +38,8 @@ impl Client {
     /// # }
     /// ```
     pub async fn watch(&self, mut request: WatchCreateRequest) -> Result<Watch, Error> {
-        // Progress keeps the start revision of an idle watch above the compacted revision. A
-        // fragment would end within a revision, where a watch cannot resume.
+        // Progress notifications let an idle watch resume after a compaction. Fragments are off,
+        // because a watch cannot resume in the middle of a revision.
         (request.progress_notify, request.fragment) = (true, false);
         let request = &request;
         let start = |client| async move {

@@ -6177,8 +6177,9 @@ spec:
                     quota:
                       description: "Limit on the size of the current keys, values and leases, as in `512Mi`. Default: none."
                       maxLength: 16
+                      minimum: 1.0
                       nullable: true
-                      type: string
+                      x-kubernetes-int-or-string: true
                     resources:
                       description: |-
                         Kubernetes resources to store in this partition, as in `/events` or
@@ -6212,7 +6213,7 @@ spec:
                     self.exists_one(it, !has(it.prefixes) || size(it.prefixes) == 0)
                 - message: quota must be a size, as in 512Mi or 2G
                   rule: >-
-                    self.all(it, !has(it.quota) ||
+                    self.all(it, !has(it.quota) || type(it.quota) == int ||
                     it.quota.matches('^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$'))
               suspend:
                 default: false

@@ -1,4 +1,4 @@
-//! Creates the client from a command's options, and words its errors with a remedy.
+//! Creates the client from a command's options, and adds a remedy to its errors.
 //!
 //! Connections, retries and routing are in `quorate_api::client`.
 
@@ -230,7 +230,7 @@ const CHECK_PERMISSIONS: &str = "Check the user's permissions with `quorate user
      (`quorate keyspace list --tombstones`) can run none.";
 const SPLIT_REQUEST: &str = "Split the request, or raise --max-request-bytes on the members.";
 
-/// A fixed part of each of etcd's error texts, and what to do about that error.
+/// Pairs of a substring of a member's error message and the advice to print with that error.
 const REMEDIES: &[(&str, &str)] = &[
     (
         "has been compacted",

@@ -3,6 +3,7 @@
 //! Each shell's script only passes the current line to `quorate __complete`, which does the work.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Arg, Args, Command, FromArgMatches as _, ValueEnum};
@@ -207,18 +208,20 @@ async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String
         limit: KEYS_MAX,
         ..ChildrenRequest::default()
     };
-    let page = children(&client(tree, words)?, request).await.ok()?;
-    let names = page
-        .children
-        .into_iter()
-        .map(|child| String::from_utf8(child.key.into()));
-    let mut names = Vec::from_iter(names.flatten());
-    if !page.next.is_empty() {
-        // The list is truncated. Add the typed word, so that the shell does not insert a prefix
-        // that only the listed keys share.
-        names.push(word.to_owned());
+    let (router, mut names) = (client(tree, words)?.router().await.ok()?, BTreeSet::new());
+    for (_, partition) in router.partitions() {
+        let page = children(&Client::of(partition), request.clone())
+            .await
+            .ok()?;
+        let keys = page.children.into_iter().map(|child| child.key);
+        names.extend(keys.flat_map(|key| String::from_utf8(key.into())));
+        if !page.next.is_empty() {
+            // The list is truncated. Add the typed word, so that the shell does not insert a prefix
+            // that only the listed keys share.
+            names.insert(word.to_owned());
+        }
     }
-    Some(names)
+    Some(Vec::from_iter(names))
 }
 
 #[cfg(test)]

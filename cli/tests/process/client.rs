@@ -81,7 +81,7 @@ async fn scan_reads_one_revision_across_a_jump_in_value_size_and_a_killed_member
     let mut cluster = Cluster::start();
     run(&cluster, FILL);
     let client = client(&cluster);
-    // These follow a page of 500 small values, and together exceed the largest page.
+    // In key order these 20 MiB follow many small values, so one page exceeds the size limit.
     for number in 0..20 {
         client
             .put(put(&format!("k/5000-{number}"), 1 << 20))
@@ -107,8 +107,11 @@ async fn client_renews_a_revoked_token_and_an_outdated_routing_table() {
     shop.put(put("a", 1)).await.unwrap();
     sh.ok("keyspace add shop --client=shop --context=b");
     sh.ok("keyspace route shop --partition=main=a --partition=orders=b:orders/");
-    sh.ok("auth disable");
-    sh.ok("auth enable");
+    // Setting a password revokes the user's tokens, even if it is the same password.
+    run(
+        &first,
+        "echo shop | quorate user passwd shop --user=root:root",
+    );
     shop.put(put("orders/1", 1)).await.unwrap();
     assert_eq!(sh.words("list --context=b"), "keyspaces/shop/orders/1");
 

@@ -13,13 +13,13 @@ const COMMANDS: &[(&str, &str)] = &[
     ("put app/o/1 paid --prev-kv", "old"),
     ("get app/o/1", "paid"),
     ("get app/o/1 --at=1ms", "paid"),
-    ("history app/o/1", "old"),
+    ("history app/o/1", "create 3"),
     ("blame app/o/1", "paid"),
     ("diff app/o/1", "+paid"),
     ("watch app/o/1 --rev=1 --count=1", "old"),
     ("top app/ --count=1 --interval=100ms", "(all)"),
-    ("edit app/o/1", "+edited"),
-    ("revert app/o/1", "+paid"),
+    ("edit app/o/1", "OK"),
+    ("revert app/o/1", "-edited +paid"),
     ("txn --file=txn", "paid"),
     ("list app/", "app/a app/o/1"),
     ("ls app/", "o/"),
@@ -51,7 +51,7 @@ fn every_command_that_takes_a_key_reaches_its_partition() {
         ["app/b", "app/o/2"].map(|key| format!(r#"{{"key":"{key}","value":"imported"}}"#));
     fs::write(sh.0.path().join("import.jsonl"), records.join("\n")).unwrap();
     fs::write(sh.0.path().join("txn"), "then get app/o/1\n").unwrap();
-    let mut before_import = String::new();
+    let (mut before_import, mut failed) = (String::new(), Vec::new());
     for (line, expected) in COMMANDS {
         if line.starts_with("import") {
             let newest = &sh.json(&format!("history app/o/1 {SHOP}"))["changes"][0];
@@ -68,8 +68,11 @@ fn every_command_that_takes_a_key_reaches_its_partition() {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let text = Vec::from_iter(text.split_whitespace()).join(" ");
         let is_ok = output.status.success() != line.contains("elect");
-        assert!(is_ok && text.contains(expected), "{line}: {text}");
+        if !is_ok || !text.contains(expected) {
+            failed.push(format!("{line}: {text}"));
+        }
     }
+    assert!(failed.is_empty(), "{failed:#?}");
     assert_eq!(
         sh.words("list --context=b"),
         "keyspaces/shop/app/o/1 keyspaces/shop/app/o/3"
@@ -78,7 +81,7 @@ fn every_command_that_takes_a_key_reaches_its_partition() {
     let line = ["__complete", "quorate --timeout=1m keyspace suspend s"];
     assert_eq!(sh.bare().args(line).output().unwrap().stdout, b"shop\n");
 
-    // A new command with a key or a prefix in its usage needs a line in the table.
+    // Every command whose usage line has KEY or PREFIX must be in `COMMANDS`.
     let tested = BTreeSet::from_iter(COMMANDS.iter().flat_map(|(line, _)| line.split(' ')));
     for name in sh
         .bare()
