@@ -63,7 +63,7 @@ impl Router {
         self.table.as_ref().map_or(0, |table| table.owner(key))
     }
 
-    /// Returns the name and the client of each partition. Without a table, the only one has no name.
+    /// Returns each partition's name and client. Without a table there is one, with no name.
     pub fn partitions(&self) -> impl Iterator<Item = (Option<&str>, &Client)> {
         let name = |index: usize| Some(&*self.table.as_ref()?.partitions()[index].name);
         (0..self.clients.len()).map(name).zip(&self.clients)

@@ -3,10 +3,10 @@
 //! The name that the binary is started under selects its mode. As `etcd`, it is `quorate node` and
 //! can replace an etcd binary. As `kubectl-quorate`, it is a kubectl plugin.
 //!
-//! `args` parses the command line. Each file in `commands` declares its options and runs its command
-//! on a single-threaded runtime. A command reads keys, values and times with `input`, sends requests
-//! through `client`, prints with `output`, and fails with a `Failure`. Client commands use only the
-//! gRPC API, so those that need no Quorate extension also work against etcd.
+//! `args` parses the command line. Each file in `commands` declares its options and runs its
+//! command on a single-threaded runtime. A command reads keys, values and times with `input`, sends
+//! requests through `client`, prints with `output`, and fails with a `Failure`. Client commands use
+//! only the gRPC API, so those that need no Quorate extension also work against etcd.
 //!
 //! Four rules apply to every command:
 //!

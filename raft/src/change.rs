@@ -57,7 +57,7 @@ impl Leader {
             term: common.term(),
             index: common.log.last().index.next(),
         };
-        // In a joint change, `context` goes on the later entry that leaves the joint membership.
+        // In a joint change, `context` is in the later entry that leaves the joint membership.
         let context = if next.is_joint() {
             Arc::default()
         } else {

@@ -64,7 +64,8 @@ impl Client {
     /// Reads the current value of a key.
     ///
     /// ```no_run
-    /// # async fn run(client: quorate_api::client::Client) -> Result<(), quorate_api::client::Error> {
+    /// # use quorate_api::client::{Client, Error};
+    /// # async fn run(client: Client) -> Result<(), Error> {
     /// if let Some(greeting) = client.get(b"greeting").await? {
     ///     println!("{} at revision {}", greeting.value.escape_ascii(), greeting.mod_revision);
     /// }

@@ -260,7 +260,7 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
             .await
             .map_err(|why| Failure::refused(why.to_string()))
     };
-    // These commands handle Ctrl-C themselves, and the port forward must stay open meanwhile.
+    // These commands handle Ctrl-C themselves, and the port forward must stay open for them.
     let handles_interrupt = matches!(
         typed.command,
         Command::Shell(_) | Command::Lock(_) | Command::Elect(_)

@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 6988d0a0cf9facfa. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6ff2dd3aa3573df. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:

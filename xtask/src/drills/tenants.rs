@@ -304,7 +304,7 @@ impl TenantDrill {
         self.settle(who)
     }
 
-    /// Finishes an interrupted move as docs/concepts/partitions.md says, and removes the spare copy.
+    /// Finishes an interrupted move as docs/concepts/partitions.md says, and drops the old copy.
     fn settle(&mut self, who: usize) -> Result<()> {
         let from = self.tenants[who].home;
         let to = format!("--to=c{}", 1 - from);

@@ -11,7 +11,7 @@ const SCANNED_REVISIONS_MAX: usize = 20_000;
 pub enum Replayed {
     /// The events of whole revisions, and the last revision that was scanned.
     Events(Vec<Arc<SharedEvent>>, Revision),
-    /// The first revision with matching events exceeds the memory limit by itself.
+    /// The first revision with matching events alone exceeds the memory limit.
     Large(LargeRevision),
 }
 
