@@ -103,17 +103,24 @@ pub fn is_outdated(error: &Error) -> bool {
 
 /// Rejects endpoints without TLS for a client that uses TLS, which would expose its credentials.
 pub fn check_security(options: &Options, endpoints: &[String]) -> Result<(), Error> {
-    let scheme = |url: &str| Endpoint::parse_url(url).ok()?.0.is_secure();
-    let uses_tls = |url: &String| scheme(url).unwrap_or(options.tls.is_some());
-    match endpoints.iter().find(|url| scheme(url) != Some(true)) {
-        Some(plain) if options.endpoints.iter().any(uses_tls) => Err(Error::BadEndpoint {
+    match endpoints.iter().find(|url| is_secure(url) != Some(true)) {
+        Some(plain) if uses_tls(options) => Err(Error::BadEndpoint {
             endpoint: plain.clone(),
-            reason: "the keyspace sends this client to an endpoint without TLS; give every \
-                     partition https endpoints"
+            reason: "the cluster sends this client to an endpoint without TLS; give every \
+                     member and partition an https endpoint"
                 .to_owned(),
         }),
         _ => Ok(()),
     }
+}
+
+pub(crate) fn uses_tls(options: &Options) -> bool {
+    let mut schemes = options.endpoints.iter().map(|url| is_secure(url));
+    schemes.any(|scheme| scheme.unwrap_or(options.tls.is_some()))
+}
+
+fn is_secure(url: &str) -> Option<bool> {
+    Endpoint::parse_url(url).ok()?.0.is_secure()
 }
 
 #[cfg(test)]

@@ -279,4 +279,10 @@ fn missing_password_is_prompted_for_on_a_terminal() {
     b"root\n".iter().for_each(|key| terminal.press(*key));
     assert_eq!(terminal.wait(), Some(0), "{}", terminal.written());
     assert!(terminal.written().contains("shop"));
+
+    // Ctrl-C makes the command exit normally, after it has restored the terminal.
+    let mut terminal = Terminal::start(&command, 80, 24);
+    terminal.wait_screen("the prompt", |screen| screen.contains("Password of root"));
+    terminal.press(3);
+    assert_eq!(terminal.wait(), Some(2), "{}", terminal.written());
 }

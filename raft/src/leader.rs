@@ -206,8 +206,7 @@ impl Leader {
 
     pub fn held_by(&self, common: &Common, id: MemberId) -> LogIndex {
         if id == common.id() {
-            // Appends leave before our disk has them, but a copy is a copy once it is durable
-            // (B11).
+            // The leader's own entries count toward a quorum only once they are durable (B11).
             common.log.durable()
         } else {
             self.peers.get(&id).map_or(LogIndex(0), |peer| peer.matched)

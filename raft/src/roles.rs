@@ -22,7 +22,7 @@ impl Node {
         } = envelope;
         let ours = self.common.term();
         match message {
-            // A question about a term that does not exist yet, and the answer "yes" to it.
+            // Pre-votes and their grants name a term that has not started, so do not adopt it.
             Message::PreVote { .. } | Message::PreVoteResponse { granted: true } => return true,
             Message::Vote { transfer, .. } if *term > ours && !transfer => {
                 if let Some(leader) = self.common.leader_in_contact() {

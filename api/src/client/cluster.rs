@@ -71,9 +71,11 @@ impl Access {
     /// Returns whether to start over after every member has failed. A write does not wait for a
     /// cluster that is down.
     pub fn may_succeed_later(self, error: &Error) -> bool {
-        match self {
-            Self::Read => self.may_succeed_elsewhere(error) && error.kind() != Kind::Learner,
-            _ => [Kind::Moving, Kind::InvalidToken].contains(&error.kind()),
+        match error.kind() {
+            Kind::Moving | Kind::InvalidToken => true,
+            Kind::TooManyRequests => self == Self::Read,
+            Kind::Learner => false,
+            _ => self == Self::Read && self.may_succeed_elsewhere(error),
         }
     }
 }
@@ -176,6 +178,10 @@ impl Cluster {
     pub fn with_members(&self, options: &Options) -> Result<Self, Error> {
         let members = members(options, &self.members)?;
         Ok(Self::of(members, self.login(), Arc::clone(&self.token)))
+    }
+
+    pub fn endpoints(&self) -> String {
+        Vec::from_iter(self.members.iter().map(|member| &*member.name)).join(", ")
     }
 
     pub fn login(&self) -> Option<Login> {

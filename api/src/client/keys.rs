@@ -184,13 +184,21 @@ impl Client {
         key: &[u8],
         send: impl Fn(Self) -> F,
     ) -> Result<T, Error> {
-        match (send(self.for_key(key).await?).await, &self.router) {
-            (Err(error), Some(cached)) if error.kind() == Kind::WrongPartition => {
-                *lock(cached) = None;
+        match send(self.for_key(key).await?).await {
+            Err(error) if self.forget_outdated_routes(&error) => {
                 send(self.for_key(key).await?).await
             }
-            (result, _) => result,
+            result => result,
         }
+    }
+
+    /// Discards the cached routing table if an error shows that it is outdated, and returns true.
+    pub(super) fn forget_outdated_routes(&self, error: &Error) -> bool {
+        let outdated = self
+            .router
+            .as_ref()
+            .filter(|_| error.kind() == Kind::WrongPartition);
+        outdated.is_some_and(|cached| lock(cached).take().is_some())
     }
 }
 

@@ -40,7 +40,7 @@ pub use stubs::{
 };
 pub use watch::{Watch, requiring_leader};
 
-use crate::router::{Router, check_security};
+use crate::router::{Router, check_security, uses_tls};
 use crate::tls::ClientTls;
 use cluster::{Access, Cluster, Deadline, Login, lock};
 use std::sync::{Arc, Mutex};
@@ -126,15 +126,21 @@ impl Client {
         self
     }
 
-    /// Tries each endpoint once for each request, as a health check should.
+    /// Tries each endpoint once for each request, as a health check should, and resumes no watch.
     #[must_use]
     pub fn without_retries(mut self) -> Self {
         self.retries = false;
         self.without_routing()
     }
 
-    /// Returns a client for other endpoints of the same cluster, such as those of one member.
+    /// Returns a client for other endpoints of the same cluster, such as those of one member. A
+    /// client that sends its password over TLS rejects endpoints without it.
     pub fn with_endpoints(&self, endpoints: Vec<String>) -> Result<Self, Error> {
+        if self.current().login().is_some() {
+            let mut others = endpoints.clone();
+            others.retain(|url| !self.options.endpoints.contains(url));
+            check_security(&self.options, &others)?;
+        }
         let options = self.options_for(endpoints);
         let client = self.with_cluster(self.current().with_members(&options)?);
         let options = Arc::new(options);
@@ -144,6 +150,11 @@ impl Client {
     /// Returns the endpoints that the client was created with.
     pub fn endpoints(&self) -> impl Iterator<Item = &str> {
         self.options.endpoints.iter().map(String::as_str)
+    }
+
+    /// Returns whether any of the client's endpoints uses TLS.
+    pub fn uses_tls(&self) -> bool {
+        uses_tls(&self.options)
     }
 
     /// Returns the timeout of each request, including its retries.
@@ -278,6 +289,19 @@ impl Client {
         Ok(Self { options, ..client })
     }
 
+    fn refused(&self, status: Status) -> Error {
+        let (endpoint, status) = (self.current().endpoints(), Box::new(status));
+        Error::Refused { endpoint, status }
+    }
+
+    /// Returns an error of the kind [`Kind::Compacted`], which makes the caller read again.
+    fn history_replaced(&self) -> Error {
+        self.refused(Status::out_of_range(
+            "etcdserver: mvcc: required revision has been compacted; the cluster was wiped, \
+             restored or replaced while it was being read",
+        ))
+    }
+
     fn options_for(&self, endpoints: Vec<String>) -> Options {
         Options {
             endpoints,
@@ -356,6 +380,17 @@ mod tests {
                 "{error:?}"
             );
         }
+    }
+
+    #[test]
+    fn password_for_a_tls_endpoint_is_not_sent_to_a_plaintext_one() {
+        let options = Options {
+            endpoints: vec!["https://a:1".to_owned()],
+            ..Options::default()
+        };
+        let client = Client::new(&options).unwrap().with_login("root", "secret");
+        let accepts = |url: &str| client.with_endpoints(vec![url.to_owned()]).is_ok();
+        assert!(accepts("https://b:1") && !accepts("http://b:1"));
     }
 
     #[test]

@@ -24,6 +24,8 @@ const FETCHED_KEYS: [usize; 2] = [8, 500];
 /// The keys of a range in ascending order. Each partition is read at one revision.
 #[derive(Debug)]
 pub struct Scan {
+    /// The client that started the scan, and whose routing table it uses.
+    origin: Client,
     /// Each partition's client and the revision to read. The first response replaces a 0.
     partitions: Vec<(Client, i64)>,
     /// The parts of the range in key order, each with its index in `partitions`.
@@ -33,6 +35,8 @@ pub struct Scan {
     /// The keys whose values have not been fetched yet. All are in the partition `listed_from`.
     listed: VecDeque<KeyValue>,
     listed_from: usize,
+    /// The number of keys in the first range of `unlisted`, if the last listing has reported it.
+    unlisted_count: Option<i64>,
     fetched: std::vec::IntoIter<KeyValue>,
     list_limit: usize,
     fetch_limit: usize,
@@ -81,11 +85,13 @@ impl Client {
             )));
         }
         Ok(Scan {
+            origin: self.clone(),
             partitions,
             unlisted: parts.clone().into(),
             parts,
             listed: VecDeque::new(),
             listed_from: 0,
+            unlisted_count: None,
             fetched: Vec::new().into_iter(),
             list_limit: LISTED_KEYS[0],
             fetch_limit: FETCHED_KEYS[0],
@@ -94,18 +100,14 @@ impl Client {
             serializable: false,
         })
     }
-
-    pub(super) fn refused(&self, status: Status) -> Error {
-        let (endpoint, status) = (self.options.endpoints.join(", "), Box::new(status));
-        Error::Refused { endpoint, status }
-    }
 }
 
 impl Scan {
     /// Returns the next key, or `None` after the last one.
     ///
     /// # Errors
-    /// The kind is [`super::Kind::Compacted`] if the scan's revision has been compacted.
+    /// The kind is [`super::Kind::Compacted`] if the scan's revision has been compacted, or if two
+    /// pages contradict each other because the cluster was wiped or restored in between.
     pub async fn next(&mut self) -> Result<Option<KeyValue>, Error> {
         loop {
             if let Some(kv) = self.fetched.next() {
@@ -136,6 +138,7 @@ impl Scan {
     pub fn rewind(&mut self) {
         self.unlisted = self.parts.clone().into();
         self.listed.clear();
+        self.unlisted_count = None;
         self.fetched = Vec::new().into_iter();
     }
 
@@ -155,6 +158,10 @@ impl Scan {
         let page = self.page(partition, request, self.list_limit).await?;
         self.list_limit = next_limit(self.list_limit, page.as_ref()).min(LISTED_KEYS[1]);
         let Some(page) = page else { return Ok(()) };
+        if self.unlisted_count.is_some_and(|count| count != page.count) {
+            return Err(self.partitions[partition].0.history_replaced());
+        }
+        self.unlisted_count = page.more.then(|| page.count - page.kvs.len() as i64);
         match page.kvs.last().filter(|_| page.more) {
             Some(last) => self.unlisted[0].1.key = after(last),
             None => drop(self.unlisted.pop_front()),
@@ -172,6 +179,15 @@ impl Scan {
         let page = self.page(self.listed_from, range.request(), count).await?;
         self.fetch_limit = next_limit(count, page.as_ref()).min(FETCHED_KEYS[1]);
         if let Some(page) = page {
+            let version = |kv: &KeyValue| (kv.key.clone(), kv.mod_revision);
+            if !self
+                .listed
+                .range(..count)
+                .map(version)
+                .eq(page.kvs.iter().map(version))
+            {
+                return Err(self.partitions[self.listed_from].0.history_replaced());
+            }
             self.listed.drain(..count);
             self.fetched = page.kvs.into_iter();
         }
@@ -201,7 +217,8 @@ impl Scan {
                 result => result.map(|response| response.map(Some)),
             }
         };
-        let page = client.query(call).await?;
+        let page = client.query(call).await;
+        let page = page.inspect_err(|error| _ = self.origin.forget_outdated_routes(error))?;
         if let Some(header) = page.as_ref().and_then(|page| page.header) {
             self.header.get_or_insert(header);
             if *revision == 0 {

@@ -1,6 +1,6 @@
 //! A watch that resumes on another member without missing or repeating an event.
 
-use super::{Client, Connection, Error, watch};
+use super::{Client, Connection, Error, KeyRange, watch};
 use crate::etcdserverpb::watch_request::RequestUnion;
 use crate::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::mvccpb::Event;
@@ -18,6 +18,8 @@ pub struct Watch {
     client: Client,
     /// Reopens the watch. Its start revision is the one after the last revision received.
     request: WatchCreateRequest,
+    /// The ID of the cluster that created the watch, and the latest revision that it has reported.
+    seen: (u64, i64),
     /// `None` after the stream has broken.
     stream: Option<(Streaming<WatchResponse>, Connection)>,
 }
@@ -46,6 +48,7 @@ impl Client {
             let mut watch = Watch {
                 client,
                 request: request.clone(),
+                seen: (0, 0),
                 stream: None,
             };
             watch.open().await.map(|()| watch)
@@ -60,22 +63,30 @@ impl Watch {
     /// # Errors
     /// It fails if no member resumes the watch within the client's timeout. The kind is
     /// [`super::Kind::Compacted`] if events were lost. Then read the range again, and watch from
-    /// the revision after that read.
+    /// the revision after that read. A watch cannot detect a cluster that was wiped or restored,
+    /// kept its ID, and has already passed the watch's revision again.
     pub async fn next(&mut self) -> Result<Vec<Event>, Error> {
         loop {
             let Some((stream, _)) = &mut self.stream else {
                 tokio::time::sleep(REOPEN_PAUSE).await;
+                let probe = KeyRange::one(&self.request.key).request();
+                let now = self.client.range(probe).await?.header.unwrap_or_default();
+                if now.cluster_id != self.seen.0 || now.revision < self.seen.1 {
+                    return Err(self.client.history_replaced());
+                }
                 self.open().await?;
                 continue;
             };
             let response = match stream.message().await {
                 Ok(Some(response)) => response,
                 ended => {
+                    let status = ended.err().unwrap_or_else(closed);
                     self.stream = None;
                     self.client.current().prefer_next();
-                    ended
-                        .err()
-                        .map_or(Ok(false), |it| self.client.follow(&it))?;
+                    if !self.client.retries {
+                        return Err(self.client.refused(status));
+                    }
+                    self.client.follow(&status)?;
                     continue;
                 }
             };
@@ -87,6 +98,7 @@ impl Watch {
             let progress = response.header.unwrap_or_default().revision;
             let next = last.map_or(progress, |kv| kv.mod_revision) + 1;
             self.request.start_revision = self.request.start_revision.max(next);
+            self.seen.1 = self.seen.1.max(progress);
             if !response.events.is_empty() {
                 return Ok(response.events);
             }
@@ -99,18 +111,22 @@ impl Watch {
             let request_union = Some(RequestUnion::CreateRequest(request.clone()));
             let requests = requiring_leader(tokio_stream::once(WatchRequest { request_union }));
             let mut stream = watch(connection).watch(requests).await?.into_inner();
-            let created = stream.message().await?;
-            let created = created.ok_or_else(|| Status::unavailable("the watch was closed"))?;
-            let revision = created.header.unwrap_or_default().revision;
-            cancellation(&created).map_or(Ok(Response::new((stream, revision))), Err)
+            let created = stream.message().await?.ok_or_else(closed)?;
+            let header = created.header.unwrap_or_default();
+            cancellation(&created).map_or(Ok(Response::new((stream, header))), Err)
         };
-        let ((stream, revision), connection) = self.client.open(create).await?;
+        let ((stream, header), connection) = self.client.open(create).await?;
         if self.request.start_revision == 0 {
-            self.request.start_revision = revision + 1;
+            self.request.start_revision = header.revision + 1;
         }
+        self.seen = (header.cluster_id, self.seen.1.max(header.revision));
         self.stream = Some((stream, connection));
         Ok(())
     }
+}
+
+fn closed() -> Status {
+    Status::unavailable("the watch was closed")
 }
 
 /// Returns the error with which a member has canceled a watch.

@@ -137,28 +137,31 @@ impl Client {
 
     /// Returns a function that converts an error of this client to a message and an exit code.
     pub fn explain(&self, what: &str) -> impl Fn(Error) -> Failure {
-        let (timeout, endpoints) = (self.api.timeout(), self.endpoints());
-        let check = format!(
-            "Check that the cluster is running and that --endpoints is correct (currently \
-             {endpoints})."
-        );
+        let (timeout, own) = (self.api.timeout(), self.endpoints().urls());
+        let remedy = move |endpoint: &String, why: &str| match own.contains(endpoint) {
+            _ if why.contains("requires a client certificate") => {
+                "Pass a client certificate with --cert and --key."
+            }
+            _ if why.contains("unknown CA") => "Check --cacert and --cert.",
+            true => "Check that the cluster is running and that --endpoints is correct.",
+            false => "That cluster stores keys of your keyspace. Check that it is running.",
+        };
         move |error| match error {
-            Error::Unreachable { mut tried } => {
-                let (endpoint, why) = tried.pop().unwrap_or_default();
-                let remedy = match why.contains("requires a client certificate") {
-                    true => "Pass a client certificate with --cert and --key.",
-                    false => &check,
-                };
+            Error::Unreachable { tried } => {
+                let (endpoints, causes): (Vec<_>, Vec<_>) = tried.into_iter().unzip();
+                let why = causes.last().map_or("", String::as_str);
                 Failure::refused(format!(
-                    "{what}: cannot connect to any member ({endpoint}: {}). Nothing was \
-                     sent.\n{remedy}",
-                    innermost(&why)
+                    "{what}: cannot connect to any member ({}: {}). Nothing was sent.\n{}",
+                    endpoints.join(", "),
+                    innermost(why),
+                    remedy(&endpoints[0], why)
                 ))
             }
             Error::Refused { endpoint, status } if api::may_have_happened(&status) => {
                 Failure::refused(format!(
-                    "{what}: no member responded within {timeout:?} ({endpoint}: {}).\n{check}",
-                    cause(&status)
+                    "{what}: no member responded within {timeout:?} ({endpoint}: {}).\n{}",
+                    cause(&status),
+                    remedy(&endpoint, "")
                 ))
             }
             Error::Refused { endpoint, status } => refusal(what, endpoint, &status),
@@ -232,6 +235,7 @@ const SPLIT_REQUEST: &str = "Split the request, or raise --max-request-bytes on 
 
 /// Pairs of a substring of a member's error message and the advice to print with that error.
 const REMEDIES: &[(&str, &str)] = &[
+    ("was wiped", "Read the keys again."),
     (
         "has been compacted",
         "Use a later revision. `quorate history KEY` lists the revisions that remain.",

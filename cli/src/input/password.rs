@@ -1,7 +1,7 @@
 //! Reads a new password from the terminal or from a file on standard input.
 
 use quorate_api::text;
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 use std::io::IsTerminal as _;
 
 use crate::failure::Failure;
@@ -9,6 +9,7 @@ use crate::input;
 
 /// bcrypt hashes no more than this.
 const BYTES_MAX: usize = 72;
+const CTRL_C: u8 = 3;
 
 /// Reads the first line of standard input. A terminal does not show it, and prompts twice.
 pub fn read() -> Result<String, Failure> {
@@ -50,13 +51,19 @@ pub fn ask_unseen(prompt: &str) -> std::io::Result<String> {
     let stdin = std::io::stdin();
     let usual = tcgetattr(&stdin)?;
     let mut unseen = usual.clone();
-    unseen.local_modes = (usual.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+    // Ctrl-C ends the line instead of killing the process, which would leave the echo off.
+    unseen.local_modes -= LocalModes::ECHO | LocalModes::ISIG;
+    unseen.special_codes[SpecialCodeIndex::VEOL] = CTRL_C;
     tcsetattr(&stdin, OptionalActions::Now, &unseen)?;
     eprint!("{prompt}");
-    let mut line = String::new();
-    let read = stdin.read_line(&mut line);
+    let mut line = [0; 4096];
+    let read = rustix::io::read(&stdin, &mut line);
     tcsetattr(&stdin, OptionalActions::Now, &usual)?;
-    read.map(|_| line)
+    eprintln!();
+    match &line[..read?] {
+        [.., CTRL_C] => Err(std::io::ErrorKind::Interrupted.into()),
+        line => String::from_utf8(line.to_vec()).map_err(std::io::Error::other),
+    }
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! The Rust client against real members: its connections, pages, logins and typed errors.
 
 use super::harness::Cluster;
-use super::partitions::pool;
+use super::partitions::{SHOP, pool};
 use super::shell::run;
 use quorate_api::client::{Client, ENDPOINTS_METADATA, KIND_METADATA, KeyRange, Kind, Options};
-use quorate_api::etcdserverpb::PutRequest;
+use quorate_api::etcdserverpb::{PutRequest, WatchCreateRequest};
 use std::io::{Read as _, copy};
 use std::iter::from_fn;
 use std::net::{TcpListener, TcpStream};
@@ -121,4 +121,48 @@ async fn client_renews_a_revoked_token_and_an_outdated_routing_table() {
     let metadata = |name| status.metadata().get(name).unwrap().to_str().unwrap();
     assert_eq!(metadata(KIND_METADATA), "wrong-partition");
     assert!(status.message().ends_with(metadata(ENDPOINTS_METADATA)));
+}
+
+#[tokio::test]
+async fn scan_and_watch_fail_when_the_cluster_is_wiped_and_refilled() {
+    let mut cluster = Cluster::start();
+    run(&cluster, FILL);
+    let (client, all) = (client(&cluster), KeyRange::prefix(b"k/"));
+    let mut request = WatchCreateRequest::default();
+    (request.key, request.range_end) = (all.key.clone(), all.range_end.clone());
+    let mut watch = client.watch(request).await.unwrap();
+    let mut scans = Vec::new();
+    for keys_only in [false, true] {
+        let mut scan = client.scan(&all, 0).await.unwrap();
+        scan.keys_only = keys_only;
+        scan.next().await.unwrap();
+        scans.push(scan);
+    }
+    // The new cluster has the same ID, and starts at revision 1 again.
+    (0..3).for_each(|slot| cluster.kill(slot));
+    for slot in 0..3 {
+        std::fs::remove_dir_all(cluster.data(slot)).unwrap();
+        cluster.spawn(slot);
+    }
+    assert_eq!(watch.next().await.unwrap_err().kind(), Kind::Compacted);
+    for number in 0..30 {
+        client.put(put(&format!("k/{number}"), 1)).await.unwrap();
+    }
+    for mut scan in scans {
+        let error = loop {
+            match scan.next().await {
+                Ok(next) => assert!(next.is_some(), "the scan ended without an error"),
+                Err(error) => break error,
+            }
+        };
+        assert_eq!(error.kind(), Kind::Compacted);
+    }
+}
+
+#[test]
+fn export_waits_for_the_rate_limit_of_its_keyspace() {
+    let ([cluster, _other], sh) = pool("");
+    run(&cluster, &format!("{} {SHOP}", FILL.replace("2000", "50")));
+    sh.ok("keyspace set shop --requests-per-second=1");
+    assert_eq!(sh.ok(&format!("export {SHOP}")).lines().count(), 51);
 }

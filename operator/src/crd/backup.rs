@@ -155,7 +155,7 @@ pub struct RestoreSpec {
 
 /// `IntOrString` cannot be used, because revisions and sizes exceed 32 bits.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected an integer or a string")]
 pub enum NumberOrText {
     Number(i64),
     Text(String),

@@ -90,7 +90,8 @@ pub async fn run(args: BackupArgs, common: &Common) -> Result<(), Failure> {
 fn explain(status: Status) -> Status {
     match status.code() {
         Code::Unimplemented => Status::failed_precondition(
-            "this server has no continuous backup. Upgrade it, or use `quorate snapshot save`",
+            "this is etcd or Quorate 0.1.0, which has no continuous backup. Use `quorate snapshot \
+             save`",
         ),
         _ => status,
     }

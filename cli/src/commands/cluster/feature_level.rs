@@ -33,8 +33,8 @@ enum Action {
     Raise,
 }
 
-const NO_SERVICE: &str = "this member runs version 0.1.0, which is always at feature level 1. \
-                          Upgrade it, or set --endpoints to an upgraded member";
+const NO_SERVICE: &str = "this member runs etcd, or version 0.1.0, which is always at feature \
+                          level 1. Upgrade it, or set --endpoints to an upgraded member";
 
 pub async fn run(args: &FeatureLevelArgs, common: &Common) -> Result<(), Failure> {
     let client = Client::new(common)?;

@@ -3,12 +3,11 @@
 use clap::{Args, Subcommand};
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
-use quorate_api::etcdserverpb::{AlarmRequest, DefragmentRequest, HashKvRequest};
+use quorate_api::etcdserverpb::{AlarmRequest, DefragmentRequest, HashKvRequest, StatusRequest};
 use serde_json::json;
 use std::collections::BTreeMap;
 
 use super::member;
-use super::status;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::parse_count;
@@ -115,8 +114,8 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
     let asked = args.rev.filter(|revision| *revision > 0);
     let mut revision = asked.unwrap_or(i64::MAX);
     for member in members.iter().filter(|_| asked.is_none()) {
-        let status = status::of_member(member, &member.endpoints().0[0]).await;
-        let status = status.map_err(|error| member.refusal("status", &error))?;
+        let call = async |channel| api::maintenance(channel).status(StatusRequest {}).await;
+        let status = member.read("reading the revision", call).await?;
         revision = revision.min(status.header.unwrap_or_default().revision);
     }
     let (mut rows, mut records) = (Vec::new(), Vec::new());

@@ -214,16 +214,25 @@ pub async fn client_endpoints(client: &Client) -> Result<Endpoints, Failure> {
         Ok(answer) => answer,
         Err(_) => list(client, true).await?,
     };
-    let urls = answer
+    let endpoints = answer
         .members
         .iter()
-        .filter_map(|member| member.client_urls.first());
-    let endpoints: Vec<Endpoint> = urls.filter_map(|url| Endpoint::parse(url).ok()).collect();
+        .filter_map(|it| endpoint(client, it))
+        .collect();
     Endpoints::from_endpoints(endpoints).ok_or_else(|| {
         Failure::refused(
             "no member advertises a usable client URL. List the members in --endpoints instead.",
         )
     })
+}
+
+/// Returns a member's first client URL that uses TLS if the client does, or else its first one.
+pub fn endpoint(client: &Client, member: &Member) -> Option<Endpoint> {
+    let urls = member
+        .client_urls
+        .iter()
+        .flat_map(|url| Endpoint::parse(url));
+    urls.min_by_key(|url| client.api.uses_tls() && url.is_secure() != Some(true))
 }
 
 /// Returns the ID of the member whose ID or name is `wanted`.

@@ -10,7 +10,6 @@ use crate::client::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, hex};
-use quorate_api::client::Endpoint;
 
 use super::member;
 use super::status;
@@ -80,11 +79,10 @@ async fn leader(client: &Client) -> Result<(u64, Endpoints), Failure> {
         )));
     }
     let members = member::list(client, true).await?.members;
-    let urls = members
-        .iter()
-        .filter(|member| member.id == leader)
-        .flat_map(|m| &m.client_urls);
-    let endpoints = urls.filter_map(|url| Endpoint::parse(url).ok()).collect();
+    let members = members.iter().filter(|member| member.id == leader);
+    let endpoints = members
+        .filter_map(|it| member::endpoint(client, it))
+        .collect();
     let endpoints = Endpoints::from_endpoints(endpoints).ok_or_else(|| {
         Failure::refused(format!(
             "the leader, member {}, does not advertise a usable client URL. Add its address to \

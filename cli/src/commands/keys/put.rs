@@ -6,7 +6,7 @@ use clap::Args;
 use quorate_api::etcdserverpb::PutRequest;
 use serde_json::json;
 
-use super::lease::Held;
+use super::lease::{Held, revoke};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{ValueSource, key_bytes, parse_lease, parse_ttl};
@@ -64,9 +64,14 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
         }
     };
     let what = format!("key {}", shown(&key));
-    let (client, mut lease) = (Client::new(common)?, args.lease.unwrap_or(0));
-    if let Some(ttl) = args.ttl {
-        lease = Held::grant(&client.for_key(&key).await?, ttl).await?.id;
+    let (mut client, mut lease) = (Client::new(common)?, args.lease.unwrap_or(0));
+    if args.ttl == Some(0) {
+        return Err(Failure::usage(
+            "--ttl must be above 0. Omit it for a key that never expires.",
+        ));
+    } else if let Some(ttl) = args.ttl {
+        client = client.for_key(&key).await?;
+        lease = Held::grant(&client, ttl).await?.id;
     }
     let request = PutRequest {
         key: key.into(),
@@ -76,11 +81,12 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
         ignore_value: args.ignore_value,
         ignore_lease: args.ignore_lease,
     };
-    let answer = client
-        .api
-        .put(request)
-        .await
-        .map_err(client.explain(&what))?;
+    let answer = client.api.put(request).await;
+    if args.ttl.is_some() && answer.as_ref().is_err_and(|error| error.status().is_some()) {
+        // The put was rejected, so the new lease has no key. It expires if this fails too.
+        let _ = revoke(&client, lease).await;
+    }
+    let answer = answer.map_err(client.explain(&what))?;
 
     let printer = Printer::new(common, Format::Simple);
     let revision = answer.header.as_ref().map_or(0, |header| header.revision);

@@ -82,7 +82,7 @@ enum Action {
     Usage,
     /// Move a keyspace to another cluster while it is in use.
     Move(moving::MoveArgs),
-    /// Make the copy of a move serve its clients, when the other cluster has lost the keyspace.
+    /// Serve a keyspace from this cluster if its move is stuck and the other cluster is lost.
     Activate {
         #[command(flatten)]
         keyspace: Named,

@@ -182,7 +182,7 @@ async fn mirror(source: &Store, copy: &mut Replica) -> Result<(u64, Vec<pb::PutR
     Ok((keys, leases))
 }
 
-/// Watches the source and applies its changes to the target, until the watch cannot resume.
+/// Watches the source and applies its changes to the target, until the watch closes.
 async fn follow(source: &Store, copy: &mut Replica, printer: &Printer) -> Result<(), Failure> {
     let create = pb::WatchCreateRequest {
         key: ALL,
@@ -190,7 +190,9 @@ async fn follow(source: &Store, copy: &mut Replica, printer: &Printer) -> Result
         start_revision: copy.source_revision + 1,
         ..Default::default()
     };
-    let mut watch = source.checked(source.client.api.watch(create).await)?;
+    // Do not resume the watch, because the source may come back from a restore with other data.
+    let once = source.client.api.clone().without_retries();
+    let mut watch = source.checked(once.watch(create).await)?;
     let (mut ticks, mut told) = (tokio::time::interval(REPORT_INTERVAL), None);
     loop {
         let events = tokio::select! {
@@ -200,8 +202,6 @@ async fn follow(source: &Store, copy: &mut Replica, printer: &Printer) -> Result
                 let revision = copy.source_revision;
                 let behind = source.revision().await? - revision;
                 match behind {
-                    // The source was restored to an earlier revision.
-                    ..0 => return Ok(()),
                     _ if told.replace((revision, behind)) == Some((revision, behind)) => {}
                     0 => report(printer, "equal", revision, "ready for --finish")?,
                     _ => report(printer, "following", revision, &format!("{behind} behind"))?,
