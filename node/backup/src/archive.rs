@@ -23,9 +23,9 @@ pub type Opener = Arc<dyn Fn() -> Result<Archive, Error> + Send + Sync>;
 pub struct Archive {
     /// The URL, for messages.
     pub url: String,
-    /// The snapshot's name, if the user's URL points to a kept snapshot in this archive.
+    /// The name of the kept (never expiring) snapshot that the user's URL points to, if any.
     pub kept: Option<String>,
-    /// If set, a failed download is retried for minutes. The function is called at the first retry.
+    /// If set, failed downloads are retried for minutes, and the first retry calls this function.
     pub on_retry: Option<fn(&Error)>,
     pub(crate) keys: Keys,
     bucket: Arc<dyn Bucket>,
@@ -45,7 +45,7 @@ impl Archive {
         }
     }
 
-    /// Counts the requests in `metrics`.
+    /// Returns an archive that counts its bucket requests in `metrics`.
     pub(crate) fn counted(self, metrics: &Arc<Metrics>) -> Self {
         Self {
             metrics: Some(Arc::clone(metrics)),
@@ -81,7 +81,7 @@ impl Archive {
         self.put(name, self.seal(name, &[], rng))
     }
 
-    /// Records that `chosen` replaces every other timeline, until one of them is written again.
+    /// Records that timeline `chosen` supersedes each other one, unless that one gets new logs.
     pub fn choose(&self, catalog: &Catalog, chosen: TimelineName) -> Result<(), Error> {
         for other in catalog.timelines.iter().filter(|it| it.name != chosen) {
             let name = catalog.claim(other).name(&chosen.to_string());
@@ -134,7 +134,7 @@ impl Archive {
         Ok(objects)
     }
 
-    /// Returns whether a listing shows the object.
+    /// Returns whether listing the object's directory shows the object.
     pub(crate) fn has(&self, name: &str) -> bool {
         let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
         let listed = self.list(folder, None, None);
@@ -147,8 +147,8 @@ impl Archive {
         Ok(names)
     }
 
-    /// Returns whether the URL has anything below it. Unlike [`Archive::file_bytes`], this needs no
-    /// permission outside the archive's path.
+    /// Returns whether any object exists under the archive's URL. Unlike [`Archive::file_bytes`],
+    /// this needs no permission outside the archive's path.
     pub fn has_objects(&self) -> Result<bool, Error> {
         Ok(!self.children()?.is_empty())
     }

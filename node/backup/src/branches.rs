@@ -63,7 +63,7 @@ fn forked(timeline: &Timeline, ends: [Point; 2]) -> Error {
 }
 
 impl Timeline {
-    /// Returns only the history that ends with this digest, which is hexadecimal.
+    /// Returns this timeline with only the branch that ends with the hexadecimal `digest`.
     pub(crate) fn branch(&self, digest: &str) -> Result<Self, Error> {
         let wanted = u64::from_str_radix(digest, 16).ok();
         let mut ends = self.logs.iter().map(|it| it.to.position);

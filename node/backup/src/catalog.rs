@@ -37,7 +37,7 @@ pub struct Timeline {
     pub broken: Vec<(Base, String)>,
     /// The timeline's origin. Version 0.1.1 does not record one.
     pub origin: Option<Origin>,
-    /// This timeline's statements that other timelines have ended.
+    /// The markers with which this timeline declares that other timelines have ended.
     pub claims: Vec<Claim>,
     /// The total stored size of the timeline's objects.
     pub stored_bytes: u64,
@@ -46,7 +46,7 @@ pub struct Timeline {
 /// A period in which every point can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The earliest restorable point, which is that of a base.
+    /// The earliest restorable point, which is that of a base (a full snapshot).
     pub from: Point,
     /// The latest restorable point.
     pub to: Point,
@@ -77,7 +77,7 @@ impl Catalog {
     ) -> Result<Self, Error> {
         let (mut catalog, mut claimed) = (Self::default(), BTreeMap::new());
         let names = archive.timelines()?;
-        // Go newest first, because a `Claim` by a leader always refers to an older timeline.
+        // Go newest first, because a leader only ever declares older timelines ended.
         for name in names.iter().rev().copied() {
             let objects = archive.list(&format!("{name}/lineage"), None, None)?;
             let timeline = Timeline::of(name, &objects);
@@ -177,8 +177,8 @@ fn kept(objects: &[Object], missing: &mut Vec<String>) -> BTreeMap<String, (Base
     kept
 }
 
-/// Returns a part that a base lacks. Version 0.1.1 writes no count, so its last part can be missing
-/// unnoticed.
+/// Returns the name of a part that a base snapshot lacks. Quorate 0.1.1 writes no part count, so a
+/// missing last part of its bases goes unnoticed.
 fn missing_part(folder: &str, base: &Base, parts: &[&str]) -> Option<String> {
     let count = parts
         .iter()
@@ -240,7 +240,7 @@ impl Timeline {
         name: TimelineName,
         known: Option<Point>,
     ) -> Result<Self, Error> {
-        // List bases before parts: a base's marker object is written after all of its parts.
+        // List base markers before their parts: a marker is written after all of its parts.
         let mut objects = archive.list(&format!("{name}/base"), None, None)?;
         objects.extend(archive.list(&format!("{name}/parts"), None, None)?);
         let mut timeline = Self::of(name, &objects);
@@ -272,7 +272,6 @@ impl Timeline {
         Ok(timeline)
     }
 
-    /// Returns the complete and the broken bases.
     pub(crate) fn all_bases(&self) -> impl Iterator<Item = &Base> {
         self.bases.iter().chain(self.broken.iter().map(|it| &it.0))
     }
@@ -362,7 +361,7 @@ pub(crate) fn end(start: Point, route: &[Log]) -> Point {
     }
 }
 
-/// Fails if there is a log after `end`, because then a log between them is missing.
+/// Fails if a log object ends after `end`, the last reachable point: an earlier log is missing.
 pub(crate) fn check_complete(
     archive: &Archive,
     timeline: TimelineName,

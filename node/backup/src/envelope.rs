@@ -13,7 +13,7 @@ use ring::aead::{Aad, Nonce};
 use ring::digest::{Context, SHA256};
 
 const MAGIC: [u8; 8] = *b"QRBACKUP";
-/// The version of the archive format, which includes the names.
+/// The version of the archive format, which covers both object contents and object names.
 const FORMAT: u16 = 1;
 const HEADER_BYTES: usize = 64;
 const SALT_AT: usize = 32;
@@ -23,7 +23,6 @@ pub(crate) const OBJECT_BYTES_MAX: u64 = 1 << 30;
 /// LZ4 cannot compress further than this.
 const RATIO_MAX: u64 = 256;
 
-/// Why an object cannot be opened.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Rejected {
     Damaged(&'static str),

@@ -6,7 +6,7 @@ use std::io;
 /// Why a backup or a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A setting, or a file that one names, is missing or invalid.
+    /// A setting is missing or invalid, or so is the file that a setting points to.
     #[error("{0}")]
     Setting(String),
     /// A call to the bucket failed.
@@ -31,7 +31,7 @@ pub enum Error {
         /// The check that failed.
         why: &'static str,
     },
-    /// An object that a restore needs does not exist. The text names it or its neighbors.
+    /// An object that a restore needs is missing. The message names the object or its neighbors.
     #[error("{0}. Copy it back, or restore another point that `quorate backup list` shows")]
     Missing(String),
     /// An object cannot be read with these keys or with this version.
@@ -42,7 +42,7 @@ pub enum Error {
         /// The reason and the remedy, worded to follow the object's URL in the message.
         why: String,
     },
-    /// The archive does not have exactly one state for the requested point.
+    /// The requested restore point is not in the archive, or is ambiguous.
     #[error("{0}")]
     Target(String),
     /// The listing of the URL succeeded, but is empty.

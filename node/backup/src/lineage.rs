@@ -16,7 +16,7 @@ use quorate_kv::CLOCK_TOLERANCE_MS;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// A running cluster writes to its archive at least twice in this time.
+/// A running cluster writes to its archive at least twice in this many milliseconds.
 pub const ALIVE_MS: u64 = 600_000;
 pub(crate) const CHOOSE: &str = "Choose the timeline to restore, with --timeline or the field `timeline`. `quorate backup list` \
      describes them";
@@ -30,7 +30,7 @@ pub enum Kind {
     Created,
     /// The cluster has all data of the parent timeline, but cannot append to that timeline.
     Continued,
-    /// Like `Continued`, because the parent timeline's timestamps are ahead of a corrected clock.
+    /// The cluster has all of the parent timeline's data, but a fast clock dated that timeline.
     Retimed,
     /// The cluster was restored from the parent timeline.
     Restored,
@@ -104,9 +104,9 @@ pub struct Claim {
     pub other: TimelineName,
     /// The tie-breaker if two timelines each declare the other ended: the higher rank wins.
     pub rank: u64,
-    /// The other timeline has no log after this index.
+    /// The last log index of timeline `other`. A log that ends after it voids this claim.
     pub index: u64,
-    /// The other timeline has no log after this time, in milliseconds since 1970.
+    /// The end time of timeline `other`, in milliseconds since 1970. A later log voids this claim.
     pub unix_ms: u64,
 }
 
@@ -253,7 +253,7 @@ impl Catalog {
         line
     }
 
-    /// Returns the earliest known ancestor, which need not exist any more.
+    /// Returns a timeline's earliest known ancestor, which may have been deleted.
     fn root(&self, mut name: TimelineName) -> TimelineName {
         while let Some(parent) = self.get(name).and_then(|it| it.origin?.parent)
             && parent < name
@@ -281,7 +281,7 @@ impl Catalog {
 
     /// Returns the [`Claim`]s that the writer of timeline `own` must still record at `now`.
     ///
-    /// It declares each earlier timeline with the same root ended, once it has reached that
+    /// The writer declares an earlier timeline with the same root ended once it has reached that
     /// timeline's revision. It also copies other timelines' claims, which retention may delete.
     pub(crate) fn due_claims(
         &self,
@@ -298,8 +298,8 @@ impl Catalog {
         };
         let claim = |other: &Timeline| {
             let mut claim = self.claim(other);
-            // Leave room for late uploads by the same cluster's previous leader. After a forced
-            // recovery there is no such allowance: a later log means that the old cluster runs.
+            // Allow for late uploads by this cluster's previous leader, but not after a forced
+            // recovery, where a later log means that the original cluster is still running.
             let is_continued = origin.and_then(|it| it.continued()) == Some(other.name);
             if is_continued && own.has_same_writer(&other.name) {
                 claim.index = claim.index.max(now.position.index);
@@ -316,7 +316,7 @@ impl Catalog {
         let corrections =
             origins.filter(|it| it.kind == Kind::Retimed && it.parent == Some(timeline.name));
         let corrected_ms = corrections.map(|it| it.unix_ms).min();
-        // The logs before the first base may have expired.
+        // Start at the first base snapshot, because the logs before it may have expired.
         let (start, ends) = (timeline.bases.first(), timeline.logs.iter().map(|it| it.to));
         let first = start.map(|it| it.at).or(ends.clone().next());
         let mut steps = first.into_iter().chain(ends.clone()).zip(ends);

@@ -123,7 +123,7 @@ impl TimelineName {
 /// An object with the records between two positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// Where the log starts. Except for a timeline's first log, another log ends there.
+    /// The position before the log's first record. The previous log, if any, ends there.
     pub from: Position,
     /// Where the log ends. Every write acknowledged by `to.unix_ms` is in this or an earlier log.
     pub to: Point,
@@ -159,7 +159,7 @@ impl Log {
         (log.name(folder) == name && log.from.index <= log.to.position.index).then_some(log)
     }
 
-    /// Returns a sort key that orders logs as they can follow each other.
+    /// Returns a sort key that places each log after those that can precede it in a restore.
     pub(crate) fn order(&self) -> (u64, bool, u64) {
         let only_moves_time = self.from == self.to.position;
         (self.to.position.index, only_moves_time, self.to.unix_ms)
@@ -169,7 +169,7 @@ impl Log {
 /// A full snapshot in the archive. Its marker object is written after its parts, and completes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Base {
-    /// The snapshot's position and revision. It has no change later than `at.unix_ms`.
+    /// The snapshot's position and revision, and a time no earlier than its last change.
     pub at: Point,
     /// The size of the snapshot file.
     pub bytes: u64,

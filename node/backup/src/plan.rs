@@ -32,8 +32,8 @@ pub enum Target {
 pub struct Selector {
     /// The point to restore.
     pub target: Target,
-    /// The start of a timeline's name, optionally with `@` and the digest that ends a branch. It is
-    /// needed only if several histories fit.
+    /// A prefix of a timeline's name, optionally followed by `@` and the last digest of a branch.
+    /// It is needed only if several timelines or branches contain the target.
     pub timeline: Option<String>,
     /// The current time, if it is known. Later times in the archive are not trusted.
     pub now_ms: Option<u64>,
@@ -215,8 +215,8 @@ pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
     let mut logs = catalog::route_after(base.at, &timeline.logs);
     let first = logs.iter().position(|log| target.is_reached_at(log.to));
     let count = match (target, first) {
-        // Include all logs with the same end time, which a fast clock causes. A base is dated after
-        // its snapshot was taken, so later logs can hold writes from before the base's time.
+        // Include all logs with the same end time, which a fast clock causes. A base snapshot's
+        // time is set after it is taken, so later logs can hold writes from before that time.
         (Target::Time(_), Some(first)) => {
             let is_as_old = |log: &&Log| log.to.unix_ms == logs[first].to.unix_ms;
             first + logs[first..].iter().take_while(is_as_old).count()
@@ -241,7 +241,7 @@ pub(crate) fn to_end(archive: &Archive, timeline: &Timeline) -> Result<Plan, Err
     let base = *timeline.bases.last().expect("the caller has checked it");
     let plan = from(timeline, base, Target::End);
     let end = catalog::end(base.at, &plan.logs);
-    // A misnamed object matters only if the index that starts its name is after the end.
+    // A misnamed object matters only if the index in its name is after the restore's end.
     let next = Position {
         index: end.position.index + 1,
         digest: 0,

@@ -81,7 +81,7 @@ fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(Ti
     history
 }
 
-/// Returns the markers of bases older than `anchor`, and the parts that no remaining base needs.
+/// Returns the markers of base snapshots older than `anchor`, and the parts that are left unused.
 fn expired_bases(
     folder: &str,
     anchor: Option<&Base>,

@@ -9,18 +9,18 @@ use std::fmt;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// The timeline that the cluster writes, or the one that its data comes from.
+    /// The backup timeline that the cluster writes, or the one that it was restored from.
     pub timeline: Option<TimelineName>,
     /// The origin of `timeline`, so that any leader can write it to the archive.
     pub origin: Option<Origin>,
-    /// The revision that was restored from `timeline`. Set until the cluster starts its own.
+    /// The revision restored from `timeline`. Set until the cluster starts a timeline of its own.
     pub restored: Option<u64>,
     /// While uploads fail: the time up to which every change is archived.
     pub behind_ms: Option<u64>,
 }
 
 impl Record {
-    /// Parses a record. A restore appends its pairs to the old cluster's, so later pairs override.
+    /// Parses a record. Later pairs override earlier ones, because a restore appends its pairs.
     pub fn parse(text: &str) -> Self {
         let mut record = Self::default();
         for (name, value) in text.split(' ').filter_map(|it| it.split_once('=')) {

@@ -53,7 +53,7 @@ impl Scratch {
         Ok(store.reader())
     }
 
-    /// Returns the identity of a keyspace in the restored data, unless another cluster served it.
+    /// Returns the identity of a restored keyspace, unless it was still being moved in or had left.
     pub fn keyspace_identity(&mut self, name: &str) -> Result<Option<u64>, Error> {
         let reader = self.reader()?;
         let table = reader.keyspaces();

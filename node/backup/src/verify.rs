@@ -11,7 +11,7 @@ use quorate_kv::{HashKv, Revision};
 /// The result of a successful verification.
 #[derive(Clone, Debug)]
 pub struct Verified {
-    /// The end of the timeline.
+    /// The position, revision and time that restoring the whole timeline has reached.
     pub restored: Restored,
     /// The number of keys at the end of the timeline.
     pub keys: u64,

@@ -69,8 +69,8 @@ impl<'a> Access<'a> {
             | Op::CorrectTime
             | Op::RaiseRevision(_)
             | Op::BackupRecord(_) => Self::Root,
-            // Raft changes the membership before the entry is applied, so the caller is checked
-            // when the request arrives.
+            // Membership changes take effect before they are applied, so their caller is checked
+            // only when the request arrives.
             Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,
         }
     }

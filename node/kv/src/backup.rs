@@ -40,7 +40,7 @@ impl Reader {
         self.shared.log.clone()
     }
 
-    /// Returns the text that continuous backup has stored in the replicated state.
+    /// Returns the text in which continuous backup keeps its replicated state.
     pub fn backup_record(&self) -> String {
         self.shared.members.load().backup_record.clone()
     }
@@ -128,7 +128,7 @@ pub enum Imported<'a> {
     Record(Record<'a>),
 }
 
-/// Writes a new revision log.
+/// Builds a new revision log from the state of another store.
 pub struct Import {
     log: RevisionLog,
     mark: AppliedMark,

@@ -25,7 +25,7 @@ fn revision(main: i64, sub: u32) -> Revision {
     }
 }
 
-/// How the deletion of a range is recorded. It decides the sub-revisions, which the hash covers.
+/// How a range deletion is recorded. This determines the sub-revisions, and so the `HashKV` result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RangeDeletion {
     /// One record and one sub-revision for the entire range.
@@ -100,7 +100,7 @@ impl<'a> Change<'a> {
         Ok(self.write(&put.key, &value, lease, None))
     }
 
-    /// Writes a key with the create revision and the version that it has in another cluster.
+    /// Writes a key copied from another cluster, keeping its create revision and version.
     pub(super) fn import(&mut self, entry: &Entry) {
         let origin = Some((entry.created.0, entry.version));
         if entry.version > 0 {
@@ -164,7 +164,6 @@ impl<'a> Change<'a> {
         before.filter(|version| !version.is_deletion())
     }
 
-    /// Returns the number of keys in an interval after the writes so far.
     pub(super) fn count(&mut self, interval: &Interval) -> u64 {
         let state = self.lock.get_or_insert_with(|| self.shared.state.write());
         state.index.count(interval)

@@ -91,7 +91,7 @@ pub enum Op {
     Member(MemberOp),
     /// Replaces [`Members::backup_record`](crate::Members::backup_record).
     BackupRecord(String),
-    /// Records that the last change's timestamp came from a fast clock. Needs feature level 4.
+    /// Records that the last change was dated by a clock that was ahead. Needs feature level 4.
     CorrectTime,
     /// Raises the revision above this value without changing a key. Needs feature level 4.
     RaiseRevision(Revision),

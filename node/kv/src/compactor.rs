@@ -94,7 +94,7 @@ impl Compactor {
         }
     }
 
-    /// Lets pruning proceed past slow responses whose revision was compacted before the last call.
+    /// Expires responses that still read a revision that was already compacted at the last call.
     pub fn expire_responses(&mut self) {
         let mut state = self.shared.state.write();
         state.responses_from = std::mem::replace(&mut self.compacted_before, state.compacted);

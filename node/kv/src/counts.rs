@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_base::env::locks::Mutex;
 use std::collections::VecDeque;
 
-/// The number of cached pages. Each listing in progress needs one.
+/// The most cached key counts. Each paginated listing in progress needs one.
 const PAGES_MAX: usize = 256;
 
 #[derive(Debug, PartialEq, Eq)]

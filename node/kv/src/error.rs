@@ -109,7 +109,7 @@ pub enum Error {
     /// A bootstrap command reached a cluster that already has an identity or members.
     #[error("the cluster is already bootstrapped")]
     AlreadyBootstrapped,
-    /// A response that is read in pieces can no longer be completed.
+    /// A response that is read in chunks cannot be completed, because its data was discarded.
     #[error(
         "the data of this response is gone: the member has installed a snapshot, or the response \
          was still being read a minute after its revision was compacted"

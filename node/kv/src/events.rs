@@ -119,7 +119,7 @@ impl Cursor {
         }
     }
 
-    /// Returns the events of the present revision in `wanted`, to be read in pieces.
+    /// Returns an incremental reader for the events in `wanted` at the cursor's revision.
     pub fn events(&self, wanted: Interval) -> Events {
         Events::new(
             ResponsePin::new(&self.shared, self.pinned),
@@ -164,8 +164,7 @@ impl Cursor {
         next.is_some()
     }
 
-    /// Visits the writes of the present revision. They are not collected, because one revision can
-    /// be larger than the memory that is free.
+    /// Visits the writes at the cursor's revision one by one, since they may not fit into memory.
     pub fn writes(&self, mut visit: impl FnMut(Write)) -> Result<(), Error> {
         self.writes_from(0, |_, write| {
             visit(write);
@@ -173,7 +172,7 @@ impl Cursor {
         })
     }
 
-    /// Visits the writes from number `first` on. A compaction can leave gaps in their numbers.
+    /// Visits the writes from sub-revision `first` on. Compaction can leave gaps in sub-revisions.
     pub(super) fn writes_from(
         &self,
         mut first: u32,
@@ -232,7 +231,7 @@ impl Cursor {
                         next = is_inside.then(|| key.to_vec());
                         return ControlFlow::Break(());
                     }
-                    // A long key counts as several entries, because it is copied.
+                    // Copying a long key takes time, so it uses more of this chunk's budget.
                     left = left.saturating_sub(1 + key.len() / 1024);
                     let mut places = entry.since(self.revision).map(|it| (it.main, it.sub));
                     if places.find(|other| *other >= place) == Some(place) {
@@ -254,7 +253,7 @@ impl Cursor {
 
     /// Sets `prev_kv` to the key's state before an event of the current revision.
     pub fn add_previous(&self, event: &mut Event) -> Result<(), Error> {
-        // Pin the log before reading the index, so that the location stays readable.
+        // Pin the revision log first, so that the record location from the index stays readable.
         let pin = self.shared.log.pin();
         let read = |version| Found::new(event.kv.key.clone(), version).read(&pin);
         event.prev_kv = self.previous(event).map(read).transpose()?;

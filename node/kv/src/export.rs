@@ -21,14 +21,14 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// The journal lacks the versions before the compacted revision, so the export sorts them itself.
-/// Each pass over the index collects one version per this many bytes of index memory. That takes at
-/// most 16 passes, and adds less than 3% to the index memory.
+/// Versions below the compacted revision are not in the journal, so an export sorts them in passes.
+/// Each pass collects one version per this many bytes of index memory, which means at most 16
+/// passes and less than 3% extra memory.
 const INDEX_BYTES_PER_SORTED: u64 = 2048;
 /// The most bytes of records that are read together.
 const READ_BYTES: u64 = 1 << 20;
 
-/// The state between two commands. Compaction cannot free any of it until this is dropped.
+/// A consistent view of the whole store. Compaction cannot free its data until it is dropped.
 pub struct Export {
     /// The store's revision.
     pub revision: i64,
@@ -180,7 +180,7 @@ impl Export {
         result
     }
 
-    /// Returns the next versions in revision order.
+    /// Returns the next chunk of key versions after `last`, in revision order.
     fn after(&self, last: (i64, u32)) -> Vec<Written> {
         if last.0 < self.compacted {
             let old = self.old_after(last);

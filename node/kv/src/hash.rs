@@ -78,7 +78,7 @@ fn counted(entry: Entry<'_>, revision: i64, compacted: i64) -> impl Iterator<Ite
         .versions()
         .zip(next)
         .filter(move |(version, next)| {
-            // A deletion at the very revision of the compaction is kept, for watchers.
+            // A tombstone at exactly the compacted revision is kept, because watchers need it.
             let is_kept = !version.is_deletion() || version.main == compacted;
             version.main <= revision && (version.main > compacted || *next > compacted && is_kept)
         })

@@ -56,10 +56,9 @@ impl IntervalSet {
             .then_some(end)
     }
 
-    /// Returns whether the set contains every key of `interval`. An empty range counts as its
-    /// start.
+    /// Returns whether the set has every key of `interval`, or its start key if it is empty.
     pub(super) fn covers(&self, interval: &Interval) -> bool {
-        // No key is smaller than a zero byte.
+        // Treat an empty start as the smallest possible key, which is one zero byte.
         let end = self.end_around(interval.start().as_ref().max(&[0]));
         end.is_some_and(|end| end.as_ref().is_none_or(|end| !interval.contains(end)))
     }

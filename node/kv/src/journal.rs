@@ -8,7 +8,7 @@ use super::keyspace::Owner;
 use quorate_storage::revision_log::Location;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Entries in one allocation, so that growing never copies much under the lock.
+/// The entries per block. Blocks keep the journal from copying much under the lock as it grows.
 const BLOCK_ENTRIES: usize = 4096;
 
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +85,7 @@ impl Journal {
         }
     }
 
-    /// Forgets the blocks that hold only earlier revisions.
+    /// Drops the blocks whose entries are all before revision `main`.
     pub(super) fn forget_before(&mut self, main: i64) {
         self.blocks.drain(..self.seek(main, 0).0);
         for list in self.owned.values_mut().chain([&mut self.spanning]) {

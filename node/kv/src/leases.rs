@@ -24,11 +24,11 @@ use std::sync::Arc;
 pub struct Lease {
     /// The granted TTL, in seconds.
     pub ttl: u64,
-    /// The remaining time of an idle lease when `written` was proposed, or `None` while active.
+    /// An idle lease's remaining time when log entry `written` was proposed. `None` while active.
     pub remaining_ms: Option<u64>,
     /// The index of the log entry that last changed the lease.
     pub written: LogIndex,
-    /// The ID of the keyspace that it belongs to, or 0 for none.
+    /// The ID of the keyspace that owns the lease, or 0 for none.
     pub owner: u64,
 }
 
@@ -65,7 +65,7 @@ codec! {
     }
 }
 
-/// The owner is written only if there is one, so that older versions can read every other lease.
+/// Writes `owner` only for a keyspace's lease, so that older releases can read all other leases.
 impl Codec for Lease {
     fn write(&self, out: &mut Vec<u8>) {
         self.ttl.write(out);
@@ -107,7 +107,7 @@ pub(super) struct Leases {
     /// `by_key` and `by_lease` share one copy of each key. `Bytes` would take twice the memory.
     by_key: BTreeMap<Arc<[u8]>, LeaseId>,
     by_lease: BTreeSet<(LeaseId, Arc<[u8]>)>,
-    /// The total length of those keys.
+    /// The total length of all attached keys.
     key_bytes: u64,
     /// The leases of each keyspace that has any.
     by_owner: BTreeMap<u64, BTreeSet<LeaseId>>,
@@ -128,7 +128,6 @@ impl Leases {
         self.get(id).filter(|lease| lease.is_visible_in(keyspace))
     }
 
-    /// Returns the leases of a keyspace, ordered by ID.
     pub(super) fn owned(&self, owner: u64) -> impl Iterator<Item = LeaseId> {
         self.by_owner.get(&owner).into_iter().flatten().copied()
     }
@@ -154,7 +153,6 @@ impl Leases {
             .collect()
     }
 
-    /// Returns the lease IDs from `from` on, in ascending order.
     pub(super) fn ids(&self, from: LeaseId) -> impl Iterator<Item = LeaseId> {
         self.leases.range(from..).map(|(id, _)| *id)
     }
@@ -190,7 +188,6 @@ impl Leases {
         }
     }
 
-    /// Returns the keys attached to a lease, in order.
     pub(super) fn keys(&self, id: LeaseId) -> impl Iterator<Item = Bytes> {
         self.key_names(id).map(Bytes::copy_from_slice)
     }

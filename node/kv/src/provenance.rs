@@ -89,7 +89,7 @@ impl Authors {
     }
 }
 
-/// The revisions that bound a point in time, if a wrong clock has made the exact one unknown.
+/// The revisions between which a requested time falls, if a wrong clock hides the exact one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Uncertain {
     /// The last revision before the clock was wrong.
@@ -106,7 +106,7 @@ struct Doubt {
     periods: [RangeInclusive<u64>; 2],
 }
 
-/// The last revision of every millisecond in which something was written, at sixteen bytes each.
+/// Maps each millisecond that had writes to its last revision, at sixteen bytes per entry.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
     writes: VecDeque<(u64, i64)>,
@@ -128,8 +128,8 @@ impl Timeline {
         }
     }
 
-    /// If the last timestamp is too far ahead of `now_ms`, returns the number of entries that are
-    /// not ahead, and the revisions and periods of those that are.
+    /// If the last timestamp is too far ahead of `now_ms`, returns the number of entries up to
+    /// `now_ms`, and a `Doubt` that describes the later ones.
     fn ahead_of(&self, now_ms: u64) -> Option<(usize, Doubt)> {
         let is_ahead = |write: &&(u64, i64)| write.0 > now_ms.saturating_add(CLOCK_TOLERANCE_MS);
         let (last_ms, last) = *self.writes.back().filter(is_ahead)?;
@@ -153,7 +153,7 @@ impl Timeline {
         let (latest_ms, latest) = latest.unwrap_or((0, FIRST_REVISION));
         let covers = |doubt: &&Doubt| {
             let [written, dated] = &doubt.periods;
-            // `dated` stops being uncertain once the corrected clock has timed a write in it.
+            // The wrongly dated period is certain again after a correctly dated write within it.
             written.contains(&unix_ms) || dated.contains(&unix_ms) && !dated.contains(&latest_ms)
         };
         let past = self.doubts.iter().find(covers).map(|it| it.revisions);

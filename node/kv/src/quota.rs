@@ -126,7 +126,7 @@ fn is_forbidden_when_corrupt(op: &Op) -> bool {
         | Op::Keyspace(KeyspaceOp::Remove { .. } | KeyspaceOp::Compact { .. })
         | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_)) => true,
         Op::Keyspace(KeyspaceOp::Move { step, .. }) => **step != MoveStep::Thaw,
-        // The leader proposes no lease checkpoint during the alarm, but one in flight is applied.
+        // Allow a lease checkpoint that was already in flight when `CORRUPT` was raised.
         Op::Lease(LeaseOp::Checkpoint { .. } | LeaseOp::Renew(_))
         | Op::Noop
         | Op::Member(_)

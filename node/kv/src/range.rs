@@ -18,7 +18,7 @@ use quorate_storage::revision_log::{self, Pin, Record, Stored};
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
-/// How far above twice the limit a sorted selection grows before it is cut back.
+/// A sorted read collects twice its limit plus this many keys before it discards the excess.
 pub(super) const SELECTION_SLACK: usize = 1024;
 
 /// The number of records that are sorted by location and read together.
@@ -40,7 +40,7 @@ pub(super) fn resolve(wanted: i64, current: i64, compacted: i64) -> Result<i64, 
     Ok(revision)
 }
 
-/// A key that was found, with its record once that was read.
+/// A key that matched a read, with its value and lease once they are loaded.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) key: Bytes,
@@ -57,7 +57,6 @@ impl Found {
         }
     }
 
-    /// Reads the value and lease, unless they are already loaded.
     fn load(&mut self, pin: &Pin) -> Result<(), revision_log::Error> {
         if self.record.is_none() {
             self.record = Some(read(pin, &self.version)?);
@@ -115,7 +114,7 @@ fn content(stored: &Stored, version: &Version) -> (Bytes, LeaseId) {
     }
 }
 
-/// Executes a read, and leaves the revision of the result to the caller.
+/// Executes a range read. The caller fills in the result's `revision`.
 ///
 /// The caller holds pins that keep the view from being pruned and its records readable.
 pub(super) fn run(
@@ -197,7 +196,7 @@ impl Plan {
             (true, SortOrder::Descend) => Direction::Backward,
             _ => Direction::Forward,
         };
-        // With a target but no order, etcd fetches limit + 1 keys in key order and sorts those.
+        // With a sort target but no sort order, etcd sorts only the first limit + 1 keys.
         let quirk = request.sort_order == SortOrder::None && !request.has_revision_bounds();
         let stop_after = limit
             .filter(|_| by_key || quirk)

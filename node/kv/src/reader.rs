@@ -60,7 +60,7 @@ impl Reader {
         state.compacted.max(own)
     }
 
-    /// Whether a compaction at `revision` is finished in the background here.
+    /// Returns whether this member has pruned its index for a compaction at `revision`.
     pub fn is_compacted_physically(&self, revision: Revision) -> bool {
         self.shared.state.read().pruned >= revision.0
     }
@@ -77,7 +77,7 @@ impl Reader {
 
     /// Returns the revision log's sizes, which are reported as `db_size` and `db_size_in_use`.
     pub fn sizes(&self) -> Sizes {
-        // Exclude bytes that only a later compaction frees, or a full store could never free them.
+        // Exclude bytes that only the next compaction frees, so they cannot keep the store full.
         let (sizes, spared_bytes) = (
             self.shared.log.sizes(),
             self.shared.state.read().spared_bytes,
@@ -242,7 +242,7 @@ impl Reader {
         }
     }
 
-    /// Like [`Reader::txn`], but it only evaluates the compares, and pins the revision.
+    /// Like [`Reader::txn`], but evaluates only the compares. The ranges are read later.
     pub fn begin_txn(&self, txn: &Txn) -> Result<(Revision, Unread), Error> {
         assert!(
             txn.is_read_only(),
@@ -279,7 +279,7 @@ impl Reader {
         })
     }
 
-    /// Like [`Reader::range`], but it only pins the revision.
+    /// Like [`Reader::range`], but only pins the revision. The keys are read later.
     pub fn begin_range(&self, request: &RangeRequest) -> Result<Unread, Error> {
         self.confine(request.revision.0, || {
             let state = self.shared.state.read();

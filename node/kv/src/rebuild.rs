@@ -36,9 +36,9 @@ pub(super) const FIRST_REVISION: i64 = 1;
 pub const MEMBERS_ROW: &[u8] = b"members";
 const NEVER_COMPACTED: i64 = -1;
 
-/// The segment size divided by this is the batch size in records, so it scales with member memory.
+/// A batch holds one record per this many bytes of segment size, which scales with member memory.
 const SEGMENT_BYTES_PER_RECORD: u64 = 256;
-/// Each this many bytes of a key count as one more record toward the batch size.
+/// A long key counts as one extra record toward the batch size per this many bytes.
 const KEY_BYTES_PER_RECORD: usize = 64;
 
 pub(super) struct Rebuild {
@@ -321,7 +321,7 @@ impl Rebuild {
             None => Members::default(),
         };
         let authors = Authors::read(&self.authors).map_err(Fatal::UnreadableAuthors)?;
-        // A compaction is never above the revision it was applied at.
+        // The store had reached the compacted revision, even if no record of it remains.
         let revision = self.revision.max(self.compacted);
         if members.feature_level >= FeatureLevel::TIMESTAMPS {
             self.made_ms = self.last_ms;

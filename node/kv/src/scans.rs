@@ -136,8 +136,8 @@ impl Scans<'_> {
         Ok(())
     }
 
-    /// Counts the bytes of the values that a range returns. A few bytes in a request can select a
-    /// large value, and the request can repeat them many times.
+    /// Counts the bytes of the values that a range returns. A short range operation can select a
+    /// large value, and a transaction can repeat that operation many times.
     fn answer(&mut self, request: &RangeRequest, view: View) -> Result<(), Error> {
         if request.count_only || request.keys_only {
             return Ok(());

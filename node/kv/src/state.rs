@@ -45,7 +45,7 @@ pub(super) struct State {
     pub(super) spared_bytes: u64,
     /// The memory of the keys that were deleted at the revision up to which the index is pruned.
     pub(super) spared_memory_bytes: u64,
-    /// Responses that are still being sent from a revision below this one have expired.
+    /// An unfinished response has expired if it reads a revision below this one.
     pub(super) responses_from: i64,
     /// Whether the index holds changes of an unfinished command.
     pub(super) writing: bool,
@@ -101,7 +101,6 @@ impl State {
         }
     }
 
-    /// Turns the revision of a request into the one to read: 0 or less is the newest.
     pub(super) fn resolve(&self, revision: i64) -> Result<i64, Error> {
         super::range::resolve(revision, self.revision, self.compacted)
     }
@@ -176,8 +175,8 @@ impl Pins {
     }
 }
 
-/// Keeps a revision readable while a client receives a response. A slow client must not keep memory
-/// in use forever, so this pin can expire, and does not keep alive a state that was replaced.
+/// Keeps a revision readable while a client receives a response. So that a slow client cannot hold
+/// memory forever, the pin can expire, and does not keep a replaced store alive.
 #[derive(Debug)]
 pub(super) struct ResponsePin {
     shared: Weak<Shared>,

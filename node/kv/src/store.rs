@@ -97,13 +97,13 @@ impl Store {
         self.origin = Some(member);
     }
 
-    /// Makes the store fail, now or when it applies the entry, at a feature level above `max`.
+    /// Limits the supported feature level to `max`. A higher level is fatal, now or when applied.
     pub fn support_up_to(&mut self, max: FeatureLevel) -> Result<(), Fatal> {
         self.max_level = self.max_level.min(max);
         self.check_supported(self.feature_level())
     }
 
-    /// Sets the time from which new auth tokens expire. No replicated state depends on it.
+    /// Sets the current time, from which new auth tokens' TTLs count. It is not replicated.
     pub fn set_session_time(&mut self, now: SessionTime) {
         self.session_time = now;
     }
@@ -323,11 +323,11 @@ impl Store {
             self.set_alarm(alarm, false);
         }
         if bump > 0 {
-            // Leave out the safety margin, which could put the revision ahead of the clock.
-            // `leap_after_restore` adds it if needed.
+            // Leave out `RESTORE_MARGIN`, which could exceed the revision derived from the clock.
+            // `leap_after_restore` adds the margin if needed.
             let margin = u64::from(self.awaits_leap) * RESTORE_MARGIN;
             let revision = self.revision().cast_unsigned() + bump.saturating_sub(margin).max(1);
-            // The compaction may remove the last change, and its time must not be lost with it.
+            // Keep the last change's time in the compaction record: the change may be removed.
             let unix_ms = self.last_change_ms();
             let made = Made { unix_ms, author: 0 }.to_bits();
             self.record(&Record::Compaction { revision, made });
@@ -489,7 +489,6 @@ impl Store {
         )
     }
 
-    /// Raises or clears an alarm. Returns whether it was raised before the call.
     fn set_alarm(&mut self, alarm: Alarm, raised: bool) -> bool {
         let was_raised = alarms::set(&mut self.shared.state.write().alarms, alarm, raised);
         if raised != was_raised {

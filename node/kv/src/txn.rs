@@ -366,7 +366,7 @@ impl Run<'_> {
         }
     }
 
-    /// Notes that the response needs the pairs in `keys`, and returns their placeholder.
+    /// Queues a read of the previous pairs in `keys` for the response, and returns a placeholder.
     fn previous(&mut self, keys: Option<Interval>, view: View) -> Option<KeyValue> {
         let request = RangeRequest::new(keys?);
         self.reads.as_mut()?.push(Read {

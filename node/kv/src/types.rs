@@ -14,10 +14,10 @@ pub struct Revision(pub i64);
 /// No command raises the revision above this, which JSON clients can still represent exactly.
 pub const REVISION_MAX: i64 = 1 << 52;
 
-/// A restore assumes that the lost cluster has made fewer revisions than this after its backup.
+/// A restore assumes that the lost cluster created fewer revisions than this after its backup.
 pub const RESTORE_MARGIN: u64 = 1_000_000_000;
 
-/// Returns a revision that no cluster has reached by this time: its microseconds since 1970.
+/// Returns `unix_ms` in microseconds, as a revision that no cluster has reached by that time.
 ///
 /// A cluster creates less than one revision per microsecond, and its revision jumps only to this
 /// value or to the revision of another cluster.

@@ -17,8 +17,7 @@ use bytes::Bytes;
 use quorate_storage::revision_log::Pin;
 use std::sync::Arc;
 
-/// Replaces a list of pairs in a response that has not been read yet. No stored pair has this
-/// version.
+/// Stands in for key-value pairs that have not been read yet. No stored pair has its `version`.
 pub const PLACEHOLDER: KeyValue = KeyValue {
     key: Bytes::new(),
     create_revision: Revision(0),
@@ -78,8 +77,8 @@ impl Unread {
         self.complete(|shared, log, read| Ok(range::run(shared, log, &read)?))
     }
 
-    /// Returns the response with a [`PLACEHOLDER`] for each list that is not empty, and those lists
-    /// in the same order.
+    /// Returns the response with a [`PLACEHOLDER`] for each non-empty list of key-value pairs, and
+    /// a reader for each of those lists in the same order.
     pub fn outline(self) -> Result<(TxnOpResult, Vec<Pairs>), Error> {
         let (pin, mut lists) = (Arc::clone(&self.pin), Vec::new());
         let outline = self.complete(|shared, log, read| {

@@ -100,7 +100,7 @@ fn written(branch: &[TxnOp]) -> Result<Written<'_>, Error> {
     };
     for op in branch {
         match op {
-            // Here etcd treats an end of one zero byte as a literal bound, so the range is empty.
+            // In the duplicate check, etcd takes a `\0` range end literally, so the range is empty.
             TxnOp::DeleteRange(DeleteRange {
                 interval: Interval::From(_),
                 ..

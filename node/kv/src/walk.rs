@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum View {
     At(i64),
-    /// The state inside a revision, before its write with this sub-revision.
+    /// The state partway through a revision, just before the write with this sub-revision.
     Before(i64, u32),
     /// The writer's view, which has everything in the index, including its unfinished command.
     Own,

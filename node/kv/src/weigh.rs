@@ -21,9 +21,9 @@ const KEY_BYTES: u64 = 128;
 pub struct Weight {
     /// The number of keys scanned, including those that a filter excludes.
     pub keys: u64,
-    /// Bytes that are held if the whole response is read at once.
+    /// The memory in bytes that reading the whole response at once needs.
     pub bytes: u64,
-    /// Bytes that are held even if the response is read in pieces, such as the keys of a sort.
+    /// The memory in bytes that even a chunked read needs, such as for sorting the keys.
     pub selected_bytes: u64,
 }
 
@@ -99,7 +99,7 @@ pub(super) fn weigh_range(
         return;
     }
     let (plan, by_key) = (Plan::of(request), request.sort_target == SortTarget::Key);
-    // A sorted response holds at most its selection: twice the limit plus some slack.
+    // A sorted read holds at most twice its limit plus `SELECTION_SLACK` keys.
     let selection = plan
         .limit
         .map(|limit| limit.saturating_mul(2).saturating_add(SELECTION_SLACK));

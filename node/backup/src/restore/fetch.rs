@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Limits on concurrent downloads, by count and by size. A single download may exceed the size.
+/// The most concurrent downloads. `BYTES_MAX` limits their total size, unless there is only one.
 const OBJECTS_MAX: usize = 16;
 const BYTES_MAX: u64 = 32 << 20;
 /// The number of retries for a failed download. The pause grows by one `TICK` each time, up to 8
@@ -84,7 +84,7 @@ impl Fetch {
             return Ok(None);
         };
         let mut first = wait(download).unwrap_or(Err(Error::Interrupted));
-        // Retry immediately: the failure may be old if an earlier download was retried for long.
+        // Retry once without a pause: this prefetch may have failed long before it was needed.
         if matches!(first, Err(Error::Bucket { .. })) && self.archive.on_retry.is_some() {
             first = self.archive.get(&name);
         }

@@ -26,7 +26,7 @@ pub type ImportFile = fn(&str, &Destination) -> Result<(), String>;
 /// A restore request from the operator.
 #[derive(Clone)]
 pub struct Request {
-    /// Identifies the content of the request.
+    /// Identifies the request's content, so that a repeated request does not restart the restore.
     pub token: String,
     /// The URL of the archive or snapshot file to restore.
     pub url: String,
@@ -38,7 +38,7 @@ pub struct Request {
     pub allows_empty: bool,
     /// Whether to run as a standby, which keeps applying new logs from the archive.
     pub follows: bool,
-    /// Whether to finish with the data of a standby, without contacting the bucket.
+    /// Whether to finish with the data that the standby already has, without contacting the bucket.
     pub is_forced: bool,
 }
 
@@ -74,12 +74,12 @@ pub struct Progress {
 
 #[derive(Default)]
 struct State {
-    /// Counts the requests. The thread stops working on one when this changes.
+    /// Increases with each request or abort, which makes the thread drop its current request.
     generation: u64,
     request: Option<Request>,
     progress: Option<Progress>,
     has_thread: bool,
-    /// The member is bootstrapping with the data, which must not be touched.
+    /// Whether the member is bootstrapping from the restored data, which must not change then.
     is_taken: bool,
 }
 
@@ -192,7 +192,7 @@ impl Restorer {
         .forget_source()
     }
 
-    /// Forgets the request and stops the work soon. The data stays.
+    /// Cancels the current request without waiting for its thread. The restored data stays.
     pub fn abort(&self) {
         let mut state = self.state.lock();
         state.generation += 1;
@@ -200,7 +200,7 @@ impl Restorer {
         self.changed.notify_all();
     }
 
-    /// Stops the work, waits for that, and deletes the restored data.
+    /// Cancels the current request, waits for its thread, and deletes the restored data.
     pub fn discard(&self) -> Result<(), Error> {
         self.abort();
         let mut state = self.state.lock();
@@ -321,7 +321,7 @@ impl Job<'_> {
         }
     }
 
-    /// Returns the data once it is complete. A standby that still follows returns `None`.
+    /// Tries the restore once. Returns `None` for a standby that keeps following the archive.
     fn attempt(
         &mut self,
         looks_for_bases: bool,

@@ -50,7 +50,7 @@ pub struct Destination {
     pub disk: Arc<dyn Disk>,
     /// The directory, which a restore replaces.
     pub dir: &'static str,
-    /// The settings of the log.
+    /// The options with which the restored revision log is opened.
     pub options: Options,
 }
 
@@ -70,7 +70,7 @@ impl Destination {
         Ok(Store::open(Arc::clone(&self.disk), self.dir, self.options)?.0)
     }
 
-    /// Makes the data final, once a cluster has taken it over. No standby resumes it afterwards.
+    /// Removes the standby's source file, so that no standby resumes data that a cluster now owns.
     pub fn forget_source(&self) -> Result<(), Error> {
         Ok(Source::remove(&*self.disk, self.dir)?)
     }
@@ -94,9 +94,8 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// Returns the settings with which a new cluster starts from this data. Its revision is
-    /// `margin` above any in the archive, so it exceeds those of a cluster that was restored
-    /// earlier.
+    /// Returns the settings with which a new cluster starts from this data. A nonzero `margin` puts
+    /// its revision that far above any in the archive, including those of earlier restores.
     pub fn handover(&self, margin: u64) -> Handover {
         let bump = match margin {
             0 => 0,
@@ -106,7 +105,7 @@ impl Restored {
     }
 }
 
-/// Returns a new cluster's settings for data at `revision`. A snapshot needs no `timeline`.
+/// Returns the settings of a cluster restored at `revision`. `timeline` is `None` for a snapshot.
 pub fn handover(timeline: Option<TimelineName>, revision: u64, bump: u64) -> Handover {
     let record = BackupRecord {
         timeline,
@@ -157,10 +156,9 @@ pub(crate) struct Copy {
     restored: Restored,
 }
 
-/// Why a plan could not be carried out.
 pub(crate) struct Failed {
     pub error: Error,
-    /// Whether the fault is in the base, so that an earlier base may help.
+    /// Whether the base snapshot may be at fault, so that restoring an earlier one may succeed.
     is_in_base: bool,
 }
 
@@ -251,7 +249,7 @@ impl Copy {
                 let why = "its snapshot has another position than its name";
                 return Err(archive.damaged(&plan.base.name(&plan.folder), why));
             }
-            // If a branch was chosen, a later error may mean that the base is from another one.
+            // If the user chose a branch, a later error may mean that the base is not on it.
             has_base = !plan.is_branch;
             copy.restored.point = plan.base.at;
             copy.append(archive, &plan.folder, &plan.logs, plan.target, &mut meter)?;
@@ -331,7 +329,7 @@ impl Copy {
         Ok(self.log.flush_all()?)
     }
 
-    /// Closes the log.
+    /// Closes the revision log.
     pub(crate) fn into_restored(self) -> Restored {
         self.restored
     }

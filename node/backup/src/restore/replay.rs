@@ -16,7 +16,6 @@ pub(crate) struct Slice {
     pub is_last: bool,
 }
 
-/// Why a log cannot be used.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Unusable {
     Damaged(&'static str),

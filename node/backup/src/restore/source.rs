@@ -18,7 +18,7 @@ const BYTES_MAX: usize = 8192;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Source {
     pub timeline: TimelineName,
-    /// The index of the newest base when the copy was built.
+    /// The applied index of the newest base snapshot at the time the standby's data was built.
     pub base_index: u64,
     pub url: String,
     /// The timeline that the user has chosen. The standby may have moved on to a later one.

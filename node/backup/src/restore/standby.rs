@@ -17,21 +17,20 @@ use quorate_member::{HISTORY_DIR, remove_tree};
 use quorate_raft::mark;
 use std::time::Duration;
 
-/// The directories of a new copy while it is built, and of the old copy while it is deleted.
+/// The directories for a standby's new data while it is built, and its old data until deleted.
 const NEXT_DIR: &str = "restore.new";
 const LAST_DIR: &str = "restore.old";
 const POLLS_PER_BASE_CHECK: u32 = 12;
 
-/// A copy of the end of an archive.
+/// A local revision log that is kept up to date with the latest data in a backup archive.
 pub struct Standby {
     to: Destination,
     url: String,
-    /// The timeline that the user has chosen.
     choice: Option<String>,
     copy: Option<Copy>,
-    /// Where the copy comes from. A kept snapshot has no source.
+    /// The archive and timeline that `copy` was restored from. `None` for a kept snapshot.
     source: Option<Source>,
-    /// Why the last check of the timelines has failed. It is reported until the next check.
+    /// The error of the last check for newer timelines, which is reported until the next check.
     problem: Option<String>,
 }
 
@@ -142,7 +141,7 @@ impl Standby {
         self.report(reached.and(rivalry))
     }
 
-    /// Ends the standby. Its data stays in the directory, and is durable.
+    /// Stops following the archive, and makes the restored data durable in its directory.
     pub fn finish(self) -> Result<Restored, Error> {
         let copy = self.copy.ok_or_else(|| {
             Error::Target("the standby has no data yet, so it cannot be promoted".to_owned())
@@ -151,7 +150,7 @@ impl Standby {
         Ok(copy.restored)
     }
 
-    /// Removes all copies except the finished one, which a failed promotion can still resume.
+    /// Removes the standby's temporary directories. Its data stays, in case the promotion fails.
     pub fn tidy(to: &Destination) -> Result<(), Error> {
         remove_tree(&*to.disk, NEXT_DIR)?;
         Ok(remove_tree(&*to.disk, LAST_DIR)?)
@@ -181,7 +180,7 @@ impl Standby {
         let next = catalog.successor(source.timeline);
         let chosen = self.chosen(catalog).map(|it| catalog.successor(it.name));
         let mut rivals = catalog.current();
-        // The user's choice covers the timelines known then, but not those that fork off later.
+        // The user's choice overrides the timelines that existed when it was made, not later forks.
         let is_forked = catalog.get(next).is_some_and(|it| catalog.is_replaced(it));
         let line = catalog.continuations(next);
         rivals.retain(|rival| {
@@ -202,7 +201,7 @@ impl Standby {
         Ok((next, Err(Error::Target(why))))
     }
 
-    /// Records the archive's highest revision, which even a forced promotion must exceed.
+    /// Records the archive's highest revision, which the promoted cluster must start above.
     fn note_revision(&mut self, highest: u64) -> Result<(), Error> {
         let Some(copy) = &mut self.copy else {
             return Ok(());
@@ -249,7 +248,7 @@ impl Standby {
         catalog::check_complete(archive, timeline, end, &logs)
     }
 
-    /// Builds the first copy, or a new copy after the user has chosen another timeline.
+    /// Restores from scratch: at the first poll, or after the user has chosen another timeline.
     fn start_over(&mut self, archive: &Archive, observer: Observer<'_>) -> Result<(), Error> {
         let wanted = Selector {
             timeline: self.choice.clone(),
@@ -260,7 +259,7 @@ impl Standby {
         })
     }
 
-    /// Builds a copy from the newest base of a timeline, unless that would lose data.
+    /// Rebuilds the standby's data from a timeline's newest base, unless that would lose writes.
     fn move_to(
         &mut self,
         archive: &Archive,
@@ -289,7 +288,7 @@ impl Standby {
         })
     }
 
-    /// Replaces the copy with a new one, once that is complete.
+    /// Restores into a temporary directory, and then replaces the standby's data with the result.
     fn rebuild(
         &mut self,
         archive: &Archive,
@@ -312,7 +311,7 @@ impl Standby {
                 timeline,
                 ..kept.unwrap_or(source)
             };
-            // Include broken bases, so that the standby does not retry one every minute.
+            // Count incomplete bases too, so that the standby does not retry one every minute.
             let bases = catalog
                 .get(timeline)
                 .into_iter()
@@ -355,7 +354,7 @@ impl Standby {
     fn resume(&mut self) {
         (self.copy, self.source) = (None, None);
         let disk = &*self.to.disk;
-        // Recover data that a crash between two renames or a failed promotion left elsewhere.
+        // Recover the standby's data if a crash or a failed promotion left it elsewhere.
         for dir in [NEXT_DIR, HISTORY_DIR] {
             if disk.exists(self.to.dir).is_ok_and(|it| !it) && Source::read(disk, dir).is_some() {
                 drop(Self::swap(&self.to, dir));

@@ -192,8 +192,8 @@ async fn within<T>(
 pub(super) fn classify(error: &object_store::Error) -> BucketError {
     use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
     let text = summary(&error.to_string());
-    // The library reports every failed listing, and every error of a file, as a generic one.
-    // S3 responds to an expired or malformed session token with 400.
+    // `object_store` reports failed listings and file errors as generic errors, so match the text.
+    // S3 responds to an expired or malformed session token with HTTP 400.
     let is_denied = [
         "401 Unauthorized",
         "403 Forbidden",
@@ -213,7 +213,7 @@ pub(super) fn classify(error: &object_store::Error) -> BucketError {
 /// Extracts the server's message from an error. The rest has timings, which change with every
 /// attempt, and the request's URL, which can contain a token.
 pub(super) fn summary(text: &str) -> String {
-    // rustls reports a plaintext response with this name.
+    // rustls reports `InvalidContentType` if the server responds in plaintext.
     if text.contains("InvalidContentType") {
         return "the endpoint does not serve TLS; if it is a plaintext server, use http://".into();
     }

@@ -103,14 +103,14 @@ impl Entries {
         } else if CONNECTION_STRING.iter().any(|it| is_spelled(name, it)) {
             let mut pairs = value.split(';').filter_map(|it| it.split_once('='));
             pairs.try_for_each(|(name, value)| self.add(name, value))?;
-            // With a shared access signature, only the endpoint names the account.
+            // An Azure SAS connection string has the account name only in its endpoint URL.
             let endpoint = self.values.get(AZURE_ENDPOINT).cloned().unwrap_or_default();
             let account = endpoint.split(['/', '.']).nth(2).unwrap_or_default();
             return self.add("AccountName", account);
         }
         match canonical(name) {
             _ if value.is_empty() => {}
-            // In s3cmd's configuration, this setting is a boolean.
+            // In s3cmd's configuration, the server-side encryption setting is a boolean.
             Some(AWS_SSE) if value.eq_ignore_ascii_case("false") => {}
             Some(AWS_SSE) if value.eq_ignore_ascii_case("true") => return self.add(name, "AES256"),
             Some(AWS_KEY_ID)

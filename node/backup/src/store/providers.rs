@@ -59,7 +59,7 @@ pub(super) fn directory(location: &Location) -> Result<(Arc<dyn ObjectStore>, Pa
     ))
 }
 
-/// Returns a short retry policy. Uploads and restores retry for longer, and report the failure.
+/// Returns a short retry policy for one request. Uploads and restores add their own longer retries.
 fn retry() -> RetryConfig {
     RetryConfig {
         max_retries: 3,

@@ -56,7 +56,7 @@ pub(super) fn keys(location: &Location) -> Result<Keys, String> {
     Keys::parse(&bytes).map_err(|why| format!("{source} {why}"))
 }
 
-/// Returns the name of the source for messages, and its bytes.
+/// Returns a description of the file or Secret for error messages, and its content.
 fn content(kind: &str, content: &Content) -> Result<(String, Vec<u8>), String> {
     match content {
         Content::Text(text) => Ok((format!("the {kind} Secret"), text.clone().into_bytes())),
@@ -102,8 +102,8 @@ fn read_credentials(path: &Path) -> Result<Entries, String> {
     Ok(entries)
 }
 
-/// Checks that the credentials are complete and well-formed. A builder that lacks one would fall
-/// back to the cloud's metadata service.
+/// Checks that the credentials are complete and well-formed. If one were missing, `object_store`
+/// would fall back to the cloud's metadata service.
 fn check(provider: Provider, entries: &BTreeMap<&'static str, String>) -> Result<(), String> {
     let needed: &[&[&str]] = match provider {
         Provider::S3 => &[&[AWS_KEY_ID], &[AWS_SECRET]],

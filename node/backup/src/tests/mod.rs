@@ -66,7 +66,7 @@ fn object(name: String) -> Object {
     }
 }
 
-/// Returns a timeline without a lineage, as version 0.1.1 writes it.
+/// Returns a timeline without origin or claim objects, as Quorate 0.1.1 writes it.
 fn timeline(name: TimelineName, bases: &[u64], logs: &[(u64, u64)]) -> Timeline {
     let folder = name.to_string();
     let bases = bases
@@ -267,7 +267,7 @@ fn retention_deletes_only_own_backups_old_by_bucket_and_member_clock() {
         (at(5, 50).name(&own), 50, true),
         (base(5).part(&own, 0), 50, true),
         (log(3, 6).name(&own), 51, true),
-        // Base 6 has no parts. Base 7 is old only by the bucket's clock, base 8 only by its name.
+        // Base 6 has no parts. Base 7 is old only by upload time, base 8 only by its name's time.
         (at(6, 60).name(&own), 60, true),
         (at(7, 95).name(&own), 70, true),
         (base(7).part(&own, 0), 70, true),

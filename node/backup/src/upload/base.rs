@@ -16,15 +16,15 @@ use std::time::Duration;
 
 const PUT_ATTEMPTS: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The number of checks for whether the logs have reached a new base. The pause doubles each time,
-/// to about a minute in total.
+/// How often to check whether the uploaded logs have reached a new base snapshot. The pause doubles
+/// each time, to about a minute in total.
 const LOG_WAITS: u32 = 10;
 const LOG_PAUSE: Duration = Duration::from_millis(60);
 
 /// Called with the bytes uploaded so far, and their total.
 pub(super) type Progress<'a> = &'a dyn Fn(u64, u64);
 
-/// Uploads a base for `timeline`. It continues if the member loses its leadership.
+/// Uploads a base snapshot for `timeline`. The upload continues if the member loses leadership.
 pub(super) fn upload_base(
     shared: &Shared,
     archive: &Archive,

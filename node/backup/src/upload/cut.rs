@@ -11,9 +11,9 @@ use quorate_raft::{LogIndex, mark};
 use quorate_storage::revision_log::{Fed, LogReader, Place};
 use std::ops::ControlFlow;
 
-/// The records that follow the archive's end.
+/// The next log object to upload: the records that follow the last archived one.
 pub(super) struct Cut {
-    /// The new log. Its end time is the latest one that the records' timestamps prove is covered.
+    /// The log object's bounds. Its end time is the latest that its records prove is fully covered.
     pub log: Log,
     pub records: Vec<u8>,
     /// The place in the member's revision log at which the next archive log starts.
@@ -60,7 +60,7 @@ fn read(
                 if has_joined {
                     packed.write(&mut records);
                     to.revision = to.revision.max(record.revision());
-                    // Another change may share this timestamp, so only earlier times are complete.
+                    // A later change may have the same timestamp, so the log covers 1 ms less.
                     let dated =
                         dated_at_ms(&record).filter(|it| *it <= now_ms + CLOCK_TOLERANCE_MS);
                     let covered_ms = dated.unwrap_or(0).saturating_sub(1);
@@ -101,12 +101,12 @@ fn read(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Relation {
     Contains,
-    /// The relation is unknown, because the member has rewritten the relevant segment.
+    /// The position cannot be checked, because compaction has rewritten the segment that had it.
     Unknown,
     Differs,
 }
 
-/// Looks for the position's digest in the batch that has its index.
+/// Checks whether this member's revision log has the digest of `position` at its index.
 pub(super) fn relation(log: &LogReader, position: Position) -> Result<Relation, Error> {
     if log.durable().0.applied.index.0 < position.index {
         return Ok(Relation::Differs);

@@ -17,7 +17,7 @@ impl Writer {
     }
 }
 
-/// What a member knows about the timeline of its cluster.
+/// How far the cluster's backup timeline extends, as far as this member knows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Frontier {
     pub timeline: TimelineName,
@@ -40,7 +40,7 @@ impl Frontier {
         }
     }
 
-    /// Follows the logs from the newest base, or from a later point that is `known` to be archived.
+    /// Finds a timeline's end by following its logs from the newest base, or from `known` if later.
     pub fn of(timeline: &Timeline, known: Option<Point>) -> Option<Self> {
         let (bases, logs) = (&timeline.bases, &timeline.logs);
         let starts = [bases.last().map(|base| base.at), known]
@@ -65,7 +65,7 @@ impl Frontier {
         self.log_bytes += log.bytes;
     }
 
-    /// Returns whether there is a base with this key that includes `index`.
+    /// Returns whether the newest base snapshot uses encryption key `key` and includes `index`.
     pub fn has_base(&self, key: u64, index: u64) -> bool {
         self.bases
             .is_some_and(|(_, base)| base.key == key && base.at.position.index >= index)

@@ -80,7 +80,7 @@ impl Uploader {
             return self.start(survey, &record, origin(Kind::Retimed, end.revision), None);
         }
         self.frontier = Some(frontier).filter(|_| fits);
-        // A log proves that this cluster still runs, which voids any claim that it has ended.
+        // Another timeline has declared this one ended. Upload a log promptly to disprove that.
         self.is_hurried |= catalog.is_replaced(listed);
         if fits && self.upload(archive, log)? {
             self.shared.state.lock().listed = Some(frontier);
@@ -92,7 +92,7 @@ impl Uploader {
         self.start(survey, &record, origin(Kind::Continued, end.revision), gap)
     }
 
-    /// Takes over a timeline that version 0.1.1 has started for this cluster. Returns the record.
+    /// Takes over a timeline that Quorate 0.1.1 started. Returns the cluster's backup record.
     fn adopt(&self, survey: &Survey<'_>) -> Result<Record, Error> {
         let record = self.shared.record();
         let found = survey.catalog.timelines.iter().rfind(|old| {

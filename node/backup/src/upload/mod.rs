@@ -39,25 +39,25 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often, and for how long, to check whether the applied state is durable.
 const DURABLE_POLL: Duration = Duration::from_millis(20);
 const DURABLE_TIMEOUT_MS: u64 = 10_000;
-/// Older backup reports are ignored. The leader sends one at least every 25 seconds.
+/// The age at which a leader's backup report is ignored. Leaders send one at least every 25 s.
 const REPORT_AGE_MS_MAX: u64 = 30_000;
 
 /// The sizes and periods that users do not set. Tests make them small.
 #[derive(Clone, Copy, Debug)]
 pub struct Tuning {
-    /// A log object ends at the first batch boundary after this many bytes.
+    /// A log object is closed after the batch of entries that brings it to this many bytes.
     pub log_bytes: usize,
-    /// The size of a part of a base.
+    /// The size of each object into which a base snapshot is split.
     pub part_bytes: usize,
     /// An idle cluster uploads an empty log this often, so that recent times can be restored.
     pub heartbeat_ms: u64,
-    /// The leader checks the archive this often.
+    /// The interval at which the leader lists the archive, to find lost objects and other writers.
     pub survey_ms: u64,
-    /// A base is due after this time.
+    /// A new base snapshot is due when the newest one is this old.
     pub base_age_ms: u64,
-    /// A base is due after this many logs.
+    /// A new base snapshot is due when this many log objects follow the newest one.
     pub base_logs: u64,
-    /// The minimum time between the last base and one that would only speed up a restore.
+    /// The minimum time between a base snapshot and a later one that only speeds up restores.
     pub base_pause_ms: u64,
 }
 
@@ -77,9 +77,9 @@ impl Default for Tuning {
 
 /// The settings and dependencies of an [`Archiver`].
 pub struct Setup {
-    /// The URL, the interval and the retention. `opener` applies the other settings.
+    /// The member's backup settings. Those for bucket access take effect only through `opener`.
     pub settings: Backup,
-    /// Sizes and periods.
+    /// The object sizes and upload periods.
     pub tuning: Tuning,
     /// Opens the archive.
     pub opener: Opener,
@@ -89,7 +89,7 @@ pub struct Setup {
     pub handle: Handle,
     /// The member's clock.
     pub clock: Arc<dyn Clock>,
-    /// The source of salts and names.
+    /// The random source for encryption salts and for the IDs in object names.
     pub rng: Box<dyn Rng>,
     /// The member's metrics.
     pub metrics: Arc<Metrics>,
@@ -98,11 +98,11 @@ pub struct Setup {
 /// Requests to the uploader.
 #[derive(Clone, Copy, Debug, Default)]
 struct Signals {
-    /// A base upload is waiting for the next log.
+    /// Whether a base snapshot upload is waiting for the next log object to be uploaded.
     is_hurried: bool,
-    /// A client is waiting for a listing that shows its writes.
+    /// Whether a client is waiting for an archive listing to show that its writes are backed up.
     is_awaited: bool,
-    /// The waiting client also needs a base at or after this index.
+    /// The applied index that the newest base snapshot must reach for the waiting client.
     base_index: u64,
     is_closing: bool,
     is_dropped: bool,
@@ -125,7 +125,7 @@ struct Shared {
     keeping: Mutex<Option<(u64, Keeping)>>,
 }
 
-/// The progress of a kept snapshot.
+/// The upload progress of a kept snapshot, which is one that retention never deletes.
 #[derive(Clone, Debug)]
 pub enum Keeping {
     /// The upload is running. The fields are the bytes uploaded and the total bytes.
@@ -209,8 +209,8 @@ impl Archiver {
         self.shared.handle.request_backup_check();
     }
 
-    /// Makes this member upload now, even if it is a follower, and list the result. With a
-    /// `base_index` above 0, it also uploads a base unless there is one at or after that index.
+    /// Makes this member upload now, even as a follower, and then list the archive. A nonzero
+    /// `base_index` also requests a base snapshot, unless there is one at or after that index.
     pub fn hurry(&self, base_index: u64) {
         self.shared.signal(|signals| {
             signals.is_awaited = true;
@@ -313,7 +313,7 @@ impl Shared {
         self.clock.monotonic_ns() / 1_000_000
     }
 
-    /// Returns the timestamp for a new object. A follower's must not be ahead of the leader's.
+    /// Returns the time for a new object. A follower uses a lower bound of the leader's time.
     fn unix_ms(&self) -> u64 {
         let time = self.handle.time();
         match self.handle.status().role {
@@ -361,8 +361,8 @@ impl Shared {
         Record::parse(&text.unwrap_or_default())
     }
 
-    /// Changes the record in the replicated state, and returns it. `seen` is the record on which
-    /// the caller has based its decision. Another leader may have started a timeline since then.
+    /// Changes and returns the replicated backup record. Fails if another leader has started a
+    /// timeline since the caller read `seen`.
     fn change_record(
         &self,
         seen: &Record,
@@ -420,7 +420,7 @@ impl Shared {
         Err(Error::Member(why.to_owned()))
     }
 
-    /// Waits until everything that is applied now is durable, and returns its index.
+    /// Waits until all entries applied so far are durable, and returns the last one's index.
     fn await_durable(&self, log: &LogReader) -> Result<u64, Error> {
         let (index, began_ms) = (log.snapshotter().newest_mark().applied.index, self.now_ms());
         while log.durable().0.applied.index < index {

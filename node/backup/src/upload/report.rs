@@ -10,7 +10,7 @@ use quorate_base::env::BucketError;
 const LATE_MS: u64 = 60_000;
 /// A bucket counts as unreachable after this many failures in a row.
 const FAILURES_MIN: u32 = 2;
-/// Requests cause a check of the archive at most this often.
+/// The minimum time between two archive checks that clients request.
 const CHECK_PAUSE_MS: u64 = 500;
 
 /// Whether the archive is being written.
@@ -18,7 +18,7 @@ const CHECK_PAUSE_MS: u64 = 500;
 pub enum Health {
     /// The leader has not checked the archive yet, or this member has no report from it.
     Unknown,
-    /// Everything up to the last interval can be restored.
+    /// Every change that is older than the upload interval can be restored.
     Ok,
     /// The timeline has no complete base yet.
     NoBase,
@@ -41,19 +41,19 @@ pub struct Report {
     pub health: Health,
     /// What is wrong, unless the health is [`Health::Ok`].
     pub problem: Option<String>,
-    /// Whether the problem is a failed request. If so, the leader does no checks on demand.
+    /// Whether `problem` is a failed bucket request, which suspends on-demand archive checks.
     pub is_failing: bool,
-    /// The leader's URL, and whether it has encryption keys.
+    /// The leader's backup URL, and whether the leader has encryption keys.
     pub(super) settings: (String, bool),
     /// The time since the leader last checked the archive, in milliseconds.
     pub checked_ms: Option<u64>,
-    /// The cluster's timeline and its end.
+    /// The backup timeline that the cluster writes, and the latest point archived in it.
     pub end: Option<(TimelineName, Point)>,
     /// The oldest and the newest base of the cluster's timeline.
     pub bases: Option<(Base, Base)>,
     /// The age of the oldest change that is not archived.
     pub lag_ms: u64,
-    /// Why this member started the timeline, if it could not continue the one before.
+    /// Why this member started a new backup timeline, if it could not continue the previous one.
     pub gap: Option<String>,
     /// Why expired objects could not be deleted.
     pub prune_problem: Option<String>,
@@ -88,7 +88,7 @@ impl Codec for TimelineName {
 }
 
 impl Report {
-    /// Returns the report of a follower that has none from `leader`.
+    /// Returns the report that a follower gives when it has received none from `leader`.
     pub(super) fn unknown(leader: u64) -> Self {
         let why = match leader {
             0 => "the cluster has no leader, so nothing is uploaded".to_owned(),
@@ -126,7 +126,7 @@ impl Report {
         }
     }
 
-    /// Adds what this member has just found in the archive.
+    /// Updates the report with the end point and base snapshots from this member's own listing.
     pub(super) fn with_listing(mut self, listed: &Frontier) -> Self {
         (self.end, self.bases) = (Some((listed.timeline, listed.end)), listed.bases);
         if self.health == Health::NoBase {
@@ -176,9 +176,9 @@ impl Problem {
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub uploads: bool,
-    /// The end of the cluster's timeline, according to the last listing or upload.
+    /// How far the cluster's backup extends, according to the last listing or upload.
     pub frontier: Option<Frontier>,
-    /// The end of the timeline in the last listing that showed only this member's history.
+    /// How far the backup extended in the last listing that matched this member's history.
     pub listed: Option<Frontier>,
     /// The monotonic time of the leader's last complete check of the archive.
     pub checked_ms: Option<u64>,

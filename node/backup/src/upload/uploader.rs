@@ -33,7 +33,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 /// How often the thread checks the member's role.
 const POLL: Duration = Duration::from_millis(250);
 pub(super) const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest pause after a failure, whatever the interval.
+/// The longest pause before a failed upload is retried, even if the upload interval is longer.
 const RETRY_MS: u64 = 5_000;
 /// The longest pause after a failed base upload. Each attempt copies up to one segment file.
 const BASE_RETRY_MS_MAX: u64 = 300_000;
@@ -42,20 +42,20 @@ pub(super) struct Uploader {
     pub shared: Arc<Shared>,
     /// The member's identity and revision log, kept for the last upload after it has stopped.
     source: Option<(Writer, LogReader)>,
-    /// The timeline that the replicated state names, kept for the last upload after a stop.
+    /// The timeline in the replicated backup record, cached for the final upload at shutdown.
     named: Option<TimelineName>,
     leads: bool,
     /// Whether a client or a base upload is waiting for the log upload in progress.
     pub is_hurried: bool,
-    /// The timeline that the leader continues. `None` makes it list the bucket.
+    /// The timeline and position to which the leader appends. `None` makes it list the bucket.
     pub frontier: Option<Frontier>,
     pub place: Option<Place>,
-    /// The ends of branches that have been compared with this member's history.
+    /// The end positions of archived branches that were already checked against this member's log.
     pub proven: BTreeSet<Position>,
     /// An index and a time, such that no entry after the index had been acknowledged by that time.
     pub covered: Option<(u64, u64)>,
     base: Option<oneshot::Receiver<Result<Base, Error>>>,
-    /// Monotonic due times of the next log upload, listing, required base and optional base.
+    /// The monotonic times at which the next log, listing, required base and optional base are due.
     round_ms: u64,
     survey_ms: u64,
     pub base_ms: u64,
@@ -160,7 +160,7 @@ impl Uploader {
     }
 
     fn note_failure(&mut self, error: &Error) {
-        // List again: the request may have succeeded, and a write-once bucket would reject a retry.
+        // List again: the upload may have succeeded, and a write-once bucket rejects a repeat.
         self.survey_ms = 0;
         let mut state = self.shared.state.lock();
         let problem = Problem::after(state.log_problem.as_ref(), error);
@@ -191,7 +191,7 @@ impl Uploader {
         (self.leads, self.frontier, self.round_ms, self.base_ms) = (leads, None, now_ms, now_ms);
     }
 
-    /// Lists the timeline that the replicated state names, or else this cluster's newest one.
+    /// Lists the timeline in the replicated backup record. Without one, lists the cluster's newest.
     fn list_own(
         &self,
         archive: &Archive,
@@ -215,14 +215,14 @@ impl Uploader {
         ))
     }
 
-    /// Finds the archive's end, so that this follower holds no more segments than necessary.
+    /// Finds the last archived index, so that this follower can release the segments before it.
     fn follow(&mut self) -> Result<(), Error> {
         let Some((writer, log)) = &self.source else {
             return Ok(());
         };
         let (known, (durable, _)) = (self.shared.state.lock().frontier, log.durable());
         let frontier = self.list_own(&self.shared.open()?, *writer, known)?;
-        // Without a timeline, no durable entry is needed: a new timeline starts after them.
+        // Without a timeline, release all durable entries: a new timeline starts after them.
         let archived = frontier.map_or(durable.applied.index, |it| LogIndex(it.end.position.index));
         self.shared.hold.set_archived(archived);
         self.shared.state.lock().frontier = frontier;
@@ -301,7 +301,7 @@ impl Uploader {
             BARRIER_TIMEOUT,
         );
         let index = self.shared.await_durable(log)?;
-        // A snapshot from another leader may have replaced the log, which makes `log` stale.
+        // A Raft snapshot from another leader may have replaced the revision log behind `log`.
         let current = self.shared.handle.reader().map(|reader| reader.log());
         let has_passed = passed == Some(Ok(())) && current.is_some_and(|it| it.is_same(log));
         if has_passed {
@@ -310,7 +310,7 @@ impl Uploader {
         Ok(has_passed)
     }
 
-    /// Uploads what is durable. Without new entries, it uploads an empty log if a heartbeat is due
+    /// Uploads the durable records. If there are none, uploads an empty log when a heartbeat is due
     /// or a caller waits. Returns false if this member cannot continue the timeline.
     pub fn upload(&mut self, archive: &Archive, log: &LogReader) -> Result<bool, Error> {
         let tuning = self.shared.tuning;
@@ -340,7 +340,7 @@ impl Uploader {
                 drop(cut.records);
                 archive.put(&name, sealed)?;
                 frontier.advance(&cut.log);
-                // Catching up after an outage can take a long time.
+                // Report success after each log, because catching up after an outage can take long.
                 self.note_success();
             }
             self.place = Some(cut.next);
@@ -444,7 +444,7 @@ impl Uploader {
         Ok(())
     }
 
-    /// Takes the result of the base thread, if it has ended. Returns whether there is a new base.
+    /// Collects the result of a finished base snapshot upload. Returns whether one succeeded.
     fn collect_base(&mut self, now_ms: u64) -> bool {
         let result = match self.base.as_mut().map(oneshot::Receiver::try_recv) {
             None | Some(Err(TryRecvError::Empty)) => return false,

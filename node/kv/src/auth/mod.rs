@@ -239,8 +239,8 @@ impl Auth {
         self.edit_user(user, |user| _ = user.roles.remove(role))
     }
 
-    /// Returns a role's permissions with only the first one for `interval`. Version 0.1.0 imported
-    /// duplicates from etcd, and the first feature level keeps them.
+    /// Returns a role's permissions, keeping only the first one for `interval`. Duplicates, which
+    /// Quorate 0.1.0 imported from etcd, are not removed at feature level 1.
     fn without_duplicates(
         &self,
         role: &str,

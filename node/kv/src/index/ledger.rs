@@ -21,7 +21,7 @@ impl Ledger {
         self.sums.len() as u64
     }
 
-    /// Adds the differences to the sums of the owner of `key`, if it has one.
+    /// Adjusts the totals of the keyspace that `key` belongs to, if any.
     pub(super) fn change(&mut self, key: &[u8], stored_bytes: i64, memory_bytes: i64) {
         let Some(name) = owner_of(key) else { return };
         let sum = match self.sums.get_mut(name) {
@@ -35,7 +35,7 @@ impl Ledger {
         }
     }
 
-    /// Charges the record of a range deletion to the owner of its first key.
+    /// Charges the record of a range deletion to the keyspace that contains its start key.
     pub(super) fn add_deletion(&mut self, start: &[u8], place: (i64, u32), bytes: u32) {
         if let Some(name) = owner_of(start) {
             let prefix = start[..crate::keyspace::ROOT_PREFIX.len() + name.len() + 1].to_vec();

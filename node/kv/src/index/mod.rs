@@ -93,7 +93,6 @@ impl<'a> Entry<'a> {
         Self { versions, deletion }
     }
 
-    /// Returns the key.
     #[must_use]
     pub fn key(self) -> &'a [u8] {
         &self.versions.key
@@ -105,7 +104,6 @@ impl<'a> Entry<'a> {
         self.deletion.unwrap_or(&self.versions.latest)
     }
 
-    /// Whether the key exists now.
     #[must_use]
     pub fn is_alive(self) -> bool {
         !self.latest().is_deletion()
@@ -128,7 +126,7 @@ impl<'a> Entry<'a> {
         found.filter(|version| !version.is_deletion())
     }
 
-    /// All versions, oldest first.
+    /// All versions of the key, oldest first.
     pub fn versions(self) -> impl DoubleEndedIterator<Item = &'a Version> {
         let stored = self.versions.older().iter().chain([&self.versions.latest]);
         stored.chain(self.deletion)
@@ -184,7 +182,7 @@ impl Versions {
         self.older.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a compaction at a later revision would find something to remove.
+    /// Whether a future compaction can remove a version of this key.
     fn is_stale(&self) -> bool {
         self.older.is_some() || self.latest.is_deletion()
     }
@@ -298,7 +296,6 @@ impl Index {
         self.tree.live() as u64
     }
 
-    /// The entry of `key`.
     pub fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
         self.tree.get(key)
     }

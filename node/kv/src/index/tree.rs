@@ -27,7 +27,7 @@ const LEAF_GROWTH: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Want {
-    /// Every key.
+    /// Matches every key.
     All,
     /// Keys that have existed at this revision or a later one.
     LiveSince(i64),
@@ -86,11 +86,11 @@ impl Sub for Counts {
 
 #[derive(Debug)]
 struct Subtree {
-    /// The lower bound: at most every key in this subtree, and above every key in earlier ones. It
-    /// is ignored for the first child.
+    /// A lower bound of this subtree's keys, above all keys of its left siblings. It is ignored for
+    /// the first child.
     low: Box<[u8]>,
     counts: Counts,
-    /// No version in this subtree is newer than this revision, so `counts` is valid from it on.
+    /// No version in this subtree is above this revision, so `counts` is valid at or after it.
     newest: i64,
     /// A deletion of all keys in this subtree that has not been pushed down to `node` yet.
     deletion: Option<Box<Version>>,
@@ -258,7 +258,6 @@ impl Subtree {
         self.counts.live.cast_unsigned()
     }
 
-    /// Number of keys or children in the node.
     fn len(&self) -> usize {
         match &self.node {
             Node::Leaf(keys) => keys.len(),
@@ -411,8 +410,8 @@ impl Subtree {
         }
     }
 
-    /// Visits the keys in order. `from` is `None` once the visit has passed it. `deletion` is an
-    /// ancestor's pending deletion.
+    /// Visits the keys in order, starting at `from` if it is set. `deletion` is an ancestor's
+    /// pending range deletion.
     fn visit(
         &self,
         deletion: Option<&Version>,
@@ -443,7 +442,7 @@ impl Subtree {
         }
     }
 
-    /// Visits the keys in reverse order. `before` is `None` once the visit has passed it.
+    /// Visits the keys in reverse order, starting below `before` if it is set.
     fn visit_back(
         &self,
         deletion: Option<&Version>,
@@ -486,7 +485,7 @@ fn insert_key(keys: &mut Vec<Versions>, at: usize, key: Versions) -> Option<Subt
         keys.insert(at, key);
         return None;
     }
-    // Keys that arrive in order would leave a trail of half-full leaves: begin a new one instead.
+    // When appending, start a new leaf: splitting evenly would leave every leaf half full.
     if at == LEAF_MAX {
         return Some(Subtree::new(key.key.clone(), Node::Leaf(vec![key])));
     }

@@ -74,8 +74,8 @@ impl Reader {
         (page, next)
     }
 
-    /// Returns a checksum of everything that a move preserves of the keys at a revision. An exact
-    /// move also preserves their mod revisions.
+    /// Returns a checksum of a keyspace's keys at a revision, to verify a move between clusters.
+    /// With `is_exact`, it also covers their mod revisions.
     pub fn keyspace_checksum(
         &self,
         keyspace: &Keyspace,

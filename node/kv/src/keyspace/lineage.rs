@@ -13,11 +13,11 @@ use std::sync::Arc;
 pub struct Lineage {
     /// The keyspace's identity, or `None` if it was created or moved below feature level 4.
     pub identity: Option<u64>,
-    /// The original mod revisions of the keys that a move has copied. Clients see these.
+    /// The mod revisions that copied keys had in their source cluster, which clients still see.
     pub origins: Origins,
 }
 
-/// Encodes nothing: a lineage has separate records, so that the keyspace's encoding is unchanged.
+/// Encodes nothing. A `Lineage` is stored in separate records, to keep the keyspace format stable.
 impl Codec for Lineage {
     fn write(&self, _: &mut Vec<u8>) {}
 
@@ -58,12 +58,12 @@ impl Origins {
     }
 }
 
-/// Marks a name that was a client of a keyspace. Its requests are rejected, whatever its roles.
+/// Marks a former client of a keyspace, so that its requests are rejected whatever its roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tombstone {
     /// The name of the keyspace.
     pub keyspace: Arc<str>,
-    /// The last keyspace generation in which the name was a client.
+    /// The last generation of the keyspace that listed this client.
     pub generation: u64,
     /// The ID of the move that relocated the keyspace, and the URLs that its clients are sent to.
     pub moved: Option<(u64, Vec<String>)>,

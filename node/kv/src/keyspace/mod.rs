@@ -35,7 +35,7 @@ pub struct Keyspaces {
     /// The keyspaces that are not [`Stage::Active`], by ID.
     moving: BTreeMap<u64, Arc<Keyspace>>,
     /// The former clients, by name. A current client has a tombstone only while its keyspace is
-    /// being filled by a move.
+    /// being copied in from another cluster.
     pub(crate) tombstones: Arc<BTreeMap<Arc<str>, Tombstone>>,
     /// Counts the changes to the settings of all keyspaces, so that no generation is used twice.
     pub(crate) generation: u64,
@@ -96,7 +96,7 @@ impl Keyspaces {
         self.moving.values()
     }
 
-    /// Returns the keyspace with this ID unless it is active.
+    /// Returns the keyspace with this ID, if a move has put it in a stage other than `Active`.
     pub(crate) fn moving_with_id(&self, id: u64) -> Option<&Arc<Keyspace>> {
         self.moving.get(&id)
     }
@@ -146,7 +146,6 @@ impl Keyspaces {
         id <= self.generation && self.get(name).is_none_or(|it| it.id != id)
     }
 
-    /// Returns the keyspace that a stored key belongs to.
     pub(crate) fn of_key(&self, key: &[u8]) -> Option<&Arc<Keyspace>> {
         let keyspace = self.get(std::str::from_utf8(owner_of(key)?).ok()?)?;
         keyspace.strip(key).map(|_| keyspace)

@@ -6,8 +6,8 @@ use crate::types::{LeaseId, Revision};
 use bytes::Bytes;
 use quorate_base::codec::codec;
 
-/// The part that a keyspace plays in a move. Only an active keyspace serves clients, and only its
-/// leases expire.
+/// A keyspace's stage in a move between clusters. Only an active keyspace serves clients and lets
+/// its leases expire.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Stage {
     /// The keyspace is not moving, or is the source of a move and still accepts writes.
@@ -15,7 +15,7 @@ pub enum Stage {
     Active,
     /// The keyspace is the target of a move, and is receiving keys.
     Filling {
-        /// The caller's record of what was copied. It is opaque to the state machine.
+        /// The move coordinator's record of what was copied, which the state machine does not read.
         progress: Bytes,
     },
     /// The keyspace is the source of a move, and rejects all changes.
@@ -39,7 +39,7 @@ pub struct Entry {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// The revision of the source at which the key was created.
+    /// The key's create revision in the source cluster.
     pub created: Revision,
     /// The number of puts since the key was created, or 0 if it was deleted.
     pub version: i64,
@@ -54,7 +54,7 @@ pub struct Page {
     pub entries: Vec<Entry>,
     /// The leases of `entries`, or all leases in `lease_span`, with their TTLs in seconds.
     pub leases: Vec<(LeaseId, u64)>,
-    /// The first and the last ID for which `leases` is complete.
+    /// The inclusive range of lease IDs for which `leases` lists every lease of the keyspace.
     pub lease_span: Option<(LeaseId, LeaseId)>,
 }
 
@@ -90,7 +90,7 @@ pub enum MoveStep {
     Activate,
     /// Removes the target keyspace of a canceled move.
     Discard,
-    /// Like [`MoveStep::Prepare`], but the copy keeps the source's identity and mod revisions.
+    /// Like [`MoveStep::Prepare`], but the target keeps the source's identity and mod revisions.
     PrepareExact {
         /// The identity of the source keyspace.
         identity: u64,

@@ -54,7 +54,7 @@ impl Reader {
         }
     }
 
-    /// Returns the mod revisions that this reader's clients see for copied keys.
+    /// Returns the original mod revisions of keys that were moved into this reader's keyspace.
     pub(crate) fn origins(&self) -> Origins {
         Origins::of(self.keyspace.as_deref())
     }
@@ -70,7 +70,7 @@ impl Reader {
         };
         keyspace.check_readable(revision)?;
         let result = read();
-        // A read can wait for long, and a new keyspace may have taken over the prefix by then.
+        // During a slow read, the keyspace may have been replaced by another with the same name.
         match self.shared.keyspaces.load().current(keyspace) {
             Some(_) => result,
             None => Err(AuthError::Denied.into()),

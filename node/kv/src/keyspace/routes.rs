@@ -38,9 +38,9 @@ pub struct Table {
 pub struct Routing {
     /// The table that clients are given.
     pub table: Option<Table>,
-    /// The table that was prepared and is not committed yet.
+    /// The next routing table, which is prepared but not committed yet.
     pub next: Option<Table>,
-    /// The keys that are served, in order. `None` stands for all keys of the keyspace.
+    /// The key ranges that this partition serves, in order. `None` means the whole keyspace.
     pub owned: Option<Vec<Span>>,
 }
 
@@ -99,7 +99,7 @@ impl Routing {
         end.is_some_and(|end| start < end && !interval.contains(end))
     }
 
-    /// Returns the state after a change.
+    /// Returns the routing state after a new table is prepared or committed.
     pub(crate) fn changed(&self, change: &RouteChange) -> Result<Self, KeyspaceError> {
         let owned = change.table.owned();
         if !change.commits {

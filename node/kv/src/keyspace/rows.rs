@@ -13,7 +13,7 @@ pub(crate) enum Row {
     Keyspace(Arc<str>),
     /// The identity of the keyspace with this ID.
     Identity(u64),
-    /// One page of the [`Origins`] of the keyspace with this ID.
+    /// One page of a keyspace's original mod revisions, by keyspace ID and first stored revision.
     Origins(u64, Revision),
     /// The tombstone of this client.
     Tombstone(Arc<str>),
@@ -29,7 +29,7 @@ codec! {
     }
 }
 
-/// The latest version of each keyspace record. Older ones can assign a client to another keyspace.
+/// The latest version of each keyspace record. Older versions may conflict over a client.
 #[derive(Default)]
 pub(crate) struct Rows {
     generation: u64,

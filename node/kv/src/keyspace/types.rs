@@ -16,7 +16,7 @@ pub const ROOT_PREFIX: &str = "keyspaces/";
 pub const KEYSPACES_MAX: usize = 4096;
 /// The most clients of one keyspace.
 pub const CLIENTS_MAX: usize = 64;
-/// Beyond this number of tombstones, the oldest ones of names that are not users are dropped.
+/// The most former clients that are remembered. Beyond it, the oldest non-users are forgotten.
 pub const TOMBSTONES_MAX: usize = 16_384;
 pub(super) const NAME_BYTES_MAX: usize = 63;
 const CLIENT_BYTES_MAX: usize = 256;
@@ -58,7 +58,7 @@ pub struct Settings {
 pub struct Keyspace {
     /// The name, which determines the prefix.
     pub name: Arc<str>,
-    /// The keyspace's first generation. A later keyspace with the same name has another ID.
+    /// The generation at which the keyspace was created. Recreating it gives a different ID.
     pub id: u64,
     /// The generation of the last change to `settings`, `routing` or `stage`.
     pub generation: u64,
@@ -68,7 +68,7 @@ pub struct Keyspace {
     pub created: Revision,
     /// The revision at which the keyspace's clients last compacted, or -1.
     pub compacted: Revision,
-    /// The keys that this partition serves, and where the others are.
+    /// The key ranges that this partition serves, and the partitions that serve the rest.
     pub routing: Arc<Routing>,
     /// The keyspace's role in a move between clusters.
     pub stage: Stage,
@@ -198,7 +198,7 @@ pub enum KeyspaceError {
     Moving,
     #[error("the keyspace has moved to {0:?}")]
     Moved(Vec<String>),
-    /// Carries the keyspace and the key ranges of the request.
+    /// This partition does not serve all of the request's key ranges, which are the second field.
     #[error("the request has keys that this partition does not serve")]
     NotOwned(Arc<Keyspace>, Vec<Interval>),
     #[error(
@@ -312,12 +312,12 @@ impl Keyspace {
         }
     }
 
-    /// Returns the prefix under which its keys are stored.
+    /// Returns the prefix under which this keyspace's keys are stored.
     pub fn prefix(&self) -> Bytes {
         prefix(&self.name)
     }
 
-    /// Returns the stored keys that its clients can see. The prefix itself would be the empty key.
+    /// Returns the range of stored keys that clients can see, which excludes the bare prefix.
     pub fn keys(&self) -> Interval {
         Interval::Between {
             start: [ROOT_PREFIX, &self.name, "/\0"].concat().into(),

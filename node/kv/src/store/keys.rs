@@ -15,9 +15,9 @@ use crate::walk::View;
 use bytes::Bytes;
 use quorate_storage::revision_log::Record;
 
-/// The key that is written and deleted to raise the revision of the whole store.
+/// A dummy key that is written and then deleted to make a raised store revision durable.
 const LEAP_KEY: &[u8] = b"\0quorate/revision";
-/// A clock that is before the year 2001 has not been set.
+/// A timestamp below this one, in the year 2001, comes from a clock that was never set.
 const PLAUSIBLE_MS_MIN: u64 = 1_000_000_000_000;
 
 impl Store {

@@ -87,7 +87,6 @@ impl Store {
         }
     }
 
-    /// Returns the keyspace that results from a [`KeyspaceOp::Set`].
     fn with_settings(
         &self,
         table: &Keyspaces,
@@ -111,7 +110,7 @@ impl Store {
         })
     }
 
-    /// Returns the routing state after a change, unless that would hide a stored key.
+    /// Returns the routing state after a change. Fails if a stored key would become unreachable.
     fn rerouted(
         &self,
         keyspace: &Keyspace,
@@ -141,7 +140,7 @@ impl Store {
         }
     }
 
-    /// Returns the start of a key that is stored but not served, without the keyspace's prefix.
+    /// Returns the first bytes of a stored key outside `owned`, without the keyspace's prefix.
     fn first_key_outside(&self, keyspace: &Keyspace, owned: &[Span]) -> Option<Bytes> {
         let all = keyspace.keys();
         let starts = once(all.start().clone()).chain(owned.iter().map(|it| it.1.clone()));
@@ -204,8 +203,7 @@ impl Store {
         self.empty_keyspace(&mut keyspace.clone(), command);
     }
 
-    /// Deletes the keys in one revision, and the leases and the lineage. A keyspace's leases have
-    /// no keys outside its prefix.
+    /// Deletes a keyspace's keys in one revision, along with its leases and its `Lineage`.
     pub(super) fn empty_keyspace(&mut self, keyspace: &mut Keyspace, command: &Command) {
         self.forget_lineage(keyspace);
         let made = self.made(command);

@@ -18,8 +18,8 @@ impl Store {
         }
     }
 
-    /// Records the mod revisions of the keys that were stored at `first` and the revisions after
-    /// it.
+    /// Records the original mod revisions of copied keys, which are stored from revision `first`
+    /// on.
     pub(super) fn save_origins(
         &mut self,
         keyspace: &mut Keyspace,
@@ -56,7 +56,7 @@ impl Store {
         if self.feature_level() < FeatureLevel::LINEAGES {
             return;
         }
-        // An unfinished move target keeps the tombstones, so that canceling it keeps old redirects.
+        // A move's target keeps old tombstones until activation, in case the move is canceled.
         let is_filling = |keyspace: &Keyspace| matches!(keyspace.stage, Stage::Filling { .. });
         for client in after
             .iter()

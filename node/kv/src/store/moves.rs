@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Store {
-    /// Rejects a write to a keyspace that is not active, even from root. It would be lost.
+    /// Rejects even root's writes to a keyspace that a move has made inactive. They would be lost.
     pub(super) fn check_not_moving(&self, op: &Op) -> Result<(), KeyspaceError> {
         let table = self.shared.keyspaces.load();
         let mut changed = None;
@@ -105,11 +105,11 @@ impl Store {
 
     fn activate(&mut self, keyspace: &mut Keyspace, above: Revision, command: &Command) {
         if matches!(keyspace.stage, Stage::Moved { .. }) {
-            // Store the identity, because a derived one would change when `created` is set below.
+            // Store the keyspace's identity first: a derived one depends on `created`, set below.
             let identity = keyspace.identity(self.shared.members.load().cluster.id);
             self.save_identity(keyspace, Some(identity));
         }
-        // The activation gets a new revision, so a backup that has this revision includes it.
+        // Activate at a new revision, so that a backup with this revision has the active keyspace.
         keyspace.created = self.leap(&keyspace.prefix(), above, command);
         keyspace.compacted = keyspace.created;
         self.resume(keyspace);
@@ -154,9 +154,8 @@ impl Store {
         is_expected.then_some(()).ok_or_else(changed)
     }
 
-    /// Raises the store's revision to at least `revision`, and returns the new one. A revision is
-    /// only durable as a record, so this writes and deletes `key`. A move uses the prefix itself,
-    /// which no client of the keyspace can see.
+    /// Raises the store's revision to at least `revision`, and returns the new one. Only a record
+    /// makes a revision durable, so this writes and deletes the dummy key `key`.
     pub(super) fn leap(&mut self, key: &Bytes, revision: Revision, command: &Command) -> Revision {
         let (made, first) = (self.made(command), revision.0.max(self.revision() + 1));
         for version in [1, 0] {
@@ -226,7 +225,7 @@ impl Store {
             .leases
             .owned_from(keyspace.id, first)
             .take_while(|id| *id <= last);
-        // A lease that has ended in the source stays until a later page deletes its keys.
+        // A lease that ended in the source cluster stays here until a later page deletes its keys.
         let has_ended =
             |id: &LeaseId| !listed.contains(id) && state.leases.keys(*id).next().is_none();
         let ended = Vec::from_iter(ids.filter(has_ended));

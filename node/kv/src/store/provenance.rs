@@ -8,8 +8,8 @@ use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log::{MetaKind, Record};
 
 impl Store {
-    /// Returns when and by whom a command changes something. Below feature level 4, a timestamp
-    /// never decreases. From that level on, the leader decides whether it does.
+    /// Returns a command's timestamp and author. Below feature level 4, the timestamp is clamped so
+    /// that it never decreases. From level 4 on, the leader's timestamp is used unchanged.
     pub(super) fn made(&mut self, command: &Command) -> Made {
         let is_clamped = self.feature_level() < FeatureLevel::TIMESTAMPS;
         let floor_ms = if is_clamped { self.last_change_ms() } else { 0 };

@@ -56,7 +56,7 @@ impl Subtree {
         take: &mut impl FnMut(Piece<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let Survey { from, end, .. } = survey;
-        // `deletion` can be ignored here: an ancestor's deletion is always after the revision.
+        // If this subtree is unchanged since the revision, any ancestor's `deletion` is later too.
         if self.newest <= survey.revision {
             let keys = self.live() as u64;
             if keys == 0 {
