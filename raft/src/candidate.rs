@@ -91,7 +91,7 @@ impl Campaign {
                 }
             }
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
-            // This is a late response to an election in this term that we abandoned.
+            // Ignore a late response to an election that we started in this term and abandoned.
             Message::VoteResponse { granted: _ } => {}
             // Unreachable in this role: on a leader's message, `accept_term` made us a follower.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
@@ -119,7 +119,7 @@ impl Campaign {
         } = envelope;
         match message {
             Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
-            // This is a late response to the pre-vote that preceded this election (A10).
+            // Ignore a late response to the pre-vote that preceded this election (A10).
             Message::PreVoteResponse { granted: _ } => {}
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
             Message::VoteResponse { granted } => self.count(from, granted),

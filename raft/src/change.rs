@@ -57,7 +57,7 @@ impl Leader {
             term: common.term(),
             index: common.log.last().index.next(),
         };
-        // In a joint change, `context` is in the later entry that leaves the joint membership.
+        // A joint change defers `context` to the later entry that leaves the joint membership.
         let context = if next.is_joint() {
             Arc::default()
         } else {
@@ -199,8 +199,7 @@ impl Leader {
                 "change: a new leader leaves joint",
                 common.log.membership_index() < self.term_start
             );
-            // The leave entry takes effect immediately and is not joint, so it is appended only
-            // once (C2).
+            // The entry that leaves the joint membership applies on append, so this runs once (C2).
             let context = Arc::clone(&membership.leave_context);
             return self.append_membership(common, membership.left(), context, out);
         }

@@ -29,7 +29,7 @@ pub(crate) struct Common {
     pub timer: Timer,
     /// Reads that were forwarded to the leader, each with the number of ticks it has waited.
     forwarded: BTreeMap<ReadId, u32>,
-    /// Set while entries or the state machine are being fetched again.
+    /// The progress of a repair, during which lost entries or state are refetched from the leader.
     pub repair: Option<Repairing>,
     /// Whether to send `Message::Received` to the leader for entries that are not durable yet.
     pub sends_receipts: bool,
@@ -68,7 +68,7 @@ impl Common {
             repair,
         } = restored;
         let log = Log::new(&snapshot, entries);
-        // The commit hint may be past the end of the restored log, or below the applied index.
+        // Clamp the stored commit index, which can be past the log's end or below `applied`.
         let commit = commit.min(log.last().index).max(applied);
         let timer = Timer::new(&config, hard_state.term);
         let repair = repair.map(|lost| Repairing {

@@ -46,8 +46,8 @@ pub struct Restored {
     pub entries: Vec<Entry>,
     /// The commit index found on disk. It is only a hint, and is clamped to the log (W10).
     pub commit: LogIndex,
-    /// The last index that the state machine contains. Under repair, it is an index up to which the
-    /// log is known to be correct. Under [`Repair::State`], it is the base of the log.
+    /// The index of the last entry applied to the state machine. Under repair, the log must be
+    /// known to be correct up to it. If the state machine is lost, it is `snapshot.last.index`.
     pub applied: LogIndex,
     /// Set if this member has lost data that it may have acknowledged.
     pub repair: Option<Repair>,

@@ -12,8 +12,8 @@ use crate::message::{Envelope, Message};
 use crate::node::Node;
 use crate::types::{EntryId, Term};
 
-/// The most that one peer can raise the term above our durable term. It far exceeds the terms that
-/// elections use while a member is down for a day, yet is too small to exhaust the term range.
+/// The most that one peer can raise the term above our durable term. Elections raise the term by
+/// far less while a member is down for a day, yet such a jump cannot exhaust the term range.
 const TERM_LEAD_MAX: u64 = 1 << 20;
 
 impl Node {
@@ -42,7 +42,7 @@ impl Node {
         let Message::Append { prev, entries, .. } = message else {
             return None;
         };
-        // Entries are in ascending order, and those after our commit index may differ from ours.
+        // Compare only the entries up to our commit index. Later ones may legitimately differ.
         let known = entries.iter().map(|entry| entry.id);
         let known = known.take_while(|id| id.index <= common.commit());
         let mut known = core::iter::once(*prev).chain(known);

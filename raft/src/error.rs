@@ -50,7 +50,7 @@ pub enum StartError {
 pub enum ProposeError {
     /// The local member is not the leader. Contains the leader's ID, if it is known.
     NotLeader(Option<MemberId>),
-    /// Leadership is being transferred to this member, so proposals are suspended.
+    /// Leadership is being transferred to the given member, so proposals are suspended.
     Transferring(MemberId),
     /// The limit on uncommitted bytes has been reached. Retry later (B16).
     TooMuchUncommitted,
@@ -61,7 +61,7 @@ pub enum ProposeError {
 pub enum ChangeError {
     /// The local member is not the leader. Contains the leader's ID, if it is known.
     NotLeader(Option<MemberId>),
-    /// Leadership is being transferred to this member, so membership changes are suspended.
+    /// Leadership is being transferred to the given member, so membership changes are suspended.
     Transferring(MemberId),
     /// The latest membership is uncommitted or joint, and only one change runs at a time (C2).
     Pending,
@@ -92,8 +92,8 @@ pub enum ChangeError {
         /// The number of voters that form a majority.
         needed: usize,
     },
-    /// Like [`Self::QuorumAtRisk`], but the leader or a voter is so new that more voters may still
-    /// respond. The result is known within an election timeout, so retry shortly.
+    /// Like [`Self::QuorumAtRisk`], but the leader was just elected or a voter was just added, so
+    /// more voters may still respond. Retry after at most an election timeout.
     ContactUnknown {
         /// The number of voters that have responded so far.
         alive: usize,
@@ -144,7 +144,7 @@ pub enum TransferError {
     AlreadyLeader,
     /// The target is not a voter in the current membership (an incoming voter, if it is joint).
     NotVoter(MemberId),
-    /// Another transfer is running, to this member.
+    /// Leadership is already being transferred to the given member.
     Running(MemberId),
 }
 

@@ -23,7 +23,7 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
     match message {
         Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
         Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
-        // These are late responses to a campaign that we have already abandoned.
+        // Ignore late responses to a campaign that we have already abandoned.
         Message::PreVoteResponse { granted: _ } | Message::VoteResponse { granted: _ } => {}
         Message::Append {
             prev,
@@ -80,7 +80,7 @@ fn append(
     // Committed entries always match, even those that were trimmed from our log (B5).
     if prev.index > common.commit() && !common.log.contains(prev) {
         mark!("append: refused");
-        // Skip the entries that cannot match: those from `prev` on, and those with a higher term.
+        // The hint skips entries that cannot match: those from `prev` on, or with a higher term.
         let limit = prev.index.previous().min(common.log.last().index);
         let hint = common.log.newest_before(limit, prev.term);
         let outcome = AppendOutcome::Conflict {
@@ -115,7 +115,7 @@ fn answer(
             || matches!(need, Need::Log(last) if last > common.log.durable());
         if common.sends_receipts && is_late {
             common.send(from, Message::Received { outcome }, Need::Nothing, out);
-            // Report a conflict only once: a late duplicate would restart the replication.
+            // Skip the later `AppendResponse` to a conflict, which would restart replication again.
             if is_conflict {
                 return;
             }
@@ -217,8 +217,8 @@ fn is_well_formed(prev: EntryId, entries: &[Entry], term: Term) -> bool {
     in_order && last.term <= term && (prev.index.0 == 0) == (prev.term.0 == 0)
 }
 
-/// Commits up to `last` if our log has that entry. Otherwise the entry is still in flight, or it
-/// was lost, which the leader detects with a heartbeat.
+/// Commits up to `last` if our log has that entry. If not, its append is either still in flight, or
+/// was lost and will be resent after a heartbeat.
 fn committed(common: &mut Common, last: EntryId) {
     // Under repair, the log may have older entries in place of the acknowledged ones. Only an
     // append can verify them.
@@ -233,7 +233,7 @@ fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, 
         // Our log may have older entries at those indexes, and only an append can verify them.
         return answer_repairing(common, from, repair, Need::HardState, out);
     }
-    // The commit index is at most what we acknowledged (B6). A higher one refers to another log.
+    // A correct leader caps `commit` at what we acknowledged (B6), so ignore one beyond our log.
     if commit <= common.log.last().index {
         common.commit_to(commit);
     } else {
@@ -324,7 +324,7 @@ pub(crate) fn install(
             });
         }
     } else if let Some(ours) = common.log.term_at(meta.last.index) {
-        // Both entries are supposedly committed. Continuing would spread the divergence (D6).
+        // Both our entry and the snapshot's are committed, so a mismatch means data loss (D6).
         assert!(
             ours == meta.last.term,
             "the snapshot of member {from} ends at {}, but entry {} is committed here with term \

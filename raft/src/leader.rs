@@ -80,7 +80,7 @@ impl Leader {
         match message {
             Message::PreVote { last } => common.answer_pre_vote(from, term, last, out),
             Message::Vote { last, transfer: _ } => common.answer_vote(from, last, out),
-            // Late answers to the campaign that we have won (A10).
+            // Ignore late responses to the election that we have already won (A10).
             Message::PreVoteResponse { granted: _ } | Message::VoteResponse { granted: _ } => {}
             // No other leader exists in our term, which `follow_leader` has already asserted.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
@@ -93,7 +93,7 @@ impl Leader {
                 self.heartbeat_response(common, from, round, out);
             }
             Message::ReadIndex { read } => self.remote_read(common, from, read, out),
-            // A leader does not forward reads, so this responds to a request from before we led.
+            // Ignore the response to a read that we forwarded before we became the leader.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: leading already", out),
         }
@@ -127,7 +127,7 @@ impl Leader {
         }
         let bytes: usize = commands.iter().map(|command| command.len()).sum();
         let tail = self.tail_bytes.saturating_add(bytes);
-        // Accept even an oversized proposal if no earlier entries count toward the limit.
+        // Accept a proposal larger than `uncommitted_bytes_max` if nothing else is pending.
         if self.tail_bytes > 0 && tail > common.config.uncommitted_bytes_max {
             mark!("proposal: too much is uncommitted");
             return Err(ProposeError::TooMuchUncommitted);
@@ -182,8 +182,8 @@ impl Leader {
     fn raise_commit(&self, common: &mut Common) -> bool {
         let held = |id| self.held_by(common, id).0;
         let index = LogIndex(quorum::reached(common.log.membership(), held));
-        // Count only entries of our own term (Raft §5.4.2). In figure 8 an entry of an older term
-        // sits on a majority and is still overwritten by a later leader (B1).
+        // Commit only entries of our own term (Raft §5.4.2). A later leader can overwrite an entry
+        // of an older term even if a majority has it (figure 8, B1).
         if index <= common.commit() || index < self.term_start {
             mark!(
                 "commit: an older term is not counted",

@@ -31,9 +31,9 @@ pub(crate) struct Log {
     base: EntryId,
     /// The consecutive entries after the base.
     entries: VecDeque<Entry>,
-    /// The membership at the base, then one per membership entry, each with its log index.
+    /// The membership before the first entry, then that of each membership entry, with log indexes.
     memberships: Vec<(LogIndex, Arc<Membership>)>,
-    /// The index of the first entry that is not part of a write yet.
+    /// The index of the first entry that has not been output for writing to disk yet.
     unsaved: LogIndex,
     /// The last index of the longest locally durable prefix.
     durable: LogIndex,
@@ -83,7 +83,6 @@ impl Log {
         log
     }
 
-    /// The entry before the first one in memory.
     pub fn base(&self) -> EntryId {
         self.base
     }
@@ -114,7 +113,7 @@ impl Log {
     /// Returns the last entry at or below `limit` whose term is at most `term`, or else the base.
     /// This is the last entry that can match another log that has `term` at index `limit`.
     pub fn newest_before(&self, limit: LogIndex, term: Term) -> EntryId {
-        // Terms never decrease along the log, so the entries in question are a prefix.
+        // Terms never decrease along the log, so the entries within both limits form a prefix.
         let prefix = self
             .entries
             .partition_point(|e| e.id.index <= limit && e.id.term <= term);
@@ -372,9 +371,8 @@ impl Log {
         Completed { hard_state }
     }
 
-    /// Returns the write that makes the log durable up to `index`, or `None` if it already is. All
-    /// earlier writes must complete too. For entries of the current step, this is the next write
-    /// ID.
+    /// Returns the write that makes the log durable up to `index` once all earlier writes complete,
+    /// or `None` if it already is. For entries not output yet, returns the next write's ID.
     pub fn write_covering(&self, index: LogIndex) -> Option<PersistId> {
         if index <= self.durable {
             return None;

@@ -112,10 +112,10 @@ pub enum Message {
     },
     /// Maintains the sender's leadership and confirms reads.
     Heartbeat {
-        /// `min(match, commit)`: never claims more than the follower is known to hold (B6).
+        /// The leader's commit index, capped at the last index that the follower acknowledged (B6).
         commit: LogIndex,
-        /// Round number of this heartbeat, growing within a term; reads are confirmed by rounds
-        /// that began after they were registered (E2).
+        /// The number of this heartbeat round, which increases within a term. A read is confirmed
+        /// by a round that started after the read was registered (E2).
         round: u64,
     },
     /// The response to `Heartbeat`, which counts toward check-quorum and read confirmation.
@@ -154,7 +154,7 @@ pub enum AppendOutcome {
         /// The highest index that is known to match the leader's log and is durable.
         last: LogIndex,
     },
-    /// `prev` is not in the log.
+    /// The follower's log lacks the entry that the append named as `prev`.
     Conflict {
         /// The index of the rejected `prev`, which lets the leader detect stale rejections (B4).
         refused: LogIndex,

@@ -160,7 +160,7 @@ impl Node {
         let common = &mut self.common;
         match (&mut self.role, common.leader()) {
             (Role::Leader(leader), _) => leader.local_read(common, read, out)?,
-            // A read request vouches for the leader, but we may have lost a vote in a later term.
+            // A read request confirms the leader's term, but our disk may have lost a later term.
             (Role::Follower, Some(_)) if common.repair.is_some() => {
                 return Err(ReadError::NoLeader);
             }
@@ -234,7 +234,7 @@ impl Node {
         follows
     }
 
-    /// Abandons a pre-vote in favor of another member's. It has no effect in other roles (A22).
+    /// Abandons our pre-vote so that another member can win. Only affects a pre-candidate (A22).
     pub fn withdraw(&mut self, out: &mut Output) {
         if matches!(self.role, Role::PreCandidate(_)) {
             self.finish(Turn::Follow(RoleChange::Lost), out);
@@ -278,8 +278,8 @@ impl Node {
         self.finish(Turn::Stay, out);
     }
 
-    /// Reports that appends to `to` may have been lost with a connection. The leader then sends no
-    /// entries after that gap, which the peer would reject. The call is optional.
+    /// Reports that the connection to `to` broke, so appends may have been lost. The leader then
+    /// sends no later entries, which the peer would reject. Calling this is optional.
     pub fn connection_lost(&mut self, to: MemberId) {
         if let Role::Leader(leader) = &mut self.role {
             leader.connection_lost(to);

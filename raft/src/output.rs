@@ -205,7 +205,7 @@ pub struct Status {
     pub first: LogIndex,
     /// The index of the latest membership entry, which a membership change must pass as `expected`.
     pub membership_index: LogIndex,
-    /// Whether that entry has committed and the membership is not joint.
+    /// Whether the latest membership is committed and is not joint.
     pub membership_settled: bool,
     /// The target of the leadership transfer in progress. Always `None` on a non-leader.
     pub transferring_to: Option<MemberId>,

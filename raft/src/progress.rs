@@ -18,20 +18,19 @@ pub(crate) struct Progress {
     /// Next entry to send; always above `matched`.
     pub next: LogIndex,
     pub flow: Flow,
-    /// While probing, the lowest acknowledged index that counts as a response to the probe. A lower
-    /// one is for an earlier append, and rejections of the appends after it may still be in flight.
+    /// While probing, the lowest acknowledged index that answers the probe. An acknowledgment of a
+    /// lower index is for an earlier append, and rejections of later appends may still follow it.
     probe_answer: LogIndex,
     /// Appends in flight, while replicating: last index and payload bytes of each.
     window: VecDeque<(LogIndex, usize)>,
     window_bytes: usize,
     /// Highest commit index that an append to this peer has carried.
     pub commit_sent: LogIndex,
-    /// Ticks since the peer last accepted us as the leader of our term, or since we began to track
-    /// it.
+    /// Ticks since the peer last acknowledged us as leader, or since we began to track it.
     silent_ticks: u32,
     has_answered: bool,
     pub round: u64,
-    /// Whether the peer was in the first quorum to respond to the last round sent to all peers.
+    /// Whether the peer was in the fastest quorum to answer the last heartbeat sent to all peers.
     pub is_prompt: bool,
     /// The heartbeat round at the first tick after the last append, or `None` before that tick. A
     /// peer that responds to a later round has either received that append or never will.
@@ -170,7 +169,7 @@ impl Progress {
         self.next = self.next.max(self.matched.next());
         match self.flow {
             Flow::Probe { .. } if last >= self.matched.max(self.probe_answer) => self.replicate(),
-            // Any snapshot that closes the gap will do, not only the one we sent (B9).
+            // Resume once our log has the entries that the peer needs, whatever its snapshot (B9).
             Flow::Snapshot if self.matched >= first_kept => self.replicate(),
             Flow::Probe { .. } | Flow::Snapshot => {}
             Flow::Replicate => self.open_window(last),
@@ -214,7 +213,7 @@ impl Progress {
             mark!("append: a stale refusal");
             return false;
         }
-        // Never move `next` forward: the rejection may be from before an earlier step back.
+        // Never increase `next`: this rejection may be older than one that already lowered it.
         let back = agree.next().min(refused).min(self.next);
         let next = back.max(self.matched.next());
         self.probe(next, false);
@@ -229,7 +228,7 @@ impl Progress {
         let under_way = match self.flow {
             // Keep waiting for the snapshot if the peer still needs one.
             Flow::Snapshot => snapshot || next.previous() < first_kept,
-            // An unchanged hint may answer an older heartbeat, so keep waiting for the probe.
+            // The same match hint may answer an older heartbeat, so keep waiting for our probe.
             Flow::Probe { waiting } => waiting && next == self.next && !snapshot,
             Flow::Replicate => false,
         };

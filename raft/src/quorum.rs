@@ -38,7 +38,6 @@ pub fn reached(membership: &Membership, value: impl Fn(MemberId) -> u64) -> u64 
     }
 }
 
-/// The highest value that a majority of `voters` has reached.
 fn reached_by_majority(voters: &BTreeSet<MemberId>, value: impl Fn(MemberId) -> u64) -> u64 {
     let mut best = 0;
     for candidate in voters.iter().map(|id| value(*id)) {

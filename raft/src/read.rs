@@ -120,7 +120,7 @@ impl Leader {
         oldest.is_some_and(|it| it.round > self.round_for_all)
     }
 
-    /// Assigns all waiting reads to the new round, provided that the commit index is known (E1).
+    /// Assigns waiting reads to a new heartbeat round, once an entry of our term is committed (E1).
     pub fn assign_waiting_reads(&mut self, common: &Common) {
         if !self.knows_commit(common) {
             mark!(

@@ -29,10 +29,10 @@ impl Leader {
         }
     }
 
-    /// Sends as many entries as the window allows. If it allows none, checks whether the earlier
-    /// appends have arrived. Otherwise replication would stall forever after a lost probe, a lost
-    /// append at the end of a burst, or a lost window (B13). The response may only be delayed by a
-    /// slow disk, so the check is a small message, however many entries are missing.
+    /// Sends as many entries as the in-flight window allows. If it allows none, asks whether
+    /// earlier appends arrived, because a lost append would otherwise stall replication forever
+    /// (B13). That query is kept small, because the peer's response may merely be delayed by a slow
+    /// disk.
     pub fn replicate_or_ask(&mut self, common: &Common, to: MemberId, out: &mut Output) {
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
@@ -112,7 +112,7 @@ impl Leader {
             } => {
                 peer.answers();
                 let first_kept = common.log.base().index;
-                // A trimmed entry cannot be looked up. A peer that far behind needs a snapshot.
+                // A hint at a trimmed entry cannot be checked, and means a snapshot is needed.
                 let agree = if hint.index < first_kept {
                     hint.index
                 } else {
@@ -346,10 +346,9 @@ fn announce_commit(common: &Common, to: MemberId, peer: &mut Progress, out: &mut
     }
 }
 
-/// Requests a snapshot for a peer whose next entries are trimmed, because an append must never use
-/// a `prev` that is not in the log (B8). The snapshot must include `known`, the peer's commit
-/// index. A silent peer gets no snapshot: its `next` lags only when its window is full, and only a
-/// response reopens the window.
+/// Requests a snapshot for a peer whose next entries are trimmed from our log (B8). The snapshot
+/// must include `known`, the peer's commit index. This is not reached for a silent peer: its `next`
+/// lags only when its in-flight window is full, and only a response reopens the window.
 fn ask_for_snapshot(
     common: &Common,
     to: MemberId,

@@ -84,9 +84,9 @@ impl Node {
                     hint: common.log.last(),
                 },
             },
-            // Round 0 confirms nothing. Rounds restart in each term, so if the sender leads our
-            // term by the time this arrives, the original number could confirm reads that it has
-            // not registered yet (E2).
+            // Respond with round 0, which confirms no reads. Round numbers restart in each term, so
+            // if the sender becomes leader again, echoing the old number could confirm new reads
+            // (E2).
             Message::Heartbeat { .. } => Message::HeartbeatResponse { round: 0 },
             Message::ReadIndex { read } | Message::UnsyncedReadIndex { read } => {
                 Message::ReadIndexResponse {

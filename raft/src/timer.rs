@@ -7,7 +7,7 @@
 use crate::config::Config;
 use crate::types::{MemberId, Term};
 
-/// Ticks until a member without a leader campaigns.
+/// The election timer, which counts the ticks until a member without a leader campaigns.
 #[derive(Clone, Debug)]
 pub(crate) struct Timer {
     elapsed: u32,

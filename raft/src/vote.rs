@@ -13,7 +13,7 @@ impl Common {
     /// Returns the leader if we are in contact with it. A vote request for a higher term must then
     /// be rejected without adopting that term (thesis §4.2.3).
     pub fn leader_in_contact(&self) -> Option<MemberId> {
-        // Our own leadership always counts, because check-quorum demotes a leader without a quorum.
+        // A leader needs no timer check, because it steps down when it loses its quorum.
         let leader = self.leader()?;
         let fresh = leader == self.id() || self.timer.is_fresh(&self.config);
         fresh.then_some(leader)

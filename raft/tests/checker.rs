@@ -203,7 +203,7 @@ impl Checker {
         }
     }
 
-    /// Checks that a commit is durable on a quorum, and rests on an entry of the leader's term.
+    /// Checks that a commit is durable on a quorum, and ends at an entry of the leader's term.
     fn check_quorum(
         &self,
         id: MemberId,
@@ -224,8 +224,8 @@ impl Checker {
         let holds = |voter: &MemberId| {
             members
                 .get(voter)
-                // A copy that was acknowledged and then lost can still be counted. This is safe,
-                // because the member does not vote until it has the entry again.
+                // Count a member under repair as having the entry. This is safe, because it does
+                // not vote until it has the entry again.
                 .is_some_and(|member| member.damaged || member.disk.holds(entry.id))
         };
         for voters in [&counted.voters, &counted.outgoing] {

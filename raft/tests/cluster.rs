@@ -38,7 +38,7 @@ impl Disk {
             .map(|entry| entry.id.term)
     }
 
-    /// Whether it holds this entry, in the log or within the snapshot.
+    /// Returns whether the disk has this entry, in its log or within its snapshot.
     pub fn holds(&self, id: EntryId) -> bool {
         id.index < self.base.last.index || self.term_at(id.index) == Some(id.term)
     }
@@ -434,7 +434,7 @@ impl Cluster {
             .count()
     }
 
-    /// Takes a checkpoint and drops the log before it, in memory and on disk.
+    /// Replaces the applied, durable entries up to `up_to` with a snapshot, in memory and on disk.
     pub fn trim(&mut self, id: MemberId, up_to: LogIndex) {
         let node = self.node(id);
         let up_to = up_to.min(node.status().applied).min(node.durable());

@@ -39,7 +39,6 @@ impl Lcg {
     }
 }
 
-/// A snapshot in flight.
 struct Snapshot {
     from: MemberId,
     to: MemberId,
@@ -68,7 +67,7 @@ struct Damaged {
     lost: Repair,
     /// The member's term when it was started.
     term: Term,
-    /// An entry proposed after the member started, in its term or later. It completes the repair.
+    /// An entry proposed after the member restarted. The repair ends once the member applies it.
     proof: Option<EntryId>,
 }
 
@@ -268,7 +267,7 @@ impl Run {
         });
     }
 
-    /// Completes the repair once the `proof` entry is durable and applied.
+    /// Ends a repair once the member has synced and applied an entry proposed after its restart.
     fn maybe_end_repair(&mut self) {
         let Some(Damaged {
             id,
@@ -326,7 +325,7 @@ impl Run {
         }
     }
 
-    /// Restarts a member. A member under repair stays under repair, and needs a new `proof` entry.
+    /// Restarts a member. A repair in progress continues, and only a newer entry can complete it.
     fn restart(&mut self, id: MemberId) {
         match &self.damaged {
             Some(damaged) if damaged.id == id => {
@@ -440,7 +439,7 @@ impl Run {
         panic!("converges: seed {seed} does not: {rows:#?}");
     }
 
-    /// Checks `requests-end`: every read eventually completes.
+    /// Checks that every read eventually completes (the `requests-end` invariant).
     fn end_reads(&mut self, seed: u64) {
         for _ in 0..20 {
             for id in self.cluster.up() {

@@ -134,8 +134,8 @@ fn repairing_member_receives_at_most_twice_the_missing_bytes() {
     run.catch_up();
 }
 
-/// A suspended member finds appends in its socket buffer, and the ones after them are lost with the
-/// connection. It acknowledges the former as its disk completes them, and refuses later ones.
+/// A suspended member receives the appends in its socket buffer, but later appends are lost. It
+/// acknowledges the buffered ones as its disk syncs them, while it rejects those after the gap.
 #[test]
 fn late_acks_between_rejections_do_not_resend_in_flight_entries() {
     const BUFFERED: usize = 8;
@@ -169,7 +169,7 @@ fn late_acks_between_rejections_do_not_resend_in_flight_entries() {
     run.catch_up();
 }
 
-/// The member still acknowledges the appends that its old connection has delivered.
+/// After the connection is lost, the member still acknowledges the appends that it had received.
 #[test]
 fn entries_proposed_after_a_lost_connection_are_sent_only_once() {
     let mut run = Run::new();

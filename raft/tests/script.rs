@@ -566,7 +566,7 @@ impl Runner {
         self.cluster
             .events
             .drain(..)
-            // Omit the notice that a leader has itself as its leader.
+            // Omit the `LeaderChanged` notice of the member that became leader.
             .filter(|event| {
                 !matches!(event, Event::Notice(id, Notice::LeaderChanged { leader: Some(leader), .. }) if id == leader)
             })

@@ -18,7 +18,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// This member itself, for example during a scheduled compaction.
+    /// The caller of requests that this member issues itself, such as a scheduled compaction.
     pub const NODE: Self = Self {
         identity: Identity::Node,
         address: None,

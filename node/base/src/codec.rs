@@ -102,7 +102,7 @@ pub fn encoded(value: &impl Codec) -> Vec<u8> {
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
-    /// The whole input, if byte strings may be slices of it.
+    /// The input buffer, if decoded byte strings are slices of it instead of copies.
     shared: Option<&'a Bytes>,
     len: usize,
     /// The number of further list items that are allowed.
@@ -190,7 +190,6 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// Reads a length-prefixed byte string.
     fn string(&mut self) -> Result<&'a [u8], DecodeError> {
         let at = self.position();
         let len = usize::try_from(self.read::<u64>()?).unwrap_or(usize::MAX);

@@ -13,13 +13,13 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// The behavior of version 0.1.0. Every cluster starts at this level.
     pub const FIRST: Self = Self(1);
-    /// Users and roles have a size limit, and changing a permission also changes its duplicates.
+    /// Limits the size of users and roles. Permission changes also affect duplicates from etcd.
     pub const BOUNDED_AUTH: Self = Self(2);
     /// Keyspaces can be created, and leases can belong to them.
     pub const KEYSPACES: Self = Self(3);
-    /// Timestamps can decrease after a clock correction. Auth and keyspace changes get them too.
+    /// Lets timestamps decrease after a clock fix, and timestamps auth and keyspace changes too.
     pub const TIMESTAMPS: Self = Self(4);
-    /// A keyspace has an identity, leaves a tombstone, and keeps its mod revisions when moved.
+    /// Keyspaces have IDs, leave tombstones, and keep mod revisions when moved between clusters.
     pub const LINEAGES: Self = Self(4);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::TIMESTAMPS;

@@ -22,7 +22,7 @@ pub struct PeerStart {
     pub incarnation: u64,
     /// A random value for each start, which distinguishes processes on copies of one directory.
     pub boot_nonce: u64,
-    /// A digest of the two fields above, the peer's ID and the directory's secret.
+    /// A digest of `incarnation`, `boot_nonce`, the peer's ID and the data directory's secret.
     pub seal: [u8; 16],
 }
 

@@ -10,7 +10,7 @@ use quorate_base::env::{Disk, OpenMode};
 use std::io::{self, ErrorKind};
 
 const GUARD: &str = "member";
-/// A file that proves that the guard file `member` was created. Older directories have neither.
+/// A file that shows that the etcd guard file `member` was created, so its deletion is detected.
 const WITNESS: &str = "member.txt";
 const TEXT: &str = "This is a Quorate data directory. The file \"member\" keeps etcd from starting \
     here with an empty store.\nTo move the data to etcd, see docs/migrate.md.\n";
@@ -34,7 +34,7 @@ pub fn check(disk: &dyn Disk) -> Result<(), Error> {
     Ok(())
 }
 
-/// Rejects a directory with etcd's subdirectory, unless that is known to be empty.
+/// Rejects a data directory that has etcd's `member` subdirectory, unless that is provably empty.
 pub(crate) fn check_for_etcd(disk: &dyn Disk) -> Result<(), Error> {
     let has_data = match disk.list(GUARD) {
         Ok(names) => !names.is_empty(),
@@ -58,7 +58,7 @@ pub(crate) fn check_for_etcd(disk: &dyn Disk) -> Result<(), Error> {
     }
 }
 
-/// Treats errors as absence. [`crate::DataDir::open`] later rejects an unsearchable directory.
+/// Returns whether `name` exists, or `false` on an error, which [`crate::DataDir::open`] reports.
 fn exists(disk: &dyn Disk, name: &str) -> bool {
     disk.exists(name).unwrap_or(false)
 }

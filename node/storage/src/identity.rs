@@ -96,9 +96,8 @@ codec! {
     }
 }
 
-/// Record version 2 adds the feature level. Version 1 is still written at the first level, so that
-/// older binaries can open the directory. Versions 3 and 4 add no fields: 3 means that the
-/// directory can hold keyspaces, and 4 that its timestamps can decrease.
+/// Each feature level is written with its own record version, so older binaries can open only the
+/// directories that they support. Version 2 adds the `feature_level` field; 3 and 4 add no fields.
 impl Small for IdentityRecord {
     const MAGIC: [u8; 7] = *b"QRT-IDN";
     const VERSION: u8 = 4;
@@ -143,7 +142,7 @@ pub struct FeatureLevelWriter {
 }
 
 impl FeatureLevelWriter {
-    /// Raises the recorded level to `level`, unless it is higher. Durable on return.
+    /// Durably records `level`, unless the recorded feature level is already at least as high.
     pub fn raise(&self, level: FeatureLevel) -> Result<(), Error> {
         let mut file = self.file.lock();
         let record = file.current().content;
@@ -744,7 +743,7 @@ mod tests {
         let refused = dir.displace(MemberId(0xac), &parts).unwrap_err();
         assert!(refused.is_refusal(), "another member's: {refused}");
         assert!(root.path().join("wal/file").exists());
-        // Simulate a crash between moving the two directories.
+        // Simulate a crash after `wal` was moved aside, but before `history` was.
         let aside = root.path().join("displaced-00000000000000ab");
         disk.create_dir("displaced-00000000000000ab").unwrap();
         disk.rename("wal", "displaced-00000000000000ab/wal")

@@ -95,7 +95,7 @@ pub struct SegmentReport {
     pub bytes: u64,
     /// How the segment relates to the previous one: `continues`, `reset`, `resume` or `unknown`.
     pub start: &'static str,
-    /// The number of valid records in the checksum chain.
+    /// The number of valid records from the start of the segment up to the first invalid one.
     pub records: u64,
     /// The number of valid records after the first invalid position.
     pub later_records: u64,

@@ -14,14 +14,14 @@ impl Lock {
     /// Acquires the lock, or returns an error naming its holder. `holder` is this process's PID.
     pub fn take(disk: &dyn Disk, holder: u32) -> Result<Self, Error> {
         let file = taken(disk, OpenMode::OpenOrCreate)?;
-        // The PID is only for error messages, so ignore a failed write, as on a full disk. The
-        // padding overwrites a longer PID. No sync is needed, because a crash releases the lock.
+        // The PID is only for error messages, so it needs no sync and a failed write is harmless.
+        // Pad it with spaces to overwrite a longer PID of an earlier process.
         let _ = file.write_all_at(format!("{holder:<15}\n").as_bytes(), 0);
         Ok(Self { _file: file })
     }
 }
 
-/// Locks a directory for reading, without changing it. A log that is being written would look
+/// Locks a data directory for read-only access, because a log that is being written would look
 /// damaged. Returns `None` if there is no lock file, as in a copy that no process writes to.
 pub(crate) fn for_reading(disk: &dyn Disk) -> Result<Option<Lock>, Error> {
     let is_there = disk

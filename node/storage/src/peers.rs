@@ -17,7 +17,7 @@ use std::fmt;
 use std::sync::Arc;
 
 const PEERS_FILE: &str = "peers";
-/// The text that an administrator writes into the file to reset the list.
+/// The text that an administrator writes into the `peers` file to reset the list of known peers.
 const NONE_SEEN: &[u8] = b"none";
 const PEER_BYTES: usize = 56;
 /// The maximum number of recorded peers. [`PeersSeen::retain`] removes former members.
@@ -31,7 +31,7 @@ pub enum PeerDecision {
     Accept,
     /// The peer has restarted. Its new incarnation must be recorded durably before it is accepted.
     AcceptNew,
-    /// The peer has no record. Its identity must be verified before it is recorded.
+    /// No incarnation is recorded for the peer. Its identity must be verified before one is.
     Unseen,
     /// The peer contradicts the recorded incarnation and must be rejected for this reason.
     Refuse(PeerRefusal),
@@ -143,7 +143,7 @@ impl PeersSeen {
         let found = Found::read(&*disk, PEERS_FILE, Some(directory_id), mode).map_err(misplaced)?;
         if let Some(mut file) = Twin::adopt(Arc::clone(&disk), PEERS_FILE, &found) {
             return match file.mend() {
-                // Tolerate a disk that is too full to repair one copy, because the other is valid.
+                // If the disk is too full to repair one copy of the list, rely on the other copy.
                 Err(Error::Io { source, .. }) if is_full(&source) => Ok(Self { file }),
                 mended => mended.map(|()| Self { file }),
             };
@@ -183,8 +183,8 @@ impl PeersSeen {
         &self.file.current().content
     }
 
-    /// Writes the initial list of a new member, with no peers and its cluster's addresses in
-    /// `seeds`. Call it before the directory is assigned to the member. Durable on return.
+    /// Durably writes a new member's peer list, which has only the cluster addresses in `seeds`.
+    /// Call this before the data directory is assigned to the member.
     pub fn begin(&mut self, seeds: &[String]) -> Result<(), Error> {
         let mut bytes = 0;
         let fit = seeds.iter().take_while(|seed| {
@@ -245,7 +245,7 @@ impl PeersSeen {
         self.kept().seen.len() >= PEERS_MAX
     }
 
-    /// Forgets all peers except `members`. Former members are rejected by the membership check.
+    /// Forgets all peers except `members`. Former members cannot connect, so they need no record.
     pub fn retain(&mut self, members: &BTreeSet<MemberId>) -> Result<(), Error> {
         let mut kept = self.kept().clone();
         kept.seen.retain(|peer, _| members.contains(peer));
@@ -343,7 +343,7 @@ mod tests {
             seen.introduce(peer, life(), true).unwrap(),
             PeerDecision::AcceptNew
         );
-        // After a restart, the peer's recorded directory ID is enough to authenticate it.
+        // Once a peer is recorded, its directory ID is enough to authenticate it after it restarts.
         assert_eq!(
             seen.introduce(peer, start(6, 1), false).unwrap(),
             PeerDecision::AcceptNew

@@ -145,8 +145,8 @@ pub const ROWS: &[Row] = &[
     // The last write did not complete, or old bytes of a recycled file start here. Nothing from the
     // invalid position on was synced, so nothing there was acknowledged.
     row("torn record", LAST, BAD_BYTES, NO, NO, Verdict::Torn),
-    // Inside one unsynced batch the disk may keep record 2 and lose record 1: a later record
-    // alone proves nothing (W3).
+    // A crash can keep a later unsynced record and lose an earlier one, so a valid record after the
+    // invalid position does not prove that synced data was lost (W3).
     row("reordered batch", LAST, BAD_BYTES, YES, NO, Verdict::Torn),
     // The invalid position is known to have been synced, so acknowledged data may be lost.
     row(
@@ -157,7 +157,7 @@ pub const ROWS: &[Row] = &[
         YES,
         Verdict::Corrupt,
     ),
-    // No crash leaves a bad header or a short file: a segment is synced before it gets its name.
+    // A crash cannot cause a bad header or a short file, as a segment is synced before its rename.
     row("damaged file", LAST, BAD_FILE, None, None, Verdict::Corrupt),
     // No record is written to a segment until the previous one is sealed and synced (W8).
     row(
@@ -242,8 +242,8 @@ pub(crate) struct SlotsEvidence {
     pub log_exists: bool,
     /// Whether this directory has belonged to a member. If so, it had a log and a vote file.
     pub was_member: bool,
-    /// Whether the log holds an entry of a later term than the newer valid copy. That is possible
-    /// only if both copies were rolled back.
+    /// Whether the log has an entry whose term is above the term in the vote file. That is possible
+    /// only if both copies of the vote file were rolled back.
     pub log_is_newer: bool,
 }
 

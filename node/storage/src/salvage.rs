@@ -46,8 +46,8 @@ impl<'d> Stopped<'d> {
         }
     }
 
-    /// Copies the files of the directory `dir` to `to`, durably. `progress` receives the size of
-    /// each piece, and can cancel the copy by returning an error.
+    /// Durably copies the files in directory `dir` to the disk `to`. `progress` is called with the
+    /// size of each copied block, and can cancel the copy by returning an error.
     pub fn copy<E: From<Error>>(
         &self,
         dir: &str,
@@ -58,7 +58,7 @@ impl<'d> Stopped<'d> {
         let mut buffer = vec![0; COPY_BYTES];
         for name in self.disk.list(dir).map_err(Error::read(dir))? {
             let path = format!("{dir}/{name}");
-            // The subdirectories hold snapshots that were being sent or received.
+            // Skip subdirectories, which hold only snapshots that were being sent or received.
             if self.disk.list(&path).is_ok() {
                 continue;
             }
@@ -82,7 +82,7 @@ impl<'d> Stopped<'d> {
         Ok(to.sync_dir(dir).context("sync", || to.display(dir))?)
     }
 
-    /// Returns whether the member was removed or replaced, so that its cluster went on without it.
+    /// Returns whether the member was removed from its cluster, or its data directory is stale.
     pub fn has_left(&self) -> bool {
         match identity::read(self.disk, OpenMode::ReadOnly).map(|it| Copies::of(&it)) {
             Ok(Copies::Good(record, _)) => {

@@ -35,8 +35,8 @@ pub const fn segment_bytes_max(total_bytes: u64) -> u64 {
     }
 }
 
-/// A bulk copy syncs after this many bytes. A sync of more would delay the syncs of a write-ahead
-/// log on the same disk, and with them every write.
+/// A bulk copy syncs after this many bytes. Larger syncs would delay the syncs of a WAL on the same
+/// disk, and therefore every client write.
 pub const UNSYNCED_BYTES_MAX: u64 = 256 << 10;
 
 /// Returns whether a bulk copy must sync after it has written `span` of its file.

@@ -15,7 +15,6 @@ use quorate_raft::{
 
 const WAL: &str = "wal";
 const SEGMENT: &str = "wal/00000001.wal";
-/// The two copies of the identity file.
 const IDENTITY: [&str; 2] = ["identity", "identity.copy"];
 const SMALL_FILES: [&str; 9] = [
     "identity",
@@ -66,7 +65,6 @@ fn persist(number: u64, indexes: std::ops::RangeInclusive<u64>) -> Persist {
     }
 }
 
-/// The state that a start recovers.
 struct Held {
     identity: Option<Identity>,
     peers: PeersSeen,

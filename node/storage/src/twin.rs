@@ -30,7 +30,7 @@ const ITEMS_MAX: usize = 1 << 16;
 
 pub(crate) trait Small: Codec + Clone + PartialEq {
     const MAGIC: [u8; 7];
-    /// The latest version that can be read.
+    /// The latest format version of this record type that this binary can read.
     const VERSION: u8 = 1;
 
     /// Returns the version with which this value is written.
@@ -130,7 +130,6 @@ impl<T: Small> Found<T> {
         good.max_by_key(|record| record.generation)
     }
 
-    /// Returns whether neither file exists.
     pub(crate) fn is_missing(&self) -> bool {
         self.0.iter().all(|copy| matches!(copy, Err(Flaw::Missing)))
     }
@@ -166,7 +165,7 @@ impl<T: Small> Twin<T> {
         }
     }
 
-    /// Continues from the copies found on disk. Returns `None` if neither is valid.
+    /// Opens a record from the copies `found` on disk. Returns `None` if neither is valid.
     pub(crate) fn adopt(disk: Arc<dyn Disk>, name: &str, found: &Found<T>) -> Option<Self> {
         let newest = found.newest()?;
         Some(Self {
@@ -315,8 +314,8 @@ pub(crate) fn read(disk: &dyn Disk, name: &str, mode: OpenMode) -> Result<Option
     }
 }
 
-/// Overwrites a file in place. Numbers are encoded with variable length, so a file that must grow
-/// gets 25% extra, rounded up to sectors. Updating the same items then needs no more disk space.
+/// Overwrites a file in place. A file that must grow gets 25% extra space, rounded up to sectors,
+/// so that later updates still fit on a full disk when their variable-length numbers get longer.
 fn overwrite(file: &dyn File, bytes: &[u8]) -> io::Result<()> {
     if file.len()? >= bytes.len() as u64 {
         return file.write_all_at(bytes, 0);

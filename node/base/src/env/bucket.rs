@@ -10,7 +10,7 @@ use std::ops::Range;
 pub trait Bucket: Send + Sync {
     /// Stores an object atomically and durably. It replaces one of the same name.
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketError>;
-    /// Reads an object, or a range of it. The empty name is the object at the URL itself.
+    /// Reads an object, or a byte range of it. An empty `name` reads the bucket's own URL.
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError>;
     /// Returns the size of an object in bytes.
     fn size(&self, name: &str) -> Result<u64, BucketError>;
@@ -33,7 +33,7 @@ pub trait Bucket: Send + Sync {
 pub struct Object {
     /// The complete name, including the folder.
     pub name: String,
-    /// The stored size.
+    /// The size of the object in bytes.
     pub bytes: u64,
     /// The time of the last write, in milliseconds since 1970 by the object store's clock.
     pub modified_ms: u64,

@@ -234,9 +234,8 @@ pub trait File: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Evicts the clean cached pages of a range, so that the next read goes to the device (rule
-    /// W6). A `len` of 0 means to the end of the file. Succeeds if the file system does not support
-    /// this.
+    /// Evicts the clean cached pages of a range, so that the next read goes to the device (W6). A
+    /// `len` of 0 means to the end of the file. Does nothing where eviction is unsupported.
     fn drop_cache(&self, offset: u64, len: u64) -> io::Result<()>;
     /// Tries to acquire the file's exclusive lock. Returns `false` if another handle holds it.
     fn try_lock(&self) -> io::Result<bool>;

@@ -112,7 +112,7 @@ impl Rng for SystemRng {
 }
 
 /// Raises the soft limit on file descriptors as far as allowed, and returns the resulting limit.
-/// Shells and service managers set a low default for old programs, and expect others to raise it.
+/// Shells and service managers keep the default low, and expect programs to raise it if needed.
 pub fn raise_descriptor_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     // macOS reports no hard limit, but can reject a soft limit above OPEN_MAX (10,240).
@@ -174,7 +174,7 @@ impl RealDisk {
     }
 
     /// Creates a symbolic link in the root to the directory set by [`Self::with_outlier`], so that
-    /// code without that setting still finds it.
+    /// a `RealDisk` that is opened without calling `with_outlier` still finds that directory.
     pub fn link_outlier(&self) -> io::Result<()> {
         let Some((name, parent)) = &self.outlier else {
             return Ok(());

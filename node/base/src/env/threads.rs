@@ -80,7 +80,6 @@ pub fn sleep(duration: Duration) {
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     loop {
-        // Loop, because `poll_for` requires a finite timeout.
         if let Some(done) = poll_for(future.as_mut(), Duration::from_secs(3600)) {
             return done;
         }
@@ -108,7 +107,6 @@ fn poll_for<F: Future>(mut future: Pin<&mut F>, timeout: Duration) -> Option<F::
     }
 }
 
-/// Wakes a thread that waits for a future.
 #[derive(Default)]
 struct Alarm {
     rang: Mutex<bool>,

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 /// A segment is rewritten when at least this percentage of it is obsolete.
 const DEAD_PERCENT_MIN: u64 = 30;
-/// The lower threshold that replaces `DEAD_PERCENT_MIN` during a defragmentation.
+/// Like `DEAD_PERCENT_MIN`, but in effect during a defragmentation.
 pub(super) const DEAD_PERCENT_URGENT: u64 = 10;
 /// A segment is small if less than `segment_bytes / SMALL_SHARE` is live. Small neighbors merge.
 const SMALL_SHARE: u64 = 4;
@@ -60,8 +60,8 @@ pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -
     Choice::Nothing
 }
 
-/// Returns the end of the run that starts at `at`. It includes neighbors that are small or worth
-/// rewriting, as long as their live data fits in one segment.
+/// Returns the end of the range of segments to rewrite together, starting at `at`. Later segments
+/// are added if they are small or worth rewriting, while the live data fits in `full` bytes.
 fn extend(weighed: &[Weight], at: usize, full: u64) -> usize {
     let mut live = weighed[at].live();
     let mut end = at + 1;
@@ -81,7 +81,7 @@ struct Weight {
     dead: u64,
     /// The bytes of tombstones that are kept only because older segments may have the deleted keys.
     hiding: u64,
-    /// Whether so little is live that the segment should be merged with a small neighbor.
+    /// Whether the segment has so little live data that it should merge with a small neighbor.
     is_small: bool,
     dead_percent_min: u64,
 }
@@ -106,7 +106,6 @@ impl Weight {
         }
     }
 
-    /// Returns whether freeing `bytes` justifies rewriting the segment.
     fn is_worth_rewriting(&self, bytes: u64) -> bool {
         bytes * 100 >= self.len * self.dead_percent_min
     }

@@ -62,7 +62,7 @@ pub struct Moved<'a> {
 
 /// The compactor's access to the key index.
 pub struct KeyIndex<'a> {
-    /// The revision up to which the index is pruned. It holds no version obsolete at this revision.
+    /// The compaction revision. The key index has dropped all versions that it makes obsolete.
     pub compacted: u64,
     /// Whether the index still holds this version of the key.
     pub is_live: &'a dyn Fn(&[u8], Revision) -> bool,
@@ -141,8 +141,8 @@ impl Compactor {
             .run
             .take()
             .expect("a run is there, it was looked at above");
-        // The manifest, rows and key index must change together, so an error stops the log. If one
-        // of them were stale, a later run would drop records that are still needed.
+        // The manifest, metadata rows and key index must change together, so an error stops the
+        // log. If one of them were stale, a later rewrite would drop records that are still needed.
         self.replace(run, len, index)
             .map_err(|error| self.shared.end(&error))?;
         Ok(Compacted::Worked)
@@ -153,7 +153,7 @@ impl Compactor {
         let mut gone = Vec::new();
         {
             let mut view = self.shared.view.write();
-            // Delete oldest first: a reader that pins one segment may need those replaced later.
+            // Delete in order of replacement: an old reader may also need segments replaced later.
             while view
                 .retired
                 .front()
@@ -219,7 +219,7 @@ impl Compactor {
         has_room(self.shared.disk.as_ref(), bytes).map_err(Error::read(&self.shared.dir))
     }
 
-    /// Returns whether the segment holds no put that the key index has dropped.
+    /// Returns whether every put in the segment is still in the key index.
     fn is_free_of_dead(&self, listed: &Listed, index: &KeyIndex<'_>) -> Result<bool, Error> {
         let path = segment::path(&self.shared.dir, listed.id);
         let disk = self.shared.disk.as_ref();
@@ -236,8 +236,8 @@ impl Compactor {
         Ok(free)
     }
 
-    /// Records that a segment holds nothing that is obsolete at revision `compacted`. This becomes
-    /// durable with the next manifest write. After an earlier crash, the check is repeated.
+    /// Records that a segment has nothing that is obsolete at revision `compacted`. The next
+    /// manifest write makes this durable. If a crash comes first, the segment is checked again.
     fn note_compacted_at(&self, listed: &Listed, compacted: u64) {
         let mut manifest = self.shared.manifest.lock();
         if let Some(entry) = manifest
@@ -249,7 +249,7 @@ impl Compactor {
         }
     }
 
-    /// Abandons the run without changing the log. Errors other than corruption become retryable.
+    /// Abandons the current rewrite. Any `error` other than corruption is returned as retryable.
     fn abort(&mut self, error: Error) -> Error {
         if let Some(run) = self.run.take() {
             // If the new segment's file cannot be removed here, the next startup removes it.
@@ -262,7 +262,7 @@ impl Compactor {
         }
     }
 
-    /// Replaces the run's inputs with the new segment of `len` bytes. Any error is fatal.
+    /// Replaces the rewritten segments with the new segment of `len` bytes. Any error is fatal.
     fn replace(&self, mut run: Run, len: u64, index: &mut KeyIndex<'_>) -> Result<(), Error> {
         let shared = &*self.shared;
         let (id, nonce) = (run.output.id, run.output.nonce);
@@ -275,7 +275,7 @@ impl Compactor {
                 .position(|s| s.nonce == run.inputs[0].nonce);
             let first = first.expect("only the compactor takes segments out of the manifest");
             let range = first..first + run.inputs.len();
-            // Omit a segment without records, unless it holds the log's last durable batch marker.
+            // Omit an empty new segment, unless the log needs it to record the last applied state.
             let is_followed = range.end < manifest.sealed().len()
                 || shared.synced_bytes(manifest.active().id) > HEADER_BYTES;
             let keep = !run.keeps_nothing() || !is_followed;
@@ -290,7 +290,7 @@ impl Compactor {
                 manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
             })?;
             let mut view = shared.view.write();
-            // From here on, the log's size counts the new segment instead of the old ones.
+            // Retire the old segments, so that they stop counting toward the log's size.
             ids.iter()
                 .filter_map(|id| view.segments.get(id))
                 .for_each(|segment| segment.retire());

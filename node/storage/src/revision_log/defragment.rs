@@ -28,7 +28,7 @@ pub enum Pending {
 }
 
 impl LogReader {
-    /// Starts to reclaim space.
+    /// Starts a defragmentation, which lasts until the returned value is dropped.
     pub fn defragment(&self) -> Defragmentation {
         self.shared.defragmenting.fetch_add(1, Ordering::Relaxed);
         Defragmentation {
@@ -64,8 +64,8 @@ impl Defragmentation {
             .then_some(Pending::Backup)
     }
 
-    /// Seals the active segment after the next batch, so that continuous backup releases the
-    /// previous one for rewriting. Only the first call has an effect and returns `true`.
+    /// Seals the active segment after the next batch. Continuous backup then stops protecting the
+    /// previous segment from rewriting. Only the first call has an effect and returns `true`.
     pub fn seal_once(&self) -> bool {
         let is_first = !self.has_sealed.swap(true, Ordering::Relaxed);
         self.shared.wants_seal.fetch_or(is_first, Ordering::Relaxed);
@@ -84,7 +84,7 @@ impl Shared {
         self.defragmenting.load(Ordering::Relaxed) > 0
     }
 
-    /// Returns whether the active segment, which has `len` bytes, is sealed before it is full.
+    /// Returns whether a defragmentation needs the active segment sealed at its current `len`.
     pub fn seals_early(&self, active: &Segment, len: u64) -> bool {
         let dead = || active.dead.load(Ordering::Relaxed);
         // Require a minimum, because lease renewals leave some obsolete bytes in any segment.

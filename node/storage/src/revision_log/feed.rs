@@ -89,7 +89,7 @@ impl LogReader {
         (progress.synced, progress.synced_revision)
     }
 
-    /// Returns whether `other` reads the same log. That changes when a snapshot is installed.
+    /// Returns whether `other` reads the same log instance. Installing a snapshot replaces it.
     pub fn is_same(&self, other: &Self) -> bool {
         std::sync::Arc::ptr_eq(&self.shared, &other.shared)
     }
@@ -149,7 +149,7 @@ impl LogReader {
     }
 }
 
-/// Reads the durable frames of one segment. The caller must hold a pin, so that the file stays.
+/// Visits one segment's durable frames. The caller must hold a `Pin`, which keeps the file alive.
 fn scan(
     shared: &Shared,
     listed: &Listed,

@@ -101,10 +101,10 @@ impl Flush {
         Ok(Flushed::Worked)
     }
 
-    /// Returns whether the disk has space for everything up to `mark`, plus the index if the
-    /// segment ends there. This is checked in advance, because a partial write would be fatal.
+    /// Returns whether the disk has space for all batches up to `mark`, and for the footer index if
+    /// the segment ends there. This is checked in advance, because a partial write would be fatal.
     fn has_room(&self, shared: &Shared, mark: &MarkPoint) -> Result<bool, Error> {
-        // Reserve as much again for the segment's footer index, which never exceeds its records.
+        // Assume that the footer index is as large as the segment's records, which is the maximum.
         let index = mark.next.map_or(0, |_| mark.end);
         let bytes = mark.end - self.written + index;
         has_room(shared.disk.as_ref(), bytes).map_err(Error::read(&shared.dir))
@@ -204,8 +204,8 @@ impl Flush {
     }
 }
 
-/// Seals a segment. If reading it back fails, retries once from the device. Its records are durable
-/// and unchanged, so a transient read error need not cause a restart.
+/// Seals a segment, and retries once without the page cache if reading its records fails. They are
+/// durable and unchanged, so a transient read error need not stop the member.
 fn seal_or_read_again(segment: &Opened<'_>, data_end: u64) -> Result<u64, Error> {
     let sealed = match seal::seal(segment, data_end, IndexSyncs::Once) {
         Err(error) if !error.is_fatal() => {

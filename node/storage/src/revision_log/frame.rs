@@ -47,7 +47,6 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// Returns the kind that has this number on disk.
     pub const fn from_number(number: u8) -> Option<Self> {
         match number {
             1 => Some(Self::Put),
@@ -94,7 +93,6 @@ pub(super) struct Mark {
     pub batch_crc: u32,
 }
 
-/// Rounds `len` up to a multiple of `ALIGN_BYTES`.
 pub(super) const fn padded(len: usize) -> usize {
     len.next_multiple_of(ALIGN_BYTES as usize)
 }

@@ -20,7 +20,7 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Creates a hold on all records, because the backup's progress is not known yet.
+    /// Creates a hold that protects all records until the backup reports its progress.
     pub fn new(quota_bytes: Option<u64>) -> Self {
         let hold = Self {
             archived: AtomicU64::new(0),
@@ -30,7 +30,7 @@ impl Hold {
         hold
     }
 
-    /// Returns the last index whose records are known to be archived.
+    /// Returns the last log index whose records are known to be in the backup.
     pub fn archived(&self) -> LogIndex {
         LogIndex(self.archived.load(Ordering::Relaxed))
     }
@@ -45,8 +45,8 @@ impl Hold {
         self.total_bytes_max.load(Ordering::Relaxed)
     }
 
-    /// Lets compaction ignore the backup once the log exceeds 5/4 of the quota, before writes are
-    /// rejected at 3/2. Without a quota, the live data plus 2 GiB serves as the quota.
+    /// Stops protecting records once the log exceeds 5/4 of the storage quota, because writes are
+    /// rejected at 3/2. Without a quota, `in_use_bytes` plus 2 GiB is used in its place.
     pub fn set_quota(&self, quota_bytes: Option<u64>, in_use_bytes: u64) {
         let quota = quota_bytes.unwrap_or(in_use_bytes + (2 << 30));
         let max = quota.saturating_add(quota / 4);
@@ -61,13 +61,13 @@ impl Hold {
             true => sealed.len(),
             false => archived_segments(shared, sealed, self.archived()),
         };
-        // Keep one more segment: the backup resumes at a batch boundary that may be in it.
+        // Protect the last backed-up segment too, because the backup may resume reading in it.
         archived.saturating_sub(1)
     }
 }
 
 impl LogReader {
-    /// Returns the size of the sealed segments that have records after `archived`.
+    /// Returns the bytes in sealed segments that have records after the log index `archived`.
     pub fn held_bytes(&self, archived: LogIndex) -> u64 {
         let _pin = self.pin();
         let sealed = self.shared.manifest.lock().sealed().to_vec();

@@ -14,7 +14,6 @@ use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::{Disk, OpenMode, read_full};
 
-/// The manifest format that this binary reads and writes.
 const FORMAT: u16 = 1;
 const MAGIC: [u8; 8] = *b"QRREVMAN";
 const FIXED_BYTES: usize = 40 + APPLIED_BYTES;
@@ -35,7 +34,7 @@ pub(super) struct Listed {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Manifest {
     pub generation: u64,
-    /// No segment with this number or a higher one is listed or ever was.
+    /// The next segment number. It is above the number of every segment that was ever listed.
     pub next_segment: u32,
     pub installed: Option<Installed>,
     /// The segments in revision order, oldest first.
@@ -62,8 +61,8 @@ impl Manifest {
         replace_file(disk, dir, "MANIFEST", &self.encode())
     }
 
-    /// Applies `change` and writes the result. After an error, `self` is unchanged, because readers
-    /// keep using the list until the member has stopped.
+    /// Applies `change` and writes the manifest. An error leaves `self` unchanged, because readers
+    /// keep using the segment list until the member has stopped.
     pub fn update(
         &mut self,
         disk: &dyn Disk,

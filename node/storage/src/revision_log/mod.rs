@@ -99,7 +99,7 @@ pub struct Options {
     pub segment_bytes: u64,
     /// The size of the in-memory tail above which [`RevisionLog::is_over_limit`] returns `true`.
     pub tail_bytes_max: u64,
-    /// The flusher waits until this much can be written, or until `flush_delay_ms` has passed.
+    /// The flusher waits until this many bytes can be written, or `flush_delay_ms` has passed.
     pub flush_bytes: u64,
     /// The longest time for which the flusher delays writable data, in milliseconds.
     pub flush_delay_ms: u64,
@@ -147,7 +147,7 @@ pub struct Sizes {
     pub total: u64,
     /// The total size minus the bytes of obsolete records.
     pub in_use: u64,
-    /// The obsolete bytes that may remain however often the log is compacted: those in the active
+    /// The number of obsolete bytes that compaction may be unable to reclaim: those in the active
     /// segment, the segment being rewritten, and the segment that a backup still needs.
     pub dead_always: u64,
 }
@@ -211,7 +211,7 @@ impl RevisionLog {
                 let mut rows = self.shared.rows.lock();
                 let before = note_row(&mut rows, kind, key, location, bytes.is_empty());
                 drop(rows);
-                // Count a metadata tombstone as obsolete: it goes when the records it deletes do.
+                // Count a row's tombstone as obsolete too: it is dropped with the row's records.
                 let useless = before
                     .into_iter()
                     .chain(bytes.is_empty().then_some(location));

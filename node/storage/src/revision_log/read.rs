@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The maximum number of files kept open for reading. The least recently used one is closed first.
 const OPEN_FILES_MAX: usize = 128;
 
-/// The most bytes that one call reads for neighboring records.
+/// The maximum size of a single disk read that fetches several neighboring records.
 const RUN_BYTES_MAX: u64 = 256 << 10;
 
 /// Reads records from any thread. Cheap to clone.
@@ -63,7 +63,7 @@ impl LogReader {
         self.shared.rows.lock().len() as u64
     }
 
-    /// Returns the location of every metadata row of another kind. Call [`LogReader::pin`] first.
+    /// Returns the locations of live metadata rows not of `kind`. Call [`LogReader::pin`] first.
     pub fn rows_except(&self, kind: MetaKind) -> Vec<Location> {
         let rows = self.shared.rows.lock();
         let wanted = rows
@@ -83,8 +83,8 @@ impl LogReader {
     }
 }
 
-/// Keeps segments readable; see [`LogReader::pin`]. Compaction deletes no file that a pin may need,
-/// so hold it for a request, not for a session.
+/// A guard that keeps compaction from deleting the segments that a reader may need; see
+/// [`LogReader::pin`]. It delays reclaiming disk space, so hold it only for one request.
 #[derive(Clone)]
 pub struct Pin {
     shared: Arc<Shared>,
@@ -169,7 +169,7 @@ impl Pin {
     }
 }
 
-/// A record, and its position in the caller's list.
+/// The location of a record to read, and its position in the list passed to `read_many`.
 type Wanted = (Location, usize);
 
 fn end(location: Location) -> u64 {

@@ -44,14 +44,13 @@ pub enum Received {
 /// peer needs to see progress. An error aborts the reading.
 pub type Beat<'b> = &'b mut dyn FnMut() -> io::Result<()>;
 
-/// The segments of an installed snapshot, which were read back before the installation.
+/// The segments of an installed snapshot that were already verified by reading them from disk.
 ///
-/// If the leader has trimmed its log during a transfer, another snapshot follows. Reading all
-/// segments again would take about as long as the first transfer, so the member might never catch
-/// up.
+/// If the leader has trimmed its log during a transfer, it sends another snapshot. Verifying these
+/// segments again would take as long as the first transfer, so the member might never catch up.
 #[derive(Debug, Default)]
 pub struct Verified {
-    /// The last entry of that snapshot.
+    /// The index of the last log entry in the snapshot whose segments were verified.
     pub last: LogIndex,
     by_nonce: BTreeMap<u64, SnapshotFile>,
 }
@@ -94,8 +93,8 @@ impl SnapshotReceiver {
         Self::begin_after(&Verified::default(), disk, dir, manifest, beat)
     }
 
-    /// Like [`SnapshotReceiver::begin`], but does not read the segments of the log that are in
-    /// `earlier`. The caller must not know of any damage in the log.
+    /// Like [`SnapshotReceiver::begin`], but skips verifying local segments that `earlier` lists.
+    /// Use this only if no damage has been found in the log.
     pub fn begin_after(
         earlier: &Verified,
         disk: Arc<dyn Disk>,
@@ -208,7 +207,7 @@ impl SnapshotReceiver {
         for piece in bytes.chunks(UNSYNCED_BYTES_MAX as usize) {
             file.write_all_at(piece, offset).map_err(failed)?;
             offset += piece.len() as u64;
-            // A small file is synced only when it is verified.
+            // Do not sync a small file now. It is synced once, when it is verified.
             if offset >= UNSYNCED_BYTES_MAX {
                 file.sync()
                     .map_err(|error| self.distrust(place.file, error))?;
@@ -269,7 +268,7 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// Returns the snapshot's segments if they have been verified, and otherwise none.
+    /// Returns the snapshot's segments for reuse, or an empty set if they are not verified yet.
     pub fn verified(&self) -> Verified {
         let files = self.contents.files.iter().filter(|_| self.verified);
         Verified {
@@ -427,8 +426,8 @@ fn part_name(nonce: u64) -> String {
     format!("{nonce:016x}.part")
 }
 
-/// Finds the local data for a segment. Links the same segment from this member's log if possible.
-/// Otherwise, resumes the part from an earlier transfer or creates an empty one.
+/// Prepares the file for an incoming segment. It is a hard link if this member's log has the same
+/// segment. Otherwise it is the partial file from an earlier transfer, or a new empty file.
 fn find_part(
     disk: &dyn Disk,
     dir: &str,
@@ -472,8 +471,8 @@ fn find_part(
         "snapshot: a transfer resumes",
         file.len().is_ok_and(|len| len > 0)
     );
-    // The sender reseals its last segment for every snapshot, so its length can grow or shrink. Its
-    // existing records stay the same, and so do most of its chunks.
+    // The sender seals a new copy of its active segment for each snapshot, so a partial file from
+    // an earlier transfer can be too long. Most of that file's chunks are still valid.
     if file.len().map_err(Error::read(&path))? > described.len {
         file.set_len(described.len)
             .map_err(|e| aborted(Error::write("cut", &path)(e)))?;
@@ -512,7 +511,7 @@ fn present_chunks(
     Ok(present)
 }
 
-/// Removes a received snapshot that the log has reached or overtaken.
+/// Removes a received snapshot if the log, which has applied up to `at`, already covers it.
 pub(super) fn remove_overtaken(disk: &dyn Disk, dir: &str, at: AppliedMark) -> Result<(), Error> {
     let incoming = incoming(dir);
     if !disk.exists(&incoming).map_err(Error::read(&incoming))? {

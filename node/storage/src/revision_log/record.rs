@@ -37,7 +37,7 @@ pub struct Location {
 }
 
 impl Location {
-    /// A placeholder for keys deleted by one range deletion, whose location is stored only once.
+    /// A placeholder location for each key of a range deletion. The real one is stored only once.
     pub const SHARED: Self = Self {
         segment: 0,
         slot: 0,
@@ -126,7 +126,7 @@ pub struct AppliedMark {
     pub applied: EntryId,
     /// The index of the entry that introduced the membership in effect at `applied`.
     pub membership_index: LogIndex,
-    /// The state machine's own digest of its state, 0 when it keeps none.
+    /// A digest of the state machine's contents, or 0 if the state machine does not compute one.
     pub digest: u64,
 }
 
@@ -179,7 +179,7 @@ pub enum Record<'a> {
         /// The time (Unix milliseconds, upper 48 bits) and caller's ID (lower 16), or 0 if unknown.
         made: u64,
     },
-    /// A metadata row, such as a lease. The newest for each kind and key survives compaction.
+    /// A metadata row, such as a lease. Compaction keeps the latest record for each kind and key.
     Meta {
         /// The table that the row belongs to.
         kind: MetaKind,

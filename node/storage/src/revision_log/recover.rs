@@ -37,7 +37,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The state that the log collects for its own use while it reports records to the caller.
+/// The log's internal state, such as its metadata rows, as rebuilt from the records at startup.
 #[derive(Default)]
 struct Gathered {
     rows: Rows,
@@ -198,7 +198,7 @@ fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> 
         let file = disk
             .open(&path, OpenMode::ReadOnly)
             .map_err(Error::read(&path))?;
-        // A crash in this function can leave a segment without a manifest, but never with records.
+        // A crash during creation can leave a segment but no manifest. Such a segment is empty.
         if file.len().map_err(Error::read(&path))? > HEADER_BYTES {
             let (path, what) = (
                 manifest::path(dir),
@@ -231,7 +231,7 @@ fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> 
     Ok(manifest)
 }
 
-/// Opens a listed segment's file and checks that it is the one listed.
+/// Opens the file of a segment in the manifest, and checks that its nonce matches the manifest's.
 pub(super) fn open_listed(
     disk: &dyn Disk,
     path: &str,
@@ -249,7 +249,7 @@ pub(super) fn open_listed(
         return Err(corrupt("the segment file is missing"));
     }
     let file = disk.open(path, mode).map_err(Error::read(path))?;
-    // Ignore the number in the header. It dates from creation, perhaps on another member.
+    // Compare only the nonce. The header's segment number may be from another member's log.
     let (_, nonce) = segment::read_header(file.as_ref(), path, listed.id)?;
     match nonce == listed.nonce {
         true => Ok(file),
@@ -341,8 +341,8 @@ pub(super) struct WholeTail {
     pub torn_at: Option<u64>,
 }
 
-/// Finds the last complete batch of an unsealed segment. Damage is an error if it is in synced
-/// data: within the first `proved` bytes, or as shown by a later batch marker or a footer.
+/// Finds the last complete batch of an unsealed segment. Fails if synced data is damaged. The first
+/// `proved` bytes are known to be synced, and later batch markers or a footer can prove more.
 pub(super) fn examine_tail(
     segment: &Opened<'_>,
     len: u64,
@@ -467,8 +467,8 @@ impl RevisionLog {
         }
     }
 
-    /// Allows batches up to this log index to be flushed, and no later ones (W10). The limit can
-    /// decrease when the WAL is truncated. Lower it before ending a batch that must not be flushed.
+    /// Allows flushing only the batches up to log index `up_to` (W10). A WAL truncation can lower
+    /// this limit. The caller must lower it before ending a batch that must not be flushed.
     pub fn allow_durable(&self, up_to: LogIndex) {
         let mut progress = self.shared.progress.lock();
         progress.allowed = up_to;

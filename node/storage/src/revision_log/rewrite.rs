@@ -27,7 +27,7 @@ pub(super) struct Run {
     reading: (usize, u64),
     /// Tombstones below this revision can be dropped: no earlier segment has the puts they hide.
     floor: u64,
-    /// The output holds no version that is obsolete at this revision.
+    /// The compaction revision. The new segment omits all versions that it makes obsolete.
     pub compacted: u64,
     pub output: Output,
     /// The old location of each kept record, in the order of the new segment.
@@ -50,7 +50,7 @@ pub(super) struct Output {
     pub id: u32,
     pub nonce: u64,
     end: u64,
-    /// Frames not yet written, which end at `end`.
+    /// Encoded frames that are not written yet. They end at file offset `end`.
     buffer: Vec<u8>,
     batch: Batch,
 }
@@ -251,7 +251,7 @@ impl Run {
         })
     }
 
-    /// Subtracts the dropped records from each row's count, and removes rows that have none left.
+    /// Subtracts the dropped records from each metadata row's count, and removes rows with none.
     pub fn forget_rows(&mut self, shared: &Shared) {
         let mut rows = shared.rows.lock();
         for (id, dropped) in std::mem::take(&mut self.dropped) {

@@ -53,7 +53,6 @@ pub(super) struct Scanner<'f> {
     segment: Opened<'f>,
     limit: u64,
     position: u64,
-    /// Bytes of the file from `buffer_start` on.
     buffer: Vec<u8>,
     buffer_start: u64,
 }
@@ -73,7 +72,7 @@ impl<'b> Frame<'b> {
 
 pub(super) enum Step<'b> {
     Frame(Frame<'b>),
-    /// Not a frame of this segment.
+    /// The bytes at this offset are not a valid frame of this segment.
     Bad {
         what: &'static str,
     },
@@ -127,7 +126,6 @@ impl Scanner<'_> {
             });
         }
         self.position = offset + frame_len as u64;
-        // Borrow the buffer again, because `position` could not be updated while `bytes` was held.
         let at = (offset - self.buffer_start) as usize;
         Ok(Step::Frame(Frame {
             offset,

@@ -34,7 +34,7 @@ pub enum Scrubbed {
 /// A background check that rereads sealed segments step by step and verifies their checksums.
 pub struct Scrubber {
     shared: Arc<Shared>,
-    /// Segments read in this pass, by nonce.
+    /// The nonces that identify the segments already verified in the current pass over the log.
     read: BTreeSet<u64>,
     /// The nonce of the segment being read, and the offset of its next frame.
     at: (u64, u64),
@@ -51,7 +51,7 @@ impl Scrubber {
         }
     }
 
-    /// Returns whether a read has failed since the last call. If so, a pass should start early.
+    /// Returns whether a read has failed since the last call. If so, scrubbing should start early.
     pub fn take_suspicion(&self) -> bool {
         self.shared.suspicion.swap(false, Ordering::AcqRel)
     }
@@ -63,7 +63,7 @@ impl Scrubber {
     /// errors mean that a read failed. The next step retries it, and repeated failures count as
     /// damage.
     pub fn step(&mut self, budget_bytes: u64) -> Result<Scrubbed, Error> {
-        // Compaction removes no file that a pin may need.
+        // Hold a pin, so that compaction does not delete the segment while it is being read.
         let _pin = LogReader::new(Arc::clone(&self.shared)).pin();
         let next = {
             let manifest = self.shared.manifest.lock();

@@ -28,7 +28,7 @@ pub(super) fn chunk_buffer(len: u64) -> Vec<u8> {
     vec![0; len.min(CHUNK_BYTES as u64) as usize]
 }
 
-/// How a segment's footer index is synced. With small records, it is half of the segment's size.
+/// How to sync a segment's footer index, which can be half of the segment if records are small.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum IndexSyncs {
     /// One sync. The flusher uses this, because hundreds of syncs on a slow disk would stall it.
@@ -159,7 +159,7 @@ fn encode_entry(block: &mut Vec<u8>, header: &Header, offset: u64, body: &[u8]) 
     true
 }
 
-/// Returns how many bytes of a body its index entry repeats: all but the value of a put.
+/// Returns how many bytes of a record's body the footer index stores: all except a put's value.
 fn item_len(kind: Kind, body_len: u32, body: &[u8]) -> Option<usize> {
     match kind {
         Kind::Put => Some(PUT_FIXED_BYTES + u32_at(body.get(..PUT_FIXED_BYTES)?, 12) as usize),
@@ -199,8 +199,8 @@ pub(super) fn visit_index(
     Ok(())
 }
 
-/// Returns the end of a segment's records, as stored in the body of any footer frame. The records
-/// were durable when the frame was written. Earlier footer frames may not have been.
+/// Returns the offset where a segment's records end, which every footer frame's `body` stores. Such
+/// a frame proves that the records are durable, but not that earlier footer frames are.
 pub(super) fn data_end(body: &[u8]) -> Option<u64> {
     body.get(..8).map(|bytes| u64_at(bytes, 0))
 }
@@ -278,7 +278,7 @@ pub(super) fn recovered<'i>(
     })
 }
 
-/// Reads the chunk table of a sealed segment: the checksum of each full chunk before it.
+/// Reads a sealed segment's table of checksums, one for each full chunk that precedes the table.
 pub(super) fn read_chunk_table(
     segment: &Opened<'_>,
     trailer: &Trailer,

@@ -20,7 +20,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 pub(super) const HEADER_BYTES: u64 = 64;
 pub(super) const TRAILER_BYTES: u64 = 128;
-/// The segment format that this binary reads and writes.
 pub(super) const FORMAT: u16 = 2;
 
 const HEADER_MAGIC: [u8; 8] = *b"QRREVSEG";
@@ -148,7 +147,7 @@ pub(super) struct Trailer {
     pub entries: u64,
     /// Offset of the chunk table's frame.
     pub table_at: u64,
-    /// Smallest and largest revision (main) of its puts and deletions; 0 and 0 when there is none.
+    /// The lowest and highest revision of the segment's puts and deletions, or `(0, 0)` if none.
     pub revisions: (u64, u64),
     pub compacted: u64,
     pub marks: u64,

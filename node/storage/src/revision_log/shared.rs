@@ -33,11 +33,10 @@ pub(super) struct Shared {
     pub options: Options,
     pub view: RwLock<View>,
     pub progress: Mutex<Progress>,
-    /// Wakes the flusher when `progress` changed.
     pub wake: Condvar,
     pub flush: Mutex<Flush>,
     pub manifest: Mutex<Manifest>,
-    /// Number of the next segment, unique for the life of the directory.
+    /// The next segment number. Numbers are never reused within a directory.
     pub next_segment: AtomicU32,
     pub handles: Handles,
     pub recent: Recent,
@@ -59,7 +58,7 @@ pub(super) struct View {
     pub tail: Tail,
     /// Every segment that a reader may use, including replaced ones whose files still exist.
     pub segments: BTreeMap<u32, Arc<Segment>>,
-    /// A reference count of the readers that were pinned since compaction last replaced a segment.
+    /// A reference count of the reader pins acquired since compaction last replaced a segment.
     pub epoch: Arc<()>,
     /// Replaced segments, each group with the reference count of readers that may still need it.
     pub retired: VecDeque<(Arc<()>, Vec<u32>)>,
@@ -88,7 +87,7 @@ pub(super) struct Progress {
     pub synced_revision: u64,
     /// The newest compacted revision that was appended, durable or not.
     pub appended_compaction: u64,
-    /// Whether the flusher is waiting for any work, rather than delaying to batch more.
+    /// Whether the flusher is asleep with nothing to write, as opposed to delaying a write.
     pub idle: bool,
     pub hurry: bool,
     pub stop: bool,
@@ -106,8 +105,8 @@ pub(super) struct Row {
 
 pub(super) type Rows = BTreeMap<RowName, Row>;
 
-/// A metadata row's map key: its kind, whether its key has eight bytes or more, the first eight as
-/// a number, and the rest. Lease IDs, the most common keys, thus compare without indirection.
+/// The map key of a metadata row: its kind, whether the row's key has at least eight bytes, those
+/// bytes as a number, and the remaining bytes. Lease IDs thus compare without a heap access.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RowName(MetaKind, bool, u64, Box<[u8]>);
 

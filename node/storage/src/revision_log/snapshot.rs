@@ -26,7 +26,6 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-/// The snapshot format that this binary reads and writes.
 const FORMAT: u16 = 1;
 const MAGIC: [u8; 8] = *b"QRREVSNP";
 const FIXED_BYTES: usize = 32 + APPLIED_BYTES;
@@ -64,7 +63,7 @@ pub(super) struct SnapshotFile {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ChunkPlace {
-    /// Position of its file in [`Contents::files`].
+    /// The position of the chunk's file in [`Contents::files`].
     pub file: usize,
     pub offset: u64,
     pub len: usize,
@@ -274,7 +273,7 @@ struct UnsealedTail {
     end: u64,
 }
 
-/// Hard-links the sealed segments into `dir` and opens the active one, at one durable state.
+/// Hard-links the sealed segments into `dir` and opens the active one, while flushing is blocked.
 fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
     // Block the flusher, so that the applied state and all segments are consistent.
     let flush = shared.flush.lock();
@@ -311,7 +310,7 @@ fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
     })
 }
 
-/// Collects a sealed segment's chunk checksums: most from its table, the last by reading the data.
+/// Collects a sealed segment's chunk checksums. Its footer lists most, and the rest are computed.
 fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile, Error> {
     let path = dir.file(at);
     let file = recover::open_listed(dir.disk(), &path, listed, OpenMode::ReadOnly)?;
@@ -330,7 +329,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
         sums.push(crc32c(&buffer[..want]));
         offset += want as u64;
     }
-    // Verify the bytes just checksummed, or damage in them would be sent with a valid checksum.
+    // Verify the frames in these last chunks, or damage in them would get a valid chunk checksum.
     seal::verify_from(&opened, &trailer, unlisted_at)?;
     let Listed {
         nonce,
@@ -349,7 +348,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
 /// Copies the durable tail into a file of its own and seals it there.
 fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<SnapshotFile, Error> {
     let path = dir.file(at);
-    // Require twice the copy's size, to fit its index too. A full disk would stop the member.
+    // Require twice the tail's size, to fit a footer index too. A full disk would stop the member.
     if !has_room(dir.disk(), 2 * tail.end).map_err(Error::read(&path))? {
         return Err(aborted(ErrorKind::StorageFull.into(), "copy", &path));
     }
@@ -481,8 +480,8 @@ impl Snapshot {
     }
 }
 
-/// Decodes and verifies the output of [`Snapshot::chunk`]. Returns the data for `place`, or the
-/// reason for rejecting it.
+/// Decodes and verifies the output of [`Snapshot::chunk`] for the chunk that `place` describes.
+/// Returns the chunk's data, or the reason for rejecting it.
 pub(super) fn unpack<'w>(
     wire: &'w [u8],
     place: &ChunkPlace,
@@ -505,7 +504,6 @@ pub(super) fn unpack<'w>(
     }
 }
 
-/// The directory of a snapshot; removed with its last handle.
 struct Directory {
     /// The log whose segments are linked here. Damage in a link is reported as damage of that log.
     shared: Arc<Shared>,

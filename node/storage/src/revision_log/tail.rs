@@ -24,7 +24,7 @@ impl Chunk {
     }
 }
 
-/// Frames not yet durable, oldest first.
+/// The in-memory buffer of frames that are not durable yet, oldest first.
 #[derive(Debug)]
 pub(super) struct Tail {
     /// Frozen chunks, ascending by segment and offset, without gaps inside a segment.

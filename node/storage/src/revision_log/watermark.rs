@@ -24,7 +24,7 @@ impl Small for Durable {
 }
 
 impl Durable {
-    /// Returns the durable length that `claim` records for the segment `nonce`, or 0 for another.
+    /// Returns the durable length of the segment `nonce`, or 0 unless `claim` names that segment.
     pub fn proved_of(claim: Option<Self>, nonce: u64) -> u64 {
         claim.map_or(0, |claim| if claim.nonce == nonce { claim.end } else { 0 })
     }

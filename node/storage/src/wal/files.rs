@@ -42,7 +42,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Takes over a directory that contains the files `names`. The next segment will be `next_id`.
+    /// Manages the files `names` that exist in `dir`. The next segment gets the number `next_id`.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         dir: &str,
@@ -85,7 +85,7 @@ impl Files {
         self.next_id
     }
 
-    /// Ensures that there is a separate spare file of at least each length in `wanted`.
+    /// Ensures that each length in `wanted` has its own spare segment file that is long enough.
     pub(crate) fn provide(&mut self, wanted: &[u32]) -> Result<(), Error> {
         let mut free: Vec<u64> = self.spares.iter().map(|spare| spare.bytes).collect();
         for &bytes in wanted {
@@ -118,7 +118,7 @@ impl Files {
         let _ = self.disk.remove(&self.path(TEMPORARY));
     }
 
-    /// Zero-fills a new spare file up to offset `end`. It becomes usable once it reaches `bytes`.
+    /// Zero-fills a new spare file up to offset `end`. The file is usable once it is `bytes` long.
     /// If there is not enough space, the existing spare files are unchanged.
     fn allocate(&mut self, bytes: u64, end: u64) -> Result<(), Error> {
         let start = std::mem::take(&mut self.zeroed_bytes).min(end);
@@ -204,7 +204,6 @@ impl Files {
         })
     }
 
-    /// Makes the names of the files durable.
     fn sync_names(&self) -> Result<(), Error> {
         self.disk
             .sync_dir(&self.dir)

@@ -267,11 +267,11 @@ impl Folder {
         self.doubt.get_or_insert(seen.next());
     }
 
-    /// Closes the damaged range at the next readable entry, or leaves it unbounded without one.
+    /// Ends the open damaged range before `next`, the next readable index. `None` sets no end.
     fn close_doubt(&mut self, next: Option<LogIndex>) {
         if let Some(from) = self.doubt.take() {
-            // The next readable entry may have a lower index, if the lost bytes held a truncation.
-            // The damaged range then ends right before that entry, and covers at least one index.
+            // If the lost bytes held a truncation, `next` can be at or before the start of the
+            // range. The damaged range then consists of just that index.
             let from = next.map_or(from, |next| from.min(next));
             let to = next.map(|next| next.previous().max(from));
             self.log.damaged.push(DamagedRange { from, to });

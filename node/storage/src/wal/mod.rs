@@ -67,8 +67,8 @@ const WATERMARK_FILE: &str = "watermark";
 pub const SEGMENT_BYTES: u32 = 16 << 20;
 /// Smallest length of a segment file: a header and one block.
 pub const SEGMENT_BYTES_MIN: u32 = 8192;
-/// A busy log writes its commit hint every this many entries, and its watermark copy every
-/// `COPY_EVERY_SYNCS` syncs. An idle log writes both immediately.
+/// A busy WAL records the commit index once per this many entries, and updates the watermark file
+/// once per `COPY_EVERY_SYNCS` syncs. An idle WAL does both immediately.
 const HINT_EVERY: u64 = 1024;
 const COPY_EVERY_SYNCS: u32 = 64;
 /// The space that every segment reserves for its seal record.
@@ -114,7 +114,7 @@ pub struct Wal {
     files: Files,
     /// The term and vote. They share one record, because a vote is valid only in its term.
     slots: Twin<HardState>,
-    /// The copy of the watermark that is stored outside the segments.
+    /// The files outside the segments that store the position known to be synced (the watermark).
     copy: Claim<Position>,
     file: Box<dyn File>,
     path: String,
@@ -221,7 +221,7 @@ impl Wal {
             }
             wal.write_copy()?;
             wal.pad_to_block()?;
-            // In a full segment, skip the record: the next header stores the synced position.
+            // If the segment is full, omit the `Mark`: the next segment's header has the position.
             if wal.room() >= record_bytes(0) as u32 {
                 wal.put_mark()?;
                 wal.write()?;
@@ -279,7 +279,7 @@ impl Wal {
                 return Ok(());
             };
             if wal.room() < record_bytes(0) as u32 {
-                // The segment is full. A later call writes the `Release` record to the next one.
+                // The segment is full, so a later call writes the `Release` record to the next one.
                 return Ok(());
             }
             mark!("log: segments are released");
@@ -391,7 +391,7 @@ fn seed_for(options: &WalOptions, segment: u32) -> Seed {
     Seed::new(&options.log_id, segment, options.incarnation)
 }
 
-/// Returns the ID for a record that is not an entry. Its term is 0.
+/// Returns the `EntryId` for a WAL record that is not a Raft entry: `index` with term 0.
 const fn at(index: u64) -> EntryId {
     EntryId {
         term: quorate_raft::Term(0),

@@ -280,7 +280,7 @@ impl Examined {
         }
         let name = format!("{dir}/{VOTE_FILE}");
         let mut slots = Twin::adopt(Arc::clone(&disk), &name, &found.slots).unwrap_or_else(|| {
-            // The recovery table allows a missing vote file only if there never was a log.
+            // Recovery accepts a missing vote file only for a new log, so start from term 0.
             Twin::new(
                 Arc::clone(&disk),
                 &name,

@@ -17,7 +17,6 @@ use std::fmt;
 use std::sync::Arc;
 
 pub(crate) const HEADER_BYTES: usize = 48;
-/// Records start at multiples of this.
 pub(crate) const ALIGN: usize = 8;
 /// Largest payload: the length has 24 bits.
 pub const PAYLOAD_BYTES_MAX: usize = (1 << 24) - 1;
@@ -178,7 +177,7 @@ fn header_crc(seed: Seed, offset: u32, header: &[u8]) -> u32 {
     crc32c_append(crc, &header[4..HEADER_BYTES])
 }
 
-/// Reads headers of one segment, remembering the seed of the incarnation seen last.
+/// Reads the record headers of one segment, and caches the most recently used checksum seed.
 #[derive(Clone, Debug)]
 pub(crate) struct HeaderReader {
     log_id: [u8; 16],

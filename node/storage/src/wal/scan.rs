@@ -16,7 +16,7 @@ pub(crate) struct Scan {
     pub is_foreign: bool,
     /// The valid, chained records before `end`.
     pub items: Vec<Item>,
-    /// The valid records after `end`. The records between `end` and them are unknown.
+    /// The valid records found after the invalid data at `end`. Records before them may be lost.
     pub later: Vec<Item>,
     /// The flaw at `end`, or `None` if the segment is sealed there.
     pub flaw: Option<Flaw>,

@@ -17,7 +17,7 @@ const MAGIC: [u8; 8] = *b"QRT-WAL2";
 /// The size of the prefix before the fields: magic, checksum and block count.
 const PREFIX_BYTES: usize = 13;
 const FIELDS_BYTES_MAX: usize = 100;
-/// A header never has more blocks than the largest membership needs.
+/// The maximum number of blocks in a segment header, which is enough for the largest membership.
 const BLOCKS_MAX: usize = 12;
 
 /// Returns the header size for a membership of at most `membership_bytes`. Records start there.

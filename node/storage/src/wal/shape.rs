@@ -6,11 +6,11 @@ use quorate_base::codec::membership_bytes_max;
 use quorate_raft::{Entry, EntryId, LogIndex, Membership, Payload, SnapshotMeta, Term};
 use std::sync::Arc;
 
-/// The log's base, its runs of entries with the same term, and its memberships after the base.
+/// The terms and memberships of the log's entries by index, without their payloads.
 #[derive(Clone, Debug)]
 pub(crate) struct LogShape {
     base: SnapshotMeta,
-    /// First index and term of each run, ascending, all above the base.
+    /// The first index and the term of each run of entries with the same term, in index order.
     runs: Vec<(LogIndex, Term)>,
     memberships: Vec<(LogIndex, Arc<Membership>)>,
     last: LogIndex,

@@ -26,9 +26,9 @@ impl Judged {
 pub(crate) struct Survey {
     /// The log's segments, oldest first. A [`Scan::missing`] stands in for each gap.
     pub segments: Vec<Judged>,
-    /// Files of segments released earlier.
+    /// The numbers of released segments whose files still exist.
     pub leftovers: Vec<u32>,
-    /// An empty last segment whose predecessor was never sealed: a roll was interrupted (W8).
+    /// The number of an empty last segment, left by a crash before its predecessor was sealed (W8).
     pub void: Option<u32>,
     /// The position before which all data is known to have been synced.
     pub watermark: Position,
@@ -83,9 +83,9 @@ pub(crate) fn survey(mut scans: Vec<Scan>, copy: Option<Position>, log_expected:
     survey
 }
 
-/// Returns the log's oldest segment, according to headers and release records. A release record
-/// counts even after damage, because its files are recycled only after it is synced. It does not
-/// count in a torn end: that will be truncated, and the files would then appear to be missing.
+/// Returns the log's oldest segment, according to headers and `Release` records. Such a record
+/// counts even after damage, because files are recycled only after it is synced. It is ignored in a
+/// torn tail: recovery truncates the record, and the released files would then seem to be missing.
 fn oldest(scans: &[Scan], watermark: Position) -> u32 {
     let headers = scans
         .iter()

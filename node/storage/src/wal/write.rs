@@ -22,8 +22,8 @@ use quorate_raft::{Entry, EntryId, LogIndex, Payload, Persist, SnapshotMeta};
 const BUFFER_BYTES: usize = 1 << 20;
 
 impl Wal {
-    /// Makes sure that a batch fits: checks its sizes, and allocates what it needs beyond the
-    /// current segment. Fails before anything is written (W9).
+    /// Checks the entry sizes of `batch`, and allocates spare files for the part that does not fit
+    /// in the current segment. Fails before anything is written (W9).
     pub(super) fn reserve(&mut self, batch: &[Persist]) -> Result<(), Error> {
         let header = self.next_header_bytes(batch);
         let mut room = self.room();

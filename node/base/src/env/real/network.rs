@@ -17,7 +17,7 @@ const BACKLOG: i32 = 4096;
 pub struct RealNetwork;
 
 impl RealNetwork {
-    /// Listens at `at`, which is one of the addresses in `all` that a port is configured with.
+    /// Listens at `at`, which is one of the configured listen addresses in `all`.
     ///
     /// As in etcd, `0.0.0.0` and `[::]` each accept both IPv4 and IPv6, unless `all` has another
     /// address with the same port. With `is_shared`, other processes may listen there too.

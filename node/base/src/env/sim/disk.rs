@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// The unit that is kept or lost as a whole, unless it is torn.
+/// The size of a simulated sector. A crash keeps, loses or tears each sector independently.
 pub const SECTOR_BYTES: usize = 512;
 
 /// A fault that occurs once, at the next operation that it applies to.

@@ -22,8 +22,8 @@ pub trait Scheduler {
     fn rest(&self, at_most: Option<Duration>) -> bool;
     /// Makes a thread that is blocked in [`Scheduler::rest`] runnable again.
     fn wake(&self, thread: ThreadId);
-    /// Returns whether the running thread's process is being killed. Joins then do not wait,
-    /// because all of its threads terminate.
+    /// Returns whether the current thread's simulated process is being killed, so that joining one
+    /// of its threads need not wait.
     fn is_ending(&self) -> bool;
 }
 
@@ -49,8 +49,8 @@ pub fn scheduler() -> Option<Rc<dyn Scheduler>> {
 const LOCK_REST: Duration = Duration::from_micros(10);
 const LOCK_REST_MAX: Duration = Duration::from_millis(1);
 
-/// Polls `attempt` with backoff, or calls `locked` outside a simulation. Polling is cheap, because
-/// locks are held across waits only when a disk is slow.
+/// Acquires a lock. A simulated thread retries `attempt` with backoff, and an OS thread calls the
+/// blocking `locked`. Retries are rare: threads wait with a lock held only for a slow disk.
 fn look_until<T>(mut attempt: impl FnMut() -> Option<T>, locked: impl FnOnce() -> T) -> T {
     let Some(scheduler) = scheduler() else {
         return locked();
@@ -69,8 +69,8 @@ fn look_until<T>(mut attempt: impl FnMut() -> Option<T>, locked: impl FnOnce() -
 #[derive(Debug, Default)]
 pub struct Mutex<T: ?Sized>(parking_lot::Mutex<T>);
 
-/// Holds a lock, except while waiting on a [`Condvar`]. A thread that is killed during that wait
-/// does not touch the lock.
+/// A guard that holds a [`Mutex`], except during a [`Condvar`] wait. If the thread is killed during
+/// that wait, dropping the guard does not unlock the mutex.
 pub struct MutexGuard<'a, T: ?Sized> {
     mutex: &'a Mutex<T>,
     held: Option<parking_lot::MutexGuard<'a, T>>,

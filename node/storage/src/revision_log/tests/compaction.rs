@@ -95,7 +95,7 @@ fn segment_index_is_synced_incrementally_by_compaction_but_not_by_flush() {
     machine.flush().unwrap();
     disk.take_cost_ns();
     machine.compact_fully().unwrap();
-    // The rewrite syncs the records and the index in 18 steps each.
+    // Compaction syncs the new segment's records 18 times, and its footer index another 18 times.
     let syncs = disk.take_cost_ns();
     assert!(syncs >= 2 * 18, "{syncs}");
 }
@@ -139,7 +139,7 @@ fn f03_a_compaction_that_is_not_durable_removes_nothing() {
 fn tombstone_is_kept_while_an_older_segment_still_has_the_key() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
-    // Put a key in a segment that stays too live to be worth rewriting.
+    // Put a key in a segment that keeps too much live data to be worth rewriting.
     machine.put("ghost", b"boo");
     for key in ["a", "b", "c", "d", "e"] {
         machine.put(key, &[1; 60]);

@@ -307,7 +307,7 @@ fn f10_the_scrub_finds_a_flipped_bit_anywhere_in_a_sealed_segment() {
     assert!(sealed.len() > 1, "{sealed:?}");
     let whole = scrub(&mut machine.log.scrubber()).unwrap();
     let len: usize = sealed.iter().map(|path| disk.bytes(path).len()).sum();
-    // The count excludes each segment's header and trailer, which are also verified.
+    // The scrubber's byte count excludes each segment's header and trailer (192 bytes).
     assert_eq!(whole, len as u64 - 192 * sealed.len() as u64);
     for path in &sealed {
         for at in 0..disk.bytes(path).len() {

@@ -17,7 +17,6 @@ fn dump(bytes: &[u8]) -> String {
     bytes.chunks(16).enumerate().map(line).collect()
 }
 
-/// Compares bytes with a committed dump.
 fn check(name: &str, bytes: &[u8]) {
     let path = format!(
         "{}/src/revision_log/tests/golden/{name}",

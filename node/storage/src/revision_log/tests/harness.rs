@@ -73,7 +73,7 @@ impl Index {
                 .find(|rev| rev.main <= revision)
                 .copied();
             let Some(newest) = newest else { continue };
-            // A range deletion at exactly this revision lists no keys, so keep the put it deletes.
+            // A range deletion's record names no keys, so at its revision keep the put it deletes.
             let is_named = newest.main == revision && versions[&newest].1 == Location::SHARED;
             let named = versions.range(..newest).next_back().map(|(rev, _)| *rev);
             let named = named.filter(|_| is_named);

@@ -30,7 +30,6 @@ fn large(disk: &SimDisk) -> (Machine, Snapshot) {
     (machine, snapshot)
 }
 
-/// Begins to receive a snapshot.
 fn begin(disk: &SimDisk, snapshot: &Snapshot) -> SnapshotReceiver {
     receive(disk, &snapshot.manifest()).unwrap()
 }
@@ -170,7 +169,7 @@ fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
     let missing: Vec<u32> = receiver.missing().collect();
     assert_eq!(missing.len(), snapshot.chunk_count() as usize - 3);
     assert!(![0, 3, 5].iter().any(|number| missing.contains(number)));
-    // The power fails between the syncs of one chunk.
+    // Simulate a power loss after only part of a chunk has been synced.
     target.stop_after(2);
     let written = receiver.write_chunk(snapshot.id(), 4, &snapshot.chunk(4, false).unwrap());
     assert!(matches!(written, Err(Error::Aborted { .. })), "{written:?}");
@@ -433,7 +432,7 @@ fn second_snapshot_verifies_only_segments_that_the_first_lacked() {
     assert!(new < all);
     assert_eq!(read, new + 2 * (all - new));
     assert_eq!(transfer(&verified, target.fork(0)), (new, new));
-    // Segments that are no longer in the log are fetched, although they were verified once.
+    // A receiver that has lost its verified segments must fetch all of them again.
     assert_eq!(transfer(&verified, SimDisk::new(0)), (all, all));
 }
 

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 /// The source of decisions on whether each unsynced sector, length and name survives a crash.
 enum Choices {
     Drawn(Tape),
-    /// Enumerates crash outcomes: each choice is one digit of `number` in a mixed radix. `states`
-    /// is the product of the radixes used so far.
+    /// Makes the choices for crash outcome `number`: each choice is one of its digits in a mixed
+    /// radix. `states` is the product of the radixes so far, and so counts the possible outcomes.
     Counted {
         number: u64,
         states: u64,
@@ -121,8 +121,8 @@ impl State {
         self.faults.clear();
     }
 
-    /// Keeps a prefix of each chain of directory changes. Changes that share a name form a chain,
-    /// and chains are independent.
+    /// Decides which unsynced directory changes survive a crash. Changes that involve the same file
+    /// name form a chain, and a prefix of each chain survives.
     fn crash_names(&mut self, choices: &mut Choices) {
         let changes = std::mem::take(&mut self.changes);
         let mut chains: Vec<(BTreeSet<String>, Vec<Change>)> = Vec::new();
