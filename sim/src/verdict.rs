@@ -21,7 +21,6 @@ const SAMPLE: u64 = 101;
 const FAILURES_MAX: usize = 20;
 
 thread_local! {
-    /// Where this thread panicked last.
     static PANIC: RefCell<String> = const { RefCell::new(String::new()) };
 }
 

@@ -103,8 +103,7 @@ fn n10_revision_log_survives_a_crash_at_any_disk_operation() {
         let finished = machine.flush().is_ok() && machine.compact();
         let synced = machine.store.log().synced().index;
         lose_power(&disk, synced, &format!("stopped after {stop}"));
-        // Also kill only the process. The next one relies on the data left in the page cache, and
-        // then loses power.
+        // Also kill only the process. Its successor sees the page cache, and then loses power.
         disk.kill_process();
         let machine = Machine::open(&disk);
         assert!(machine.index >= synced.0, "killed after {stop}");

@@ -147,8 +147,7 @@ fn f10_f11_damage_in_a_long_log_is_noticed_and_never_served() {
             _ => None,
         };
         fault.into_iter().for_each(|fault| disk.inject(fault));
-        // The disk reports success for these faults. The log must survive them, but cannot see
-        // them.
+        // The disk reports success despite these faults, so the WAL's operations must not fail.
         work(&mut wal, &mut model, &mut draw, 10).unwrap();
         drop(wal);
         settle(&disk);
@@ -216,8 +215,7 @@ fn f04_wal_rejects_writes_after_a_failed_sync() {
         Err(Error::Stopped { .. })
     ));
     drop(wal);
-    // A failed sync leaves pages marked clean whatever the device holds, so recovery must bypass
-    // them.
+    // After a failed sync, the page cache can differ from the device, so recovery must bypass it.
     disk.kill_process();
     let (_, recovered) = open(&disk, 2).unwrap();
     disk.crash();

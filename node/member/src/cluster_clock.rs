@@ -1,8 +1,8 @@
 //! Derives the time that a member trusts from its wall clock, its monotonic clock and its peers.
 //!
-//! A backward jump of the wall clock is ignored until it has lasted for a while. A forward jump is
-//! usually right, as after a suspend, so it is accepted if a peer has it too, or if there is no
-//! peer. A majority of the known clocks overrules this member's for as long as they differ.
+//! A backward jump of the wall clock is ignored until it has lasted for a minute. A forward jump is
+//! usually right, as after a suspend, so it is accepted if a peer's clock agrees or there is no
+//! peer. If a majority of the known clocks agrees on a different time, that time is used instead.
 
 use quorate_kv::CLOCK_TOLERANCE_MS;
 use std::collections::BTreeMap;
@@ -13,12 +13,12 @@ const HOLD_MS: u64 = 60_000;
 /// The time as a member knows it, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reading {
-    /// The trusted time, since 1970.
+    /// The trusted time, in ms since 1970.
     pub unix_ms: u64,
     /// How far the wall clock is ahead of `unix_ms`. If the wall clock is trusted but no peer
     /// agrees, it is compared with the earliest peer clock or the time before a recent jump.
     pub skew_ms: i64,
-    /// `unix_ms`, or the earliest peer clock if that is earlier and no peer agrees with ours.
+    /// Equals `unix_ms`, unless no peer agrees with that. Then it is the earliest known clock.
     pub earliest_ms: u64,
     /// Whether a peer's clock agrees with `unix_ms`, or ours has not jumped for a minute. Only then
     /// may `unix_ms` overrule a later timestamp in the stored data.
@@ -32,7 +32,7 @@ pub struct Reading {
 /// Tracks the wall clocks of this member and its peers, each as an offset from the monotonic clock.
 #[derive(Debug, Default)]
 pub struct ClusterClock {
-    /// Whether even a lone member delays a forward jump, as future timestamps cannot be undone.
+    /// Whether even a member without peers waits a minute before it accepts a forward clock jump.
     pub is_cautious: bool,
     /// The accepted offset of the wall clock, and the monotonic time at which it first appeared.
     own: Option<(i64, u64)>,
@@ -40,7 +40,7 @@ pub struct ClusterClock {
     step: Option<(i64, u64)>,
     /// The value of `own` before a recent clock jump. A jump back to it is accepted immediately.
     earlier: Option<(i64, u64)>,
-    /// The offset of each peer, and when it was measured.
+    /// For each peer, its wall clock's offset from our monotonic clock, and when it was measured.
     peers: BTreeMap<u64, (i64, u64)>,
 }
 
@@ -120,7 +120,7 @@ impl ClusterClock {
         self.peers.values().map(|(offset, _)| *offset)
     }
 
-    /// Returns a peer's offset that a majority of all clocks agrees with, if `own` does not.
+    /// Returns the clock offset that a majority of all clocks agrees on, if it differs from `own`.
     fn outvoted(&self, own: i64) -> Option<i64> {
         let votes = |offset: i64| self.offsets().filter(|it| agree(*it, offset)).count();
         let mut others = self.offsets().filter(|it| !agree(*it, own));

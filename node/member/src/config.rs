@@ -27,21 +27,21 @@ pub enum InitialState {
     Existing,
 }
 
-/// One `name=url` pair of a static start; a name may repeat.
+/// One `name=url` pair of `--initial-cluster`. A name may occur in several pairs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialMember {
     /// The member's name.
     pub name: String,
-    /// One of its peer URLs.
+    /// One of the member's peer URLs.
     pub peer_url: String,
 }
 
 /// How an empty data directory becomes a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// It waits for `Bootstrap` or `Join` through the admin service.
+    /// The node waits for a `Bootstrap` or `Join` call to its admin service.
     Managed,
-    /// etcd's static start: identities are derived from the list and the token.
+    /// The node starts from `--initial-cluster`, as in etcd. IDs derive from that list and `token`.
     Static {
         /// All initial members, including this one.
         initial_cluster: Vec<InitialMember>,
@@ -155,7 +155,7 @@ pub struct JwtSettings {
 pub struct Comparing {
     /// Whether to compare once, after the member has started and caught up.
     pub at_start: bool,
-    /// The interval between comparisons, in ms. If set, the first one also runs at startup.
+    /// The interval between state comparisons, in ms. If set, one also runs at startup.
     pub every_ms: Option<u64>,
 }
 
@@ -184,7 +184,7 @@ pub struct Tracing {
     pub service_name: String,
     /// `service.instance.id`; may be empty.
     pub instance_id: String,
-    /// How many calls per million start a new trace, among the calls that are not part of one.
+    /// The sampling rate, per million, for calls that do not belong to a trace yet.
     pub per_million: u32,
 }
 
@@ -233,7 +233,7 @@ pub struct NodeConfig {
     pub ping_timeout_ms: u64,
     /// Unix sockets on which clients are served too.
     pub listen_unix: Vec<PathBuf>,
-    /// If not empty, plain HTTP and the gateway are served only here, and gRPC only elsewhere.
+    /// If not empty, plain HTTP and the JSON gateway are served only here, and gRPC only elsewhere.
     pub listen_http: Vec<SocketAddr>,
     /// The advertised client URLs (`http://host:port`, or `https://` with TLS).
     pub advertise_client_urls: Vec<String>,
@@ -258,9 +258,9 @@ pub struct NodeConfig {
     pub slow_request_ms: u64,
     /// A batch of entries that takes longer than this to apply is logged, in ms.
     pub slow_apply_ms: u64,
-    /// Whether calls are traced.
+    /// Where traces of calls are sent, or `None` if tracing is off.
     pub tracing: Option<Tracing>,
-    /// TLS of each port.
+    /// The TLS settings of the client, peer and admin ports.
     pub tls: TlsSettings,
     /// How an empty directory becomes a member.
     pub start: Start,
@@ -278,7 +278,7 @@ pub struct NodeConfig {
     pub quota_alarm: bool,
     /// Interval between heartbeats of a leader, ms.
     pub heartbeat_ms: u64,
-    /// Base of the election timeout, ms; at least five heartbeats.
+    /// The minimum election timeout, in ms. It is at least five heartbeat intervals.
     pub election_ms: u64,
     /// How many entries before the applied index are kept for followers that lag.
     pub snapshot_catchup_entries: u64,
@@ -294,7 +294,7 @@ pub struct NodeConfig {
     pub watch_progress_ms: u64,
     /// Whether etcd's API is served as JSON under `/v3/`.
     pub gateway: bool,
-    /// Cost of hashing a password: each step doubles it.
+    /// The bcrypt cost for hashing passwords. Each increment doubles the work.
     pub bcrypt_cost: u32,
     /// Whether the common name of a client certificate authenticates the user of that name.
     pub certificates_are_users: bool,

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::Notify;
 
-/// Access to the member that this node is. Cloning is cheap.
+/// A handle for sending requests to this node's member. Cloning is cheap.
 #[derive(Clone)]
 pub struct Handle {
     pub(super) shared: Arc<Shared>,
@@ -56,12 +56,12 @@ impl Handle {
             ..Command::new(request, op)
         }
         .encode();
-        // The sender's ID is checked only for commands that clients cannot send, so 0 will do.
+        // Pass 0 as the sender, which is checked only for commands that clients cannot send.
         kv::admit(&command, 0, self.shared.request_bytes_max).map_err(|why| match why {
             Inadmissible::TooLarge { bytes, bytes_max } => {
                 RequestError::TooLarge { bytes, bytes_max }
             }
-            // Of the other reasons, a client can cause only the limits on items and depth.
+            // The only other limits that a client can exceed are item count and nesting depth.
             _ => RequestError::TooManyOps,
         })?;
         self.submit(request.counter, command).await
@@ -186,7 +186,7 @@ impl Handle {
         std::mem::take(&mut self.shared.backup_reports.lock().is_wanted)
     }
 
-    /// Returns the time of day that this member trusts, which survives a jump of its wall clock.
+    /// Returns the wall clock time that this member trusts, with unconfirmed clock jumps ignored.
     pub fn time(&self) -> Reading {
         self.shared.read_time()
     }

@@ -35,8 +35,8 @@ pub(crate) fn static_cluster_uuid(first_entry: &[u8], token: &str) -> [u8; 16] {
     uuid
 }
 
-/// Returns the first request counter of an incarnation. Each incarnation has 2^40 counters. The
-/// highest bit is reserved for the caller.
+/// Returns the first request sequence number for one start of a member. Each start gets 2^40
+/// numbers. The highest bit is never set, so that the caller can use it as a flag.
 pub(crate) const fn first_counter(incarnation: u64) -> u64 {
     (incarnation & 0x3f_ffff) << 40
 }

@@ -5,7 +5,7 @@
 
 /// The memory reserved for code, threads and fixed-size buffers.
 const FIXED_BYTES: u64 = 32 << 20;
-/// The memory of an idle connection, and that of a request besides its message.
+/// The memory that an idle client connection uses.
 const CONNECTION_BYTES: usize = 20 << 10;
 const REQUEST_BYTES: usize = 4 << 10;
 
@@ -57,7 +57,7 @@ impl Limits {
             bytes as usize
         };
         Self {
-            // Three buffers count as two: unapplied and unsynced entries are usually the same ones.
+            // Three buffers have this size, but two of them usually hold the same entries.
             log_bytes: take(3, 64, 2),
             catchup_bytes: take(1, 64, 1),
             peer_bytes: take(2, 128, 2),

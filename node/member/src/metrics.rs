@@ -401,7 +401,7 @@ mod tests {
         "process_open_fds",
     ];
 
-    /// Every family with its kind, labels and help: a changed one breaks dashboards and alerts.
+    /// The golden list of all metric families. Changing one can break dashboards and alerts.
     const FAMILIES: &str = include_str!("metrics/families.txt");
 
     #[test]

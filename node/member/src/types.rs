@@ -326,7 +326,7 @@ pub struct MemberStatus {
 /// The disks and the memory limits of the members, as one member knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resources {
-    /// The ID and the report of the member that has the least memory for the state.
+    /// The ID and the resource report of the member with the least memory for keys and leases.
     pub smallest: Option<(u64, ResourceReport)>,
     /// The members whose disks are stalled, which may include this one.
     pub stalled: Vec<u64>,
@@ -398,7 +398,7 @@ pub enum Origin {
 pub struct Handover {
     /// The amount by which the revision increases.
     pub bump: u64,
-    /// Whether the revision is then raised to the new cluster's start time, in microseconds.
+    /// Whether the revision is then raised to the new cluster's start time, in µs since 1970.
     pub follows_clock: bool,
     /// Text that tells the new cluster where its data came from. It is added to the backup record.
     pub backup_record: String,
@@ -409,7 +409,7 @@ pub struct Handover {
 pub struct Join {
     /// The UUID of the cluster to join.
     pub cluster_uuid: [u8; 16],
-    /// The ID under which it was added, not zero.
+    /// The member ID under which this node was added. It is never 0.
     pub member_id: u64,
     /// Peer URLs where members of the cluster may be found.
     pub seeds: Vec<String>,

@@ -14,13 +14,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A member, running or not.
 pub struct Host {
-    /// The member's ID.
     pub id: MemberId,
     /// The state that survives crashes.
     pub store: Store,
     /// The incarnation, which counts the starts. Events for an earlier incarnation are ignored.
     pub life: u64,
-    /// The running process, if any.
     pub running: Option<Box<Running>>,
     /// Whether damage was found on its disk. It must not vote, so this simulation keeps it down.
     pub damaged: bool,
@@ -32,7 +30,6 @@ pub struct Running {
     pub node: Node,
     /// The buffer for the Raft core's output, which is reused between calls.
     pub out: Output,
-    /// The state machine.
     pub machine: Machine,
     /// The in-memory log: everything that the core has asked to persist, whether durable or not.
     pub memory: Durable,

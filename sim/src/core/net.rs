@@ -12,7 +12,6 @@ pub struct Net {
 }
 
 impl Net {
-    /// Restores all links.
     pub fn heal(&mut self) {
         self.cut.clear();
     }

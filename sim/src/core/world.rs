@@ -346,7 +346,7 @@ impl<'t> World<'t> {
             snapshots,
             notices,
         } = std::mem::take(&mut running.out);
-        // Only a write or a snapshot changes the log, and a new membership produces a notice.
+        // The log can have changed only if the core has output a write or a notice.
         let may_change_log = !persist.is_empty() || !notices.is_empty();
         if let Err(what) = self.persist(member, persist, &mut running)? {
             self.host(member).running = Some(running);

@@ -122,8 +122,8 @@ fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
 fn join(machine: &Machine, member: &Member, view: &MembershipView, cluster_uuid: [u8; 16]) {
     let status = machine.status();
     let old = status.as_ref().map_or(0, |status| status.member_id);
-    // A removed member moves its old files to `displaced`, where they use disk space. Allow that
-    // once per disk, and replace the disk the next time.
+    // A removed member that rejoins moves its old files to `displaced`, where they use disk space.
+    // Allow that once per disk, and replace the disk the next time.
     let has_room = !machine
         .disk
         .files()

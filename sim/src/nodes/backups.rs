@@ -45,7 +45,7 @@ pub struct Backups {
     standby: Mutex<Option<(Standby, Destination)>>,
 }
 
-/// An observation of the last archived log index of a backup timeline.
+/// The last log index that was seen in one backup timeline, an unbroken history in the archive.
 struct Seen {
     at_ms: u64,
     /// When the oldest object of the timeline was written.
@@ -158,7 +158,7 @@ impl Backups {
         let cutoff_ms = self
             .retention_ms
             .map_or(0, |it| world.now_ms().saturating_sub(it));
-        // Once a backup timeline has a successor, retention deletes all of it at the same time.
+        // Retention deletes a superseded timeline (backup history) entirely, instead of in parts.
         let is_alone = self.bucket.folders().len() == 1;
         seen.retain(|it| cutoff_ms < if is_alone { it.at_ms } else { it.written_ms });
         let spans = Vec::from_iter(catalog.timelines.iter().map(|it| (it, it.spans())));
@@ -205,7 +205,7 @@ impl Backups {
         let (options, folders) = (&world.options, self.bucket.folders());
         let is_harmed =
             options.damage + options.data_loss + options.disk_errors + options.full_disks > 0;
-        // Leaders that start the first backup concurrently each create a separate timeline.
+        // A gap is legitimate if several leaders have started the first backup concurrently.
         let is_established = catalog.timelines.iter().any(|timeline| {
             let name = timeline.name.to_string();
             !timeline.bases.is_empty()
@@ -303,8 +303,8 @@ impl Backups {
             .try_for_each(|copy| check_restores(world, copy, tape))
     }
 
-    /// Starts a member with an empty disk and the same flags, on a copy of the bucket. It must
-    /// report the old timelines, delete none of them, and not take their place.
+    /// Starts a new cluster with an empty disk, on a copy of the bucket. It must report the old
+    /// cluster's backups, and must neither delete nor supersede them.
     fn check_recreated(
         &self,
         world: &World,
@@ -395,7 +395,7 @@ fn destination(disk: &SimDisk, tape: &mut Tape) -> Destination {
     Destination::new(disk.door(), "restored", tape.next_u64())
 }
 
-/// Makes the standby catch up with the archive. If retention has deleted the timeline that it
+/// Makes the standby catch up with the archive. If retention has deleted the backup history that it
 /// followed, restarts it with `--timeline`, as an administrator would.
 fn catch_up(standby: &mut Standby, to: &Destination, archive: &Archive) -> Result<(), Error> {
     let Err(error) = standby.catch_up(archive, &mut |_, _| Ok(())) else {

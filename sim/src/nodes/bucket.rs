@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The longest time that a failing bucket call hangs. It may still take effect within twice this.
+/// The longest time that a failing bucket call hangs. Its effect can be delayed twice as long.
 const HANG_MS_MAX: u64 = 2000;
 
 pub struct SimBucket {

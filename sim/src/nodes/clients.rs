@@ -303,7 +303,7 @@ pub fn interval(key: Option<String>) -> Interval {
     key.map_or(ALL, |key| Interval::Key(key.into()))
 }
 
-/// Returns a value as it is stored: `name+N` is followed by N dots, which the history omits.
+/// Expands a value's short form `name+N` by appending N dots. The history records the short form.
 fn padded(value: &str) -> Vec<u8> {
     let dots = value
         .split_once('+')

@@ -14,9 +14,7 @@ pub type Work = Box<dyn FnOnce() + Send>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// The simulated thread is blocked, and can be resumed.
     Blocked,
-    /// The simulated thread has exited.
     Ended,
 }
 

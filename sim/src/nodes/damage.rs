@@ -48,7 +48,7 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
         return;
     };
     let mut files = machine.disk.files();
-    // After a failed write, a metadata file may have lost its second copy, so damage only logs.
+    // After a disk error, a metadata file may have only one copy left, so damage only log files.
     if tape.chance(600) || machine.disk.has_fault() || machine.disk.faults_done() > 0 {
         files.retain(|file| file.ends_with(".wal") || file.ends_with(".rev"));
     }
@@ -67,7 +67,7 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
         3 => Damage::Removed,
         _ => Damage::WrongBit,
     };
-    // Only the revision log is read again while a member runs.
+    // Usually kill the member: while running, it rereads no file except the revision log.
     if !file.ends_with(".rev") || !matches!(damage, Damage::WrongBit) || tape.chance(300) {
         machine.kill();
     }
@@ -79,13 +79,13 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
             end.is_some() && end != end_of_log(&before, &status)
         };
         let forks = || seeds.map(|seed| machine.disk.fork(seed));
-        // A power loss before the next start could also lose the record of the last sync.
+        // Skip damage that would look like a torn write, with or without a later power loss.
         if is_unnoticed(forks()) || is_unnoticed(forks().map(only_synced)) {
             mark!("damage: not done, as it would pass for a torn end");
             return;
         }
     }
-    // The revision log needs no second copy, because a member fetches it again from its peers.
+    // Never damage a file's only copy, except for the revision log, which peers can resend.
     if !file.starts_with("history/") && is_only_durable_copy(&machine.disk, file) {
         return machine.note(&format!(
             "skips damage to {file}, because its other copy is not synced"

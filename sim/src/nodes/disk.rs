@@ -16,7 +16,6 @@ use std::time::Duration;
 #[derive(Clone)]
 pub struct Device {
     pub machine: Arc<Machine>,
-    /// The process that uses the disk.
     pub process: Process,
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The longest allowed write outage after the leader is killed. It is below the election timeout of
 /// 1,000 ms, so only fast failover can meet it.
 const GAP_MS_MAX: u64 = 850;
-/// The slowest disk sync with which a split vote still resolves within `GAP_MS_MAX`.
+/// The longest disk sync with which even a split vote resolves within `GAP_MS_MAX`.
 const SYNC_US_MAX: u64 = 10_000;
 const DRILL_FLAPS: usize = 10;
 /// How long the failover test waits for links and followers to recover from earlier faults.
@@ -68,7 +68,7 @@ pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
     world.network.reset();
     world.run_for(SETTLE_MS)?;
     let voters = world.voters();
-    // A member that finds old damage transfers leadership, or is briefly unable to vote.
+    // Skip the test if a disk is damaged, because a repair can change the leader or block a vote.
     let is_intact = voters.iter().all(|(_, machine)| !machine.may_be_damaged());
     let Some(leader) = leader(world).filter(|_| voters.len() >= 3 && is_intact) else {
         return Ok(());

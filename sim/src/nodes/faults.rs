@@ -29,7 +29,7 @@ enum Fault {
 
 pub fn start(world: &Arc<World>) {
     world.spawn_daemon(|world, _| world.network.keep_alive());
-    // Only this machine loses durable data, so that the others always have a copy.
+    // Choose the only machine that may lose durable data, so that the others always have a copy.
     let fragile = world.random() % world.options.voters;
     for (number, _) in world.machines.iter().enumerate() {
         world.spawn_daemon(move |world, tape| supervise(world, &world.machines[number], tape));
@@ -171,7 +171,7 @@ fn jump_clock(world: &World, machine: &Machine, tape: &mut Tape) {
     if machine.status().is_none_or(|it| it.applied == 0) {
         return;
     }
-    // A forward jump is ignored only if a peer with the correct time contradicts it.
+    // Jump forward only if a peer has the correct time. Otherwise, the member would trust the jump.
     let is_contradicted = machine.number == 0 && machine.has_settled_time();
     let sign = if tape.chance(500) && is_contradicted {
         1

@@ -66,7 +66,7 @@ fn hold(world: &World, tape: &mut Tape) -> Option<()> {
     }
 }
 
-/// Attaches a key to the lease, and records its future deletion. Returns the put's revision.
+/// Puts a key with the lease, and tells the checker that it may be deleted. Returns the revision.
 fn attach(world: &World, lease: LeaseId, tape: &mut Tape) -> Option<i64> {
     let (key, value) = (format!("{PREFIX}{lease}"), "leased+0".to_owned());
     let (began_ns, leased) = (

@@ -35,7 +35,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
-/// Where every machine listens for peers.
 pub const PEER_PORT: u16 = 2380;
 /// How long a process has between `SIGTERM` and `SIGKILL`.
 const GRACE_MS: u64 = 10_000;
@@ -77,9 +76,8 @@ pub struct Harm {
     pub is_damaged: bool,
     /// Whether the member has lost acknowledged state, and must be replaced.
     pub is_lost: bool,
-    /// An old disk image that is restored before every start. Otherwise, repeated starts without a
-    /// peer would raise its start count to the one that the peers have seen, which would make the
-    /// old copy undetectable.
+    /// An old disk image, restored before every start. Otherwise, restarts would raise its start
+    /// counter to the value that the peers have seen, and hide that the disk is outdated.
     pub old_copy: Option<Image>,
 }
 

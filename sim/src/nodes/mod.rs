@@ -250,7 +250,7 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
     if !machine.may_be_damaged() {
         return Ok(());
     }
-    // Check that the revision log is still being synced. Clients would notice a stop much later.
+    // Check that the revision log is still being synced, which clients would notice much later.
     world.eventually(CALM_MS, || {
         let files = machine.disk.files().into_iter();
         let mut synced = files

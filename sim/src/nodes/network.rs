@@ -35,7 +35,6 @@ struct State {
     cuts: BTreeSet<(IpAddr, IpAddr)>,
     /// Pairs in which the second machine refuses connections from the first, as a firewall does.
     rejects: BTreeSet<(IpAddr, IpAddr)>,
-    /// Machines without power.
     powered_off: BTreeSet<IpAddr>,
     /// Whether bits are occasionally flipped in the data that is sent.
     corrupts: bool,

@@ -183,7 +183,7 @@ fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
 }
 
 impl Options {
-    /// Chooses the options of later features last, so that older seeds keep replaying identically.
+    /// Chooses the options of newer features. It runs last, so that old seeds replay identically.
     fn draw_additions(&mut self, tape: &mut Tape) {
         self.traps = tape.chance(120) && !self.disaster;
         self.starvation = tape.chance(100);
@@ -217,7 +217,7 @@ impl Options {
 }
 
 impl Options {
-    /// Returns whether wall clocks are only briefly wrong, so that recorded times must be accurate.
+    /// Returns whether the run has no lasting clock errors, so that timestamps must be accurate.
     pub const fn has_true_times(&self) -> bool {
         self.clocks == 0 || self.seed % 4 < 2
     }

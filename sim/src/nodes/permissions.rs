@@ -130,7 +130,7 @@ fn grant_and_revoke(world: &World, tape: &mut Tape, name: &str) -> Option<()> {
         proof = Proof::Token(log_in(world.any_machine(tape), user())?);
         revocations.push(AuthOp::SetPassword { user: user(), hash });
     }
-    // This makes a member compute the user's rights, which it then caches.
+    // Send a read first, so that a member has cached the permissions that are revoked next.
     attempt(world.any_machine(tape), &proof, Attempt::Read, &interval);
     let revocation = tape.pick(&revocations)?.clone();
     change(world, tape, revocation.clone())?;

@@ -86,7 +86,7 @@ impl Tenant<'_> {
         machine.serve(|service| call(service.client(caller)))
     }
 
-    /// Changes the keyspace if its generation is unchanged. Returns the revision that created it.
+    /// Reads the keyspace's generation and changes it conditionally. Returns its creation revision.
     fn change(
         &self,
         tape: &mut Tape,
@@ -183,7 +183,7 @@ impl Tenant<'_> {
         }
     }
 
-    /// Sends a request, and records it with its stored keys. The keyspace was created at `since`.
+    /// Sends a tenant's request and records it. `since` is the keyspace's creation revision.
     fn request(&self, machine: &Machine, request: Request, since: i64) -> Answer {
         let (began_ns, sent) = (self.world.threads.now_ns(), request.clone());
         let answer = match self.ask(machine, |client| async move { answer(&client, sent).await }) {
@@ -218,7 +218,7 @@ impl Tenant<'_> {
             (Request::Delete { key: None }, _) => self.allow_deletes(),
             (Request::Read { at, .. }, Answer::Read { revision, state }) => {
                 self.check_confined(state, since);
-                // Before its creation, a keyspace is empty.
+                // Skip reads at revisions from before the keyspace's creation, which are empty.
                 if at == 0 || at > since {
                     self.record_read(began_ns, at, *revision, state);
                 }
@@ -311,7 +311,7 @@ impl Tenant<'_> {
 
     /// Grants a lease, and tries to use a lease that belongs to the root user or the other tenant.
     fn use_leases(&self, machine: &Machine, tape: &mut Tape) -> Option<()> {
-        // The keyspace table is read last, so that it includes the owner of every lease.
+        // Read the keyspaces after the leases, so that they include the owner of every lease.
         let reader = machine.reader()?;
         let (mut leases, table) = (reader.leases(), reader.keyspaces());
         let own = table.get(self.name)?.id;

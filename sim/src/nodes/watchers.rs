@@ -46,7 +46,7 @@ pub fn run(world: &World, tape: &mut Tape) {
     }
 }
 
-/// Checks that a watcher on a serving member reaches the last revision that was copied.
+/// Checks that a watcher on a serving member reaches the last revision that the checker has copied.
 pub fn catches_up(world: &World, machine: &Machine) -> Result<(), Violation> {
     let start = world.revisions.lock().len() as i64;
     let watchers = session(

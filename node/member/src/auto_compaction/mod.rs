@@ -165,7 +165,7 @@ async fn pause(wait: Option<Duration>) {
 
 async fn changed(settings: &mut watch::Receiver<AutoCompaction>) {
     if settings.changed().await.is_err() {
-        // The sender was dropped, so the settings can never change again.
+        // The settings channel is closed, so the settings can never change again.
         std::future::pending().await
     }
 }

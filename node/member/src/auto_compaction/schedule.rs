@@ -14,8 +14,8 @@ use std::collections::VecDeque;
 
 /// The longest time between periodic compactions, in ms, even if the retention is longer.
 const PERIOD_MS_MAX: u64 = 3_600_000;
-/// Checks per period. This sets the precision of a time-based retention, and how soon a failed
-/// compaction is retried.
+/// Schedule checks per compaction period. This sets the precision of a time-based retention, and
+/// how soon a failed compaction is retried.
 const CHECKS_PER_PERIOD: u64 = 10;
 /// The interval between compactions when the retention is a number of revisions, in ms.
 const REVISION_INTERVAL_MS: u64 = 300_000;
@@ -47,7 +47,7 @@ pub(crate) struct Decision {
     pub look_at_ms: Option<u64>,
 }
 
-/// At `at_ms` the store was at `revision`.
+/// The store's revision at the time `at_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Sample {
     at_ms: u64,

@@ -29,7 +29,7 @@ impl Announcing {
         self.due_us
     }
 
-    /// Holds back the messages in `send` that can wait, and adds the held ones that are due.
+    /// Removes the commit notifications that can wait from `send`, and adds those that are due.
     pub fn sift(&mut self, send: &mut Vec<(u64, PeerMessage)>, is_in_burst: bool, now_us: u64) {
         if !is_in_burst && self.due_us.is_none() {
             return;

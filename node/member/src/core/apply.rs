@@ -11,9 +11,8 @@ use quorate_raft::{Entry, EntryId, Payload, Term, mark};
 const APPLY_BATCH_MAX: usize = 1024;
 
 pub struct ApplyState {
-    /// The highest term among the applied entries.
     term: Term,
-    /// Applying waits until the state on disk has caught up.
+    /// Whether applying is paused until the state on disk has caught up.
     paused: bool,
 }
 
@@ -85,8 +84,8 @@ impl Core {
             self.counts.applied += 1;
             self.retention.push(&entry);
         }
-        // Update the flush limit before the batch ends, because entries that were applied before
-        // their WAL sync may have replaced other entries at the same indexes.
+        // Let the state machine flush up to the durable end of the log. Entries that were applied
+        // before their WAL sync may have replaced others, so the old limit may be wrong.
         self.allow_durable();
         self.store.end_batch();
         self.follow_leases();
@@ -147,8 +146,8 @@ impl Core {
         }
     }
 
-    /// Updates the core after a new state has replaced the one that ended at `before`. Every entry
-    /// that the new state contains counts as applied.
+    /// Updates the core after the state machine has been replaced. `before` is the last entry that
+    /// the old state had applied. Every entry in the new state counts as applied.
     pub fn state_replaced(&mut self, before: EntryId) {
         self.comparison.reset();
         self.follow_feature_level();

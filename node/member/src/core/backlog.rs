@@ -11,7 +11,6 @@ pub const APPLY_LAG_MAX: usize = 5000;
 /// The backlog's limit in entries, because even empty entries cost memory.
 pub const BACKLOG_ENTRIES_MAX: usize = 1 << 20;
 
-/// Committed entries in log order.
 pub struct Backlog {
     entries: VecDeque<Entry>,
     bytes: usize,

@@ -11,11 +11,11 @@
 
 use quorate_raft::LogIndex;
 
-/// Proposals do not wait for a commit that takes longer than this.
+/// New proposals wait for the previous batch to commit only if commits are faster than this.
 const QUICK_US: u64 = 10_000;
 /// This many waiting proposals are sent as a batch without further delay.
 const MANY: usize = 256;
-/// A batch waits for returning clients only if at least this many are expected.
+/// A batch waits for the next requests of just-served clients only if there are at least this many.
 const SEVERAL: usize = 4;
 const GATHERING_US_MAX: u64 = 2000;
 /// A batch that starts within this time after the last commit counts as part of a write burst.

@@ -38,7 +38,7 @@ pub enum Origin {
         from: u64,
         call: u64,
     },
-    /// The leader itself made the call, to promote a learner that was added to become a voter.
+    /// The leader made the call itself, to promote a learner that is meant to become a voter.
     Intent,
 }
 

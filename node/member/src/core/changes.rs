@@ -29,7 +29,7 @@ enum Strict {
 impl Core {
     /// Starts a change. Returns `None` if the change is already in effect.
     pub(super) fn start(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
-        // The entries of earlier leaders must be applied first, or the checks would miss them.
+        // The checks below read the applied state, so it must include earlier leaders' entries.
         if self.applying.term() != self.raft.term() {
             return Err(Held::Later);
         }
@@ -157,7 +157,7 @@ impl Core {
                 .propose_change(change, expected, None)
                 .map(|()| Step::Demote);
         }
-        // Remove a leader without demoting it first: as a learner, it could not finish.
+        // Do not demote a leader before its removal: a learner could not complete the removal.
         let change = Change::Remove(MemberId(id));
         self.propose_change(change, expected, Some((caller, op)))
             .map(|()| Step::Finish)
@@ -282,8 +282,8 @@ impl Core {
         }
         let unhealthy = match change {
             Strict::Add { .. } => voters.len() > 1 && connected < quorum(voters.len() + 1),
-            // A disconnected member is not part of the active quorum, so it can be removed. A
-            // member that has only just connected is checked, because the others may need it.
+            // Removing a disconnected voter cannot break the active quorum. Here even a new
+            // connection counts, because the other voters may depend on that member.
             Strict::RemoveVoter(id) => {
                 (id == self.id() || self.connected.contains_key(&id))
                     && connected.saturating_sub(1) < 1 + (voters.len() - 1) / 2
@@ -297,7 +297,7 @@ impl Core {
         }
     }
 
-    /// Returns whether `id` is this member, or has been connected long enough for etcd's rules.
+    /// Returns whether `id` is this member, or has been connected for `CONNECTION_AGE_MS_MIN`.
     fn is_connected(&self, id: u64) -> bool {
         let old_enough = |since: &u64| since + CONNECTION_AGE_MS_MIN <= self.time.ms();
         id == self.id() || self.connected.get(&id).is_some_and(old_enough)

@@ -72,7 +72,7 @@ impl Core {
             .due_ms
             .is_some_and(|ms| ms <= self.time.ms());
         if is_due && applied.term == self.raft.term() {
-            // Retry after an election timeout, unless the responses settle the comparison.
+            // Compare again after an election timeout, unless enough peers respond before then.
             self.comparison.due_ms = Some(self.time.ms() + self.config.election_ms);
             let (index, awaited) = (applied.index, &mut self.comparison.awaited);
             let others = self.members.iter().map(|member| member.id);

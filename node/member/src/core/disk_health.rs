@@ -1,4 +1,4 @@
-//! Measures how long this member's disk keeps writes waiting, and decides what follows from that.
+//! Measures how long this member's disk keeps writes waiting, and reacts to a slow disk.
 //!
 //! The other members make writes durable, so a member with a stalled disk keeps serving from
 //! memory. It gives up one duty at a time: first leadership, then its clients, and finally its
@@ -11,14 +11,14 @@ use std::collections::VecDeque;
 const ENTRY_BYTES: usize = 256;
 /// After a WAL write has waited this long, a follower reports unsynced entries as received.
 const LATE_MS: u64 = 20;
-/// A disk is slow if it takes at least this long, and this many times as long as its peers' disks.
+/// A disk is slow if its latency reaches this and is also `SLOW_FACTOR` times that of its peers.
 const SLOW_MS: u64 = 100;
 const SLOW_FACTOR: u64 = 10;
-/// How long the duration of a completed write describes the disk.
+/// How long the latency of the last completed write counts as the disk's current latency.
 const RECENT_MS: u64 = 2000;
 /// How long the revision log may take to sync without counting as slow. It writes large batches.
 const HISTORY_GRACE_MS: u64 = 3000;
-/// The thresholds for a stalled disk and for a slow leader, in election timeouts.
+/// A disk counts as stalled after a write has waited for this many election timeouts.
 const STALLED_ELECTIONS: u64 = 2;
 const SLOW_LEADER_ELECTIONS: u64 = 10;
 
@@ -30,7 +30,7 @@ pub struct Waits {
     unsynced_bytes: usize,
     /// When the last write to the WAL completed, and how long it had waited.
     completed: (u64, u64),
-    /// The revision log's durable index, and the time since which further records have waited.
+    /// The revision log's durable index, and since when later records have been waiting for a sync.
     history: (LogIndex, u64),
 }
 
@@ -68,7 +68,7 @@ impl Waits {
         self.wal_ms(now_ms) >= LATE_MS && self.unsynced_bytes < buffer_bytes
     }
 
-    /// Returns how long either log has had writes to do without completing any.
+    /// Returns how long the WAL or the revision log has completed none of its pending writes.
     pub fn hung_ms(&self, now_ms: u64) -> u64 {
         let history_ms = now_ms.saturating_sub(self.history.1 + HISTORY_GRACE_MS);
         self.wal_ms(now_ms)

@@ -21,7 +21,7 @@ pub struct OwnProposals {
     last_counter: u64,
     /// The counter of the pending proposal that publishes this member's name and URLs.
     publishing: Option<u64>,
-    /// The term and the wrong timestamp for which a correction was last proposed.
+    /// The Raft term of the last proposed time correction, and the future timestamp that it fixes.
     corrected: Option<(Term, u64)>,
 }
 
@@ -109,7 +109,7 @@ impl Core {
             // During a repair, publish even if nothing changed. Applying this member's own entry
             // proves that the repair is complete.
             Some(_) | None if self.wants_proof() => {}
-            // After a restore, the revision is raised only when a command is applied.
+            // A restore raises the revision only with the next applied command, so propose one.
             Some(_) if self.store.awaits_leap() => {}
             Some(_) | None => return,
         }

@@ -38,7 +38,7 @@ pub struct Counts {
     pub reads: usize,
     pub reads_dropped: u64,
     pub slow_reads: u64,
-    /// Learners that became voters by a call that this member carried out as leader.
+    /// The number of learners that this member has promoted to voters while it was the leader.
     pub promoted: u64,
     /// The reason for each promotion that this member rejected as leader.
     pub promotes_refused: Vec<&'static str>,

@@ -1,6 +1,6 @@
 //! Elects a new leader without waiting for the election timeout, when the leader's process exits.
 //!
-//! Each follower finds that out for itself (`transport/probe.rs`). It forgets the leader, so that
+//! Each follower detects the exit on its own (`transport/probe.rs`). It forgets the leader, so that
 //! it grants votes, and starts a pre-vote. A follower without such evidence still rejects the
 //! pre-vote, so a healthy leader is deposed only if a majority of the voters cannot connect to it.
 //!
@@ -15,8 +15,8 @@ use quorate_raft::{Envelope, MemberId, Message, RoleChange, RoleKind, Term, mark
 
 /// Followers campaign one after another, a tenth of a heartbeat interval (10 ms by default) apart.
 const TURNS_PER_HEARTBEAT: u64 = 10;
-/// A campaign needs two round trips and two syncs. It gets this long before the next one starts,
-/// and twice as long each time after that.
+/// How long a failover campaign gets before the next one starts, in heartbeat intervals. It covers
+/// two round trips and two syncs, and doubles with each new term.
 const PATIENCE_HEARTBEATS: u64 = 2;
 
 /// Why a member has started an election.
@@ -106,7 +106,7 @@ impl Failover {
 impl Core {
     /// Starts a failover if `peer`, whose process has probably exited, is the leader.
     pub(super) fn peer_down(&mut self, peer: u64) {
-        // A snapshot is installed only if its sender is still the leader at the end.
+        // Keep the leader while its snapshot is installed, or the installation would be rejected.
         if self.exchanging || !self.raft.forget_leader(MemberId(peer), &mut self.out) {
             return;
         }
@@ -152,7 +152,7 @@ impl Core {
         }
     }
 
-    /// Counts the start of an election, and its success by the cause of that start.
+    /// Counts started and won elections for the metrics, and records why the latest one started.
     pub(super) fn count_election(&mut self, role: RoleKind, why: RoleChange) {
         self.election_cause = match why {
             RoleChange::ElectionTimeout => ElectionCause::Timeout,

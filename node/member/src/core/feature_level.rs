@@ -34,7 +34,7 @@ pub struct FeatureLevels {
     /// A user has asked this leader not to wait for the rollback window.
     is_requested: bool,
     proposed: Option<(Term, FeatureLevel)>,
-    /// The requests of users, with their start times.
+    /// The pending requests to raise the feature level, each with its start time.
     waiting: Vec<(u64, AdminReply<()>)>,
 }
 
@@ -219,7 +219,7 @@ impl Core {
         if self.levels.proposed == attempt {
             return;
         }
-        // A member that is down may come back with an older version.
+        // Do not raise the level while a member is down: it may return with an older version.
         let recent_ticks = self.config.election_ms / self.config.tick_ms;
         let peers = self.raft.status().peers;
         let is_in_contact = |id: u64| {

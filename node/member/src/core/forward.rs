@@ -54,8 +54,8 @@ impl Core {
         self.leads() && self.raft.term() == term
     }
 
-    /// Returns the reason to report for proposals for `term` that were rejected on arrival. Only
-    /// the leader's lack of space counts, because another member may be the leader and have space.
+    /// Returns the rejection reason to send for forwarded proposals. `NoSpace` becomes `NotLeader`
+    /// unless this member leads `term`, because the actual leader may have disk space.
     pub(super) fn why_refused(&self, term: Term, why: ForwardRefusal) -> ForwardRefusal {
         match why {
             ForwardRefusal::NoSpace if !self.leads_in(term) => ForwardRefusal::NotLeader,
@@ -169,7 +169,7 @@ impl Core {
                 Err(ProposeError::NotLeader(_) | ProposeError::Transferring(_)) => {
                     return self.refuse_forwarded();
                 }
-                // Every commit frees capacity. Until then, the queue's limit bounds the backlog.
+                // The proposals stay in the bounded queue until a commit frees capacity in Raft.
                 Err(ProposeError::TooMuchUncommitted) => return,
             }
         }

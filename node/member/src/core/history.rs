@@ -85,7 +85,7 @@ impl Core {
         }
     }
 
-    /// The last entry that is no longer in the log in memory.
+    /// Returns the index just before the first entry of the in-memory log.
     fn log_base(&self) -> LogIndex {
         LogIndex(self.raft.status().first.0 - 1)
     }
@@ -109,8 +109,8 @@ impl Core {
         }
     }
 
-    /// Returns whether a state that ends at `last` can replace a damaged one. It must contain only
-    /// entries that are applied here, and the log in memory must have the entries that it lacks.
+    /// Returns whether a snapshot that ends at `last` can replace this member's damaged state.
+    /// `last` must be applied here, and the in-memory log must have the entries after it.
     pub(super) fn can_replace_history(&self, last: EntryId) -> bool {
         let is_damaged = !self.is_repairing() && self.store().reader().damage().is_some();
         let is_ours = self.raft.term_at(last.index) == Some(last.term);

@@ -17,7 +17,7 @@ pub type AdminReply<T> = Reply<Result<T, AdminError>>;
 
 pub enum Input {
     Propose {
-        /// Our own counter in the command's request ID.
+        /// The sequence number that this node has put in the command's request ID.
         counter: u64,
         command: Arc<[u8]>,
         reply: ProposeReply,
@@ -30,7 +30,6 @@ pub enum Input {
     },
     /// A call of the admin service or of etcd's Cluster service.
     Admin(AdminCall),
-    /// Messages of one peer, in order.
     Messages {
         from: u64,
         messages: Vec<PeerMessage>,
@@ -40,7 +39,7 @@ pub enum Input {
         from: u64,
         term: Term,
         why: ForwardRefusal,
-        /// The peer's own counters of the commands.
+        /// The sequence numbers that the peer has assigned to the rejected commands.
         counters: Vec<u64>,
     },
     /// There is evidence that a peer's process has exited.
@@ -63,12 +62,11 @@ pub enum AdminCall {
         join: Join,
         reply: AdminReply<()>,
     },
-    /// Start a later epoch as the only member.
+    /// Recover from quorum loss, by starting a later cluster epoch as the only member.
     Recover {
         recover: Recover,
         reply: AdminReply<()>,
     },
-    /// Change the membership.
     Change {
         request: MemberRequest,
         reply: AdminReply<MembershipView>,

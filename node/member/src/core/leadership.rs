@@ -106,7 +106,7 @@ impl Core {
         };
         let healthy = |voter: &&MemberId| {
             let mut peers = status.peers.iter();
-            // A stalled member serves its clients, but it makes no write durable.
+            // A voter with a stalled disk does not count, because it makes no write durable.
             (voter.0 == id || !self.has_stalled_disk(voter.0))
                 && (**voter == status.id
                     || peers.any(|peer| peer.id == **voter && is_healthy(peer)))

@@ -42,7 +42,7 @@ impl Timer {
     }
 }
 
-/// Returns the earliest time, in whole ms, by which `ms` have certainly passed.
+/// Returns the deadline `ms` after `now_ms`. It adds 1 ms, because `now_ms` is rounded down.
 fn after(now_ms: u64, ms: u64) -> u64 {
     (now_ms + 1).saturating_add(ms)
 }

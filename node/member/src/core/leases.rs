@@ -32,7 +32,7 @@ const HURRIED_US: u64 = 1000;
 
 struct Gathering {
     since_us: u64,
-    /// The leases in the previous batch. Renewing one again shows that its client renews in a loop.
+    /// The leases in the previous keep-alive batch. A repeat shows that a client renews in a loop.
     before: BTreeSet<i64>,
     is_hurried: bool,
 }
@@ -55,7 +55,7 @@ pub struct Leases {
     led: Option<Term>,
     /// The log entry of the last lease checkpoint that this member proposed.
     proposed: EntryId,
-    /// Whether the last checkpoint was full, so that the next one does not wait for a tick.
+    /// Whether the last lease checkpoint hit its size limit. If so, the next does not await a tick.
     has_backlog: bool,
     unasked: Vec<(LeaseQuestion, LeaseReply)>,
     gathering: Option<Gathering>,
@@ -132,7 +132,7 @@ impl Core {
         proposed.term == self.raft.term() && proposed.index > self.applied().index
     }
 
-    /// Returns the timers if this member leads `term` and has applied all earlier checkpoints.
+    /// Returns the lease timers if this member leads `term` and has applied earlier lease updates.
     fn own_timers(&mut self, term: Term) -> Option<&mut LeaseTimers> {
         if !self.leads_in(term) || self.applied().term != term || self.exchanging {
             return None;
@@ -241,7 +241,7 @@ impl Core {
     /// Proposes the remaining times of the leases that are due. The entry is appended directly,
     /// because unlike a client's proposal it must not be retried in another term.
     fn checkpoint_leases(&mut self) {
-        // The next checkpoint can be synced while the previous one is being applied.
+        // The next lease checkpoint may be proposed once the previous one is committed.
         let is_next = self.leases.proposed.index <= self.raft.commit() && !self.has_committed();
         if self.awaits_checkpoint() && !is_next {
             return;

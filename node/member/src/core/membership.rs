@@ -37,8 +37,8 @@ impl Core {
             AdminCall::Join { join, reply } => {
                 let same =
                     join.cluster_uuid == self.config.cluster_uuid && join.member_id == self.id();
-                // If a peer reports that this member was removed, a `Join` that replaces the member
-                // confirms that report.
+                // A `Join` that replaces this member confirms a peer's report that the member was
+                // removed.
                 self.removed |= join.displaces == Some(self.id()) && self.is_said_to_be_removed();
                 reply.send(self.already_joined(same));
             }
@@ -56,7 +56,7 @@ impl Core {
             return Ok(());
         }
         if self.removed {
-            // A removed member runs briefly so that peers learn of it. `Join` succeeds later.
+            // A removed member keeps running briefly. `Join` succeeds when it has exited.
             return Err(RequestError::Removed.into());
         }
         Err(AdminError::AlreadyJoined {
@@ -301,7 +301,7 @@ impl Core {
         let (applied, reader) = (self.applied(), self.store().reader());
         let removed = self.removed.then(|| self.id());
         let outcome = |(call, local): (&u64, &LocalCall)| match local.state {
-            // The leader stops replicating to a removed member, so it may never apply its removal.
+            // A removed member may never apply its own removal, so do not wait for that entry.
             _ if matches!(local.request.change, MemberChange::Remove { id, .. } if Some(id) == removed) => {
                 Some((*call, true))
             }

@@ -104,13 +104,12 @@ pub struct CoreConfig {
     /// This data directory's ID and start counter, by which peers detect a stale copy.
     pub life: OwnIncarnation,
     pub epoch: u64,
-    /// Name and client URLs to publish.
     pub name: String,
     pub client_urls: Vec<String>,
     pub election_ms: u64,
     pub tick_ms: u64,
     pub slow_apply_ms: u64,
-    /// Applied entries kept in memory for followers that lag, and their bytes.
+    /// The maximum number of applied entries that are kept in memory for followers that lag.
     pub catchup_entries: usize,
     pub catchup_bytes_max: usize,
     pub limits: crate::Limits,
@@ -171,7 +170,7 @@ pub struct Core {
     resources: resources::ResourceWatch,
 
     // The phase of this member.
-    /// `store` is closed, and another state is about to replace it.
+    /// Whether the state machine is closed because a snapshot is about to replace it.
     exchanging: bool,
     /// This member's removal has been applied, or a majority of the other voters reports it.
     removed: bool,
@@ -186,8 +185,8 @@ pub struct Core {
 
 impl Core {
     pub fn new(config: CoreConfig, raft: Node, store: kv::Store) -> Self {
-        // No incarnation of this member reuses the counter of a read, call or proposal, so a
-        // response to an earlier incarnation matches no request.
+        // Read, call and proposal IDs are unique across restarts, so that a late response to an
+        // earlier process matches no current request.
         let first = ids::first_counter(config.incarnation);
         let status = raft.status();
         let mut core = Self {
@@ -274,7 +273,7 @@ impl Core {
         self.refusals.verdict() == Verdict::Stale
     }
 
-    /// Returns whether a new read can start a ReadIndex round without waiting for another one.
+    /// Returns whether a new read can start a ReadIndex round now, without waiting for one to end.
     pub fn has_room_for_reads(&self) -> bool {
         self.reads.has_room()
     }
@@ -462,7 +461,7 @@ impl Core {
         }
     }
 
-    /// Moves the clock; [`Core::tick`] is separate, since time passes between ticks too.
+    /// Sets the monotonic time. Timeouts counted in ticks advance only with [`Core::tick`].
     pub fn set_now_us(&mut self, now_us: u64) {
         self.time.set_us(now_us);
     }

@@ -11,7 +11,7 @@ pub struct Persistence {
     durable: PersistId,
     /// The highest index that the state machine may flush to disk. It must not overtake the WAL.
     allowed: LogIndex,
-    /// The commit index that was last sent to the disk.
+    /// The commit index that was last passed to the WAL, as a hint for the next start.
     noted_commit: LogIndex,
 }
 
@@ -44,8 +44,8 @@ impl Core {
             self.raft.persisted(PersistId(id), &mut self.out);
         }
         self.persistence.durable = self.persistence.durable.max(up_to);
-        // Entries that were applied before their WAL sync can be flushed now. There may be no later
-        // batch to trigger that.
+        // Entries that were applied before this WAL sync can be flushed now. Allow that here,
+        // because no further entries may arrive to trigger it.
         if self.persistence.allowed < self.applied().index {
             self.allow_durable();
         }
@@ -57,7 +57,7 @@ impl Core {
         self.store().log().allow_durable(self.persistence.allowed);
     }
 
-    /// Returns the index up to which the revision log has records that it may write.
+    /// Returns the highest index that is applied and may be flushed to the revision log.
     pub(super) fn writable_index(&self) -> LogIndex {
         self.persistence.allowed.min(self.applied().index)
     }

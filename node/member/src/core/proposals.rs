@@ -156,8 +156,8 @@ impl Proposals {
         }
     }
 
-    /// Fails proposals after `ms_max`, and unsent ones after `unsent_ms_max`, which is set while
-    /// there is no leader. Returns how many have expired.
+    /// Fails proposals that are older than `ms_max`, and returns their number. While there is no
+    /// leader, unsent proposals already fail after `unsent_ms_max`.
     pub fn expire(
         &mut self,
         now_ms: u64,
@@ -173,8 +173,8 @@ impl Proposals {
             };
             (proposal.since_ms + limit <= now_ms).then(|| error.clone())
         };
-        // Every proposal is checked, because counters are not ordered by age. This node's own
-        // proposals always have the highest ones.
+        // Scan all proposals, because their sequence numbers are not ordered by age: this node's
+        // internal proposals always have the highest ones.
         let late: Vec<(u64, RequestError)> = self
             .all
             .iter()
@@ -198,7 +198,7 @@ impl Proposals {
 
 pub struct ForwardedProposal {
     pub from: u64,
-    /// The only term in which this may be proposed. The follower relies on that.
+    /// The only term in which this command may be proposed, so that the follower can retry safely.
     pub term: Term,
     pub counter: u64,
     pub command: Arc<[u8]>,

@@ -52,7 +52,7 @@ impl Core {
             HelloRefusal::Stale(seen) if self.config.life.is_outlived_by(by, &seen) => {
                 PeerResponse::LaterStart
             }
-            // These reasons are temporary, or are not evidence about this member.
+            // These rejections are temporary, or say nothing about this member's data directory.
             HelloRefusal::Stale(_)
             | HelloRefusal::OtherCluster
             | HelloRefusal::OtherMember
@@ -70,7 +70,7 @@ impl Core {
         self.weigh_refusals();
     }
 
-    /// Decides again whether peers' rejections pause or stop this member. Acceptance withdraws one.
+    /// Decides whether the rejections by unconnected peers make this member pause or stop.
     pub(super) fn weigh_refusals(&mut self) {
         let connected = &self.connected;
         self.refusals
@@ -87,7 +87,7 @@ impl Core {
             let refused = self.refusals.by_peer.get(&id.0).copied();
             refused.or(accepted).unwrap_or(PeerResponse::Nothing)
         });
-        // Proof of a later start of this directory counts from any peer, even an unknown one.
+        // Even an unknown peer can prove that this data directory is an outdated copy.
         let said = self.refusals.by_peer.values().copied();
         let proofs = said.filter(|said| *said == PeerResponse::LaterStart);
         let others: Vec<PeerResponse> = others.chain(proofs).collect();

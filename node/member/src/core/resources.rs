@@ -8,7 +8,7 @@ use crate::types::Resources;
 use quorate_raft::{MemberId, mark};
 use std::collections::BTreeMap;
 
-/// In election timeouts: the lifetime of a rewrite permit and a disk report; the handover backoff.
+/// How long a member's permission to rewrite its segments lasts, in election timeouts.
 const TURN_ELECTIONS: u64 = 10;
 const REPORT_ELECTIONS: u64 = 3;
 const HAND_OVER_ELECTIONS: u64 = 2;
@@ -127,7 +127,7 @@ impl Core {
         let seen = Observation {
             wait_ms: report.disk_wait_ms,
             hung_ms,
-            // An old leader stops sending to a stalled follower, so the buffer would never fill.
+            // An older leader version stops sending to a stalled follower, so report a full buffer.
             percent_full: if has_old_leader {
                 100
             } else {
@@ -161,7 +161,7 @@ impl Core {
         }
     }
 
-    /// Returns a member's recent disk report. A connected older version counts as healthy.
+    /// Returns a member's recent disk report. Versions too old to send one count as healthy.
     fn report_of(&self, id: u64) -> Option<ResourceReport> {
         let is_connected = self.connected.contains_key(&id);
         if is_connected && !self.speaks_protocol_6(id) {
@@ -206,7 +206,7 @@ impl Core {
         let is_member = |id: u64| id == us || members.iter().any(|member| member.id == id);
         self.resources.reports.retain(|id, _| is_member(*id));
         let reports = &self.resources.reports;
-        // The limit of a member that is down still counts: the state must fit when it returns.
+        // The memory limit of a member that is down still counts, because the member may return.
         let smallest = reports
             .iter()
             .min_by_key(|(id, (_, it))| (it.state_bytes, **id != us));

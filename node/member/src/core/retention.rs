@@ -64,8 +64,7 @@ impl Core {
         lacked.min().unwrap_or(LogIndex(u64::MAX))
     }
 
-    /// Releases the log on disk up to the last entry that is trimmed and in the durable state
-    /// (W10).
+    /// Lets the WAL delete the entries that Raft has trimmed and the durable state contains (W10).
     pub(super) fn maybe_release(&mut self) {
         let synced = self.store().log().synced().index;
         let up_to = self.retention.trimmed.min(synced);
@@ -113,9 +112,8 @@ impl Retained {
         self.entries.len() >= entries_max + TRIM_STEP || self.bytes > bytes_max
     }
 
-    /// Drops the entries over the limits, and returns the last dropped index. From `wanted` on,
-    /// only the byte limit applies. Otherwise, a peer that is catching up would again lack the
-    /// entries written in the meantime.
+    /// Drops the entries over the limits, and returns the last dropped index. Entries from `wanted`
+    /// on, which a lagging peer still needs, are dropped only to meet the byte limit.
     fn trim(&mut self, entries_max: usize, bytes_max: usize, wanted: LogIndex) -> Option<LogIndex> {
         let mut forgotten = None;
         while let Some((index, bytes)) = self.entries.front().copied()

@@ -11,7 +11,7 @@ use quorate_raft::{
 };
 
 impl Core {
-    /// Returns the metadata for a snapshot of the state at `at`, without its last entry. Returns
+    /// Returns the metadata for a snapshot at index `at`, with the field `last` left unset. Returns
     /// `None` if the log no longer has the membership at that index.
     pub fn snapshot_meta(&self, at: LogIndex) -> Option<SnapshotMeta> {
         let (membership, membership_index) = self.raft.membership_at(at)?;
@@ -31,7 +31,7 @@ impl Core {
         term: Term,
         meta: &SnapshotMeta,
     ) -> Result<(), &'static str> {
-        // A state that holds nothing new is good enough to replace one that is damaged.
+        // A snapshot may replace a damaged state even if it contains no new entries.
         if term == self.raft.term() && self.can_replace_history(meta.last) {
             return Ok(());
         }
@@ -39,8 +39,8 @@ impl Core {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Returns whether the log must be reset to a snapshot whose state is installed. That is not
-    /// needed if it only replaced a damaged state, or if the leader has since sent the entries.
+    /// Returns whether the log must restart after an installed snapshot. It need not if the
+    /// snapshot only replaced a damaged state, or if the leader has since sent its entries.
     pub fn follows_snapshot(&self, meta: &SnapshotMeta) -> bool {
         self.raft.is_snapshot_news(meta)
     }
@@ -69,7 +69,7 @@ impl Core {
         before: EntryId,
         expected: EntryId,
     ) -> Result<bool, Fatal> {
-        // A repair serves no reads, and the leader resends the entries after the snapshot.
+        // A member under repair need not reapply entries: it serves no reads, and gets them resent.
         let is_awaited = store.applied() == expected && self.is_repairing();
         self.store = store;
         self.leases.reset();

@@ -18,10 +18,10 @@ const UNUSED_MS_MAX: u64 = 60_000;
 /// The time after which a rollback that has not taken effect is proposed again.
 const RETRY_MS: u64 = 1_000;
 
-/// The time at which each stalled move is undone, by the generation of its keyspace.
+/// For each keyspace generation that is in a move, the time at which that move is rolled back.
 pub type Deadlines = BTreeMap<u64, u64>;
 
-/// Returns the ID of the move, the step that undoes it, and the timeout for that step.
+/// Returns the ID of a keyspace's pending move, the step that rolls it back, and the delay in ms.
 fn undo(keyspace: &Keyspace) -> Option<(u64, MoveStep, u64)> {
     match keyspace.stage {
         Stage::Frozen { move_id } => Some((move_id, MoveStep::Thaw, FROZEN_MS_MAX)),

@@ -16,7 +16,8 @@ impl Time {
         self.monotonic_us = monotonic_us;
     }
 
-    /// Sets the time. Timestamps go below `last_change_ms` only if a reliable clock is far behind.
+    /// Sets the wall clock time. Proposal timestamps stay at or after `last_change_ms`, unless a
+    /// reliable clock shows that `last_change_ms` is far in the future.
     pub fn set_reading(&mut self, reading: Reading, last_change_ms: u64) {
         let is_corrected =
             reading.is_settled && reading.unix_ms + CLOCK_TOLERANCE_MS < last_change_ms;
@@ -24,12 +25,10 @@ impl Time {
         (self.reading, self.stamp_ms) = (reading, reading.unix_ms.max(floor_ms));
     }
 
-    /// Monotonic time in microseconds.
     pub const fn us(&self) -> u64 {
         self.monotonic_us
     }
 
-    /// Monotonic time in milliseconds.
     pub const fn ms(&self) -> u64 {
         self.monotonic_us / 1000
     }

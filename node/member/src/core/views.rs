@@ -74,7 +74,7 @@ impl Core {
         let status = self.raft.status();
         let (membership_index, membership_settled) = self.membership_shown(&status);
         let learner = !self.votes();
-        // A member that has just started to catch up does not know its intended role yet.
+        // An empty member list, as in a member that has just joined, does not make it a learner.
         let is_listed_so = |me: &Member| me.id == self.id() && me.learner && !me.becomes_voter;
         MemberStatus {
             phase: if self.removed {

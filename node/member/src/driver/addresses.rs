@@ -16,8 +16,8 @@ pub struct SwappedDirectory {
     pub other: u64,
 }
 
-/// Detects swapped data directories. It fails if this node advertises a peer URL of another member,
-/// and none of the member `id` that owns the directory.
+/// Detects swapped data directories. Fails if this node's peer URLs, `ours`, belong to another
+/// member instead of the directory's owner, `id`.
 pub fn check_addresses(
     id: u64,
     ours: &[String],

@@ -21,7 +21,7 @@ const REST_MIN: Duration = Duration::from_micros(200);
 const WAITING: Duration = Duration::from_millis(100);
 /// How often an idle thread checks for work.
 const IDLE: Duration = Duration::from_millis(500);
-/// An unfinished response may delay the pruning of its revisions for one or two of these periods.
+/// An unfinished response delays the pruning of its revisions by at most twice this time.
 const RESPONSE_GRACE_NS: u64 = 60_000_000_000;
 
 /// Returns whether obsolete data may soon cause writes to be rejected, or leaves no space for a

@@ -38,9 +38,9 @@ impl Driver {
         Ok(more)
     }
 
-    /// Returns the exit reason for a member that cannot apply an entry. If the entry needs damaged
-    /// data, the next start may not need that data, and can then repair it. But an entry that was
-    /// already in the log at this start would be replayed, and fail, at every start.
+    /// Returns the exit reason for a member that cannot apply an entry. If an entry that was in the
+    /// log at startup needs damaged data, it would fail at every start, so the revision log must be
+    /// rebuilt. After a later entry has failed, a restart may still repair the damage.
     fn cannot_apply(&self, fatal: &Fatal) -> Ended {
         let is_damage = matches!(fatal, Fatal::Log(error) if error.is_damage());
         let comes_again = self.core.applied().index <= self.history.log_found;

@@ -115,7 +115,6 @@ impl DiskThread {
         (disk, owner)
     }
 
-    /// Queues writes to be made durable.
     pub fn persist(&self, persist: Vec<Persist>) {
         if !persist.is_empty() {
             self.push(DiskJob::Persist(persist));
@@ -123,12 +122,12 @@ impl DiskThread {
     }
 
     pub fn push(&self, job: DiskJob) {
-        // The core's limit on uncommitted entries bounds the queue. Only a fatal failure closes it.
-        // A caller that waits for the job then sees that its sender was dropped.
+        // This fails only after a fatal disk error, and a waiting caller then sees its reply
+        // dropped. The core's limit on uncommitted entries bounds the queue.
         let _ = self.queue.push_always(job);
     }
 
-    /// Returns whether the log is waiting for free disk space, which stalls a healthy disk.
+    /// Returns whether the log is waiting for free disk space, which is not a disk failure.
     pub fn lacks_room(&self) -> bool {
         self.lacks_room.load(Ordering::Relaxed)
     }
@@ -182,7 +181,7 @@ enum Idle {
     Busy,
     /// The next segment has been prepared.
     Prepared,
-    /// The disk records how far the log is synced. No idle work is left.
+    /// The sync marker has been written. No idle work is left.
     Noted,
 }
 
@@ -226,7 +225,7 @@ impl Owner {
     fn idle(&mut self, idle: &mut Idle) -> Result<(), Error> {
         match idle {
             Idle::Busy => match self.wal.prepare_piece() {
-                // The segment is not needed yet. The append that needs it reports a lack of space.
+                // Ignore a full disk here. The append that needs the new segment reports it.
                 Ok(true) | Err(Error::NoSpace { .. }) => {
                     *idle = Idle::Prepared;
                     Ok(())

@@ -12,7 +12,6 @@ use quorate_storage::revision_log::SnapshotReceiver;
 pub enum Event {
     /// An input that is passed directly to the core.
     Input(Input),
-    /// Messages of one peer, in order.
     Messages {
         from: u64,
         messages: Vec<PeerMessage>,

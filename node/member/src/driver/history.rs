@@ -37,8 +37,8 @@ pub fn set_history_aside(disk: &dyn Disk) -> Result<(), storage::Error> {
     })
 }
 
-/// Renames the damaged revision log. If an earlier copy exists, that one is more valuable, so this
-/// one is deleted. A crash partway leaves no revision log, which has the same effect.
+/// Renames the damaged revision log, or deletes it if an earlier damaged copy is already kept.
+/// After a crash partway, the next start finds no revision log either.
 fn set_aside(disk: &dyn Disk) -> io::Result<()> {
     if disk.exists(DAMAGED_HISTORY_DIR)? {
         remove_tree(disk, HISTORY_DIR)?;
@@ -62,7 +62,7 @@ pub fn remove_tree(disk: &dyn Disk, dir: &str) -> io::Result<()> {
     }
     for name in disk.list(dir)? {
         let path = format!("{dir}/{name}");
-        // An entry that is not a file is the directory of an incoming or outgoing snapshot.
+        // Removal fails for a subdirectory, which holds an incoming or outgoing snapshot.
         if disk.remove(&path).is_err() {
             for name in disk.list(&path)? {
                 disk.remove(&format!("{path}/{name}"))?;

@@ -20,7 +20,7 @@ pub const INBOX_MAX: usize = 2 * INBOX_REQUESTS_MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WakeOn {
     Anything,
-    /// Only urgent inputs, because the others cannot be processed yet.
+    /// Only urgent inputs wake the consumer, because the others cannot be processed yet.
     Urgent,
 }
 
@@ -40,7 +40,6 @@ struct State<T> {
     asleep: bool,
     /// Whether the consumer must wake up, even if no input has arrived.
     called: bool,
-    /// No more inputs are accepted.
     closed: bool,
 }
 
@@ -122,7 +121,6 @@ impl<T> Inbox<T> {
         self.0.state.lock().has_due_input()
     }
 
-    /// Sets which inputs wake the consumer.
     pub fn wake_on(&self, wake_on: WakeOn) {
         self.0.state.lock().wake_on = wake_on;
     }

@@ -84,7 +84,7 @@ struct Stopping {
     done: Option<Reply<()>>,
 }
 
-/// A running member: its core, and what carries out the core's effects.
+/// A running member: its core, and the disk thread and transport that carry out the core's effects.
 pub struct Driver {
     pub core: Core,
     pub disk: DiskThread,
@@ -120,7 +120,7 @@ pub struct Driver {
     runner: Runner,
     /// Events that another thread has drained from the inbox but left for the member's own thread.
     batch: Vec<Event>,
-    /// Whether another thread has left it to the member's own thread to finish the repair.
+    /// Whether the member's own thread must finish a repair, which other threads may not block on.
     repair_ends: bool,
 }
 
@@ -135,7 +135,7 @@ impl Driver {
     ) -> Self {
         let tick_ns = core.config().tick_ms * 1_000_000;
         let now_ns = shared.clock.monotonic_ns();
-        // A pause counts as half an election timeout at most, so it cannot trigger a timeout.
+        // A process pause counts as half an election timeout at most, so it triggers no election.
         let gap_ns_max = core.config().election_ms * 1_000_000 / 2;
         let apply_times = metrics.member.apply_times();
         Self {
@@ -210,8 +210,8 @@ impl Driver {
         }
     }
 
-    /// Returns the time until the next tick, or until an earlier deadline of the core. On another
-    /// thread, it returns zero if the member's own thread would sleep past that time.
+    /// Returns the time until the next tick or the core's next deadline. A borrowed thread gets
+    /// zero if the member's own thread must wake up to reschedule its sleep.
     fn rest(&mut self) -> Duration {
         let core_ns = self.core.due_us().map_or(u64::MAX, |us| us * 1000);
         let due_ns = core_ns.min(self.next_tick_ns);
@@ -362,7 +362,7 @@ impl Driver {
             self.send_snapshot(wanted);
         }
         for wanted in histories {
-            // Send one at a time, because a member is unavailable while it replaces its state.
+            // Send one repair snapshot at a time: its recipient is unavailable while installing it.
             if self.transfers.running() == 0 {
                 self.send_snapshot(wanted);
             }

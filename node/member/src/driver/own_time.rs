@@ -17,7 +17,7 @@ pub struct OwnTime {
 }
 
 impl OwnTime {
-    /// Starts at the machine's time. The caller must read it more often than every `gap_ns_max`.
+    /// Creates a clock that shows `clock_ns`. It must be read at least every `gap_ns_max`.
     pub const fn new(clock_ns: u64, gap_ns_max: u64) -> Self {
         Self {
             looked_ns: clock_ns,
@@ -66,7 +66,7 @@ mod tests {
             (2051, (2050, 1)),
             (62_050, (2550, 59_499)),
             (62_100, (2600, 0)),
-            // A step back counts as no time passing.
+            // If the machine's clock steps back, no time passes.
             (62_000, (2600, 0)),
             (62_100, (2700, 0)),
         ];

@@ -12,7 +12,7 @@ const FACTOR_MAX: u32 = 24;
 const PERIOD: Duration = Duration::from_millis(250);
 /// Syncs are slow if they take this many times as long as without background work.
 const SLOW_RATIO: f64 = 1.5;
-/// A background job may always run this many times as fast as the log grows, so that it finishes.
+/// Background jobs are never throttled below this multiple of the WAL's write rate, so they finish.
 const LEAD: f64 = 4.0;
 /// The longest sleep between steps. A longer one could make a snapshot's receiver time out.
 const REST_MAX: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ impl Pace {
 
     /// Returns how long to sleep after a step that processed `bytes`: zero if no client writes.
     pub fn rest(&mut self, took: Duration, bytes: u64, now: Duration) -> Duration {
-        // The conversion fails if nothing was written, because of the division by zero.
+        // Without recent writes this divides by zero, and the failed conversion yields no sleep.
         let allowed = Duration::try_from_secs_f64(bytes as f64 / (LEAD * self.bytes_per_s));
         let longest = allowed
             .unwrap_or_default()

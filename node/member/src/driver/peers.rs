@@ -103,8 +103,8 @@ impl Driver {
     /// Updates the transport's links to all cluster members whose addresses are known.
     pub(super) fn set_peers(&mut self) -> Result<(), Ended> {
         let members = self.core.store().reader().members();
-        // After a crash, the membership may exist only in the log. So the startup check is repeated
-        // while that log is replayed. Later changes of address are legitimate.
+        // Check for swapped directories again while the log from startup is replayed, because the
+        // membership may exist only there. Later changes of address are legitimate.
         if self.core.applied().index <= self.history.log_found {
             let ours = &self.history.local.peer_urls;
             check_addresses(self.core.id(), ours, &members).map_err(Ended::Swapped)?;

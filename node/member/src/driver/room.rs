@@ -34,7 +34,7 @@ impl MessageBudget {
             bytes,
             room: self.clone(),
         };
-        // One batch always fits into an empty inbox, however large.
+        // A batch of any size is accepted if no other batch holds memory.
         (before == 0 || before + bytes <= self.1).then_some(held)
     }
 }

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 /// Bytes read per second, a few percent of a slow disk's throughput. 2 GiB take nine minutes.
 const BYTES_PER_S: u64 = 4 << 20;
-/// Bytes read per step.
 const STEP_BYTES: u64 = 1 << 20;
 /// The delay between the end of a pass and the next one. Stored data degrades slowly.
 const PASS_EVERY: Duration = Duration::from_secs(24 * 3600);

@@ -43,7 +43,7 @@ pub struct Shared {
     pub pace: Mutex<Pace>,
     /// Whether the compaction thread needs the leader's permission to rewrite segments.
     pub wants_turn: AtomicBool,
-    /// Keeps compaction from deleting unarchived records. It is set if continuous backup is on.
+    /// Keeps compaction from deleting records that are not backed up yet. `None` without backup.
     pub backup_hold: Option<Arc<Hold>>,
     /// The segments of the snapshot that was installed last.
     pub installed: ArcSwap<Verified>,
@@ -52,7 +52,7 @@ pub struct Shared {
 /// Returns the encoded state of this member's continuous backup.
 pub type BackupReporter = Arc<dyn Fn() -> Option<Arc<[u8]>> + Send + Sync>;
 
-/// The member passes the leader's report on the backup to its followers, without reading it.
+/// The backup status reports that the leader sends to its followers, as opaque bytes.
 #[derive(Default)]
 pub struct BackupReports {
     pub own: Option<BackupReporter>,
@@ -63,7 +63,6 @@ pub struct BackupReports {
 }
 
 impl Shared {
-    /// Returns the monotonic time.
     pub fn now_ms(&self) -> u64 {
         self.clock.monotonic_ns() / 1_000_000
     }
@@ -94,9 +93,9 @@ impl Shared {
         time.read(self.clock.unix_ms(), self.now_ms())
     }
 
-    /// Returns the segments that an incoming snapshot can reuse without reading them. There are
-    /// none once the member has caught up from the log, or has found damage. Without a reader, as
-    /// during a repair, the damage is unknown, so there are none either.
+    /// Returns the local segments that an incoming snapshot can reuse without verifying them. These
+    /// are the last installed snapshot's, until the member applies later entries, finds damage or
+    /// closes its state machine.
     pub fn trusted_segments(&self) -> Arc<Verified> {
         let (installed, reader) = (self.installed.load_full(), self.reader.load());
         let is_intact = reader.as_ref().is_some_and(|it| it.damage().is_none());

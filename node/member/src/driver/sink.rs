@@ -216,8 +216,8 @@ impl Sink for PeerSink {
             return Err(HelloRefusal::Removed);
         }
         let mut seen = self.seen.lock();
-        // A handshake can outlive the member that started it, and a peer presents a different
-        // directory ID to the next member in this process.
+        // Reject a handshake that started before this node became a different member, because the
+        // directory ID that a peer presents depends on the member that it calls.
         if self.shared.status.load().member_id != local {
             return Err(HelloRefusal::NotReady);
         }

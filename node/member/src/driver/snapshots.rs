@@ -65,7 +65,7 @@ impl Driver {
     pub fn send_snapshot(&mut self, wanted: SnapshotWanted) {
         let to = wanted.to.0;
         if self.transfers.is_under_way(to) {
-            // The core is notified when that transfer succeeds, or when its backoff expires.
+            // The core gets the result of the existing transfer, and can then request another.
             return;
         }
         let may_send = self.transfers.has_room() && self.exchange.is_none();
@@ -149,7 +149,7 @@ impl Driver {
 
     /// Starts installing a snapshot, unless the member does not need it or cannot accept it.
     pub fn install(&mut self, snapshot: ReceivedSnapshot) -> Result<(), Ended> {
-        // Waiting for the log here would block all requests until the disk has free space.
+        // Reject the snapshot if the WAL lacks disk space: waiting would block all requests.
         let full = self
             .disk
             .lacks_room()
@@ -170,8 +170,8 @@ impl Driver {
             snapshot.done.send(held);
             return Ok(());
         }
-        // The term must be durable before a state that refers to it. Earlier writes must also reach
-        // the log before its new base does.
+        // Sync the WAL first. The snapshot's term must be durable before its state is, and earlier
+        // writes must reach the log before it is reset to the snapshot.
         self.core.collect();
         self.carry_out()?;
         self.on_disk(DiskJob::Barrier)?;
@@ -184,8 +184,7 @@ impl Driver {
         let in_progress = InProgress::begin(&self.metrics.member.snapshot_apply_in_progress);
         let before = self.core.applied();
         self.background.clear();
-        // The cached snapshot's links are deleted with the old state. Running transfers fail, and
-        // no new one may use it.
+        // The cached outgoing snapshot is deleted with the old state, so no transfer may use it.
         self.kept = Kept::default();
         self.shared.reader.store(None);
         let ReceivedSnapshot {

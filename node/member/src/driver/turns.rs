@@ -203,7 +203,7 @@ impl Drop for Leaving<'_> {
 }
 
 thread_local! {
-    /// The member whose event loop runs between this thread's tasks, and its request notifier.
+    /// The member whose event loop this thread runs, and the `Notify` that signals new requests.
     static HERE: RefCell<Option<(Arc<Turns>, Arc<Notify>)>> = const { RefCell::new(None) };
 }
 

@@ -38,10 +38,10 @@ pub fn into(
     rng: &mut dyn Rng,
     old: &OldIdentity,
 ) -> Result<(), LifecycleError> {
-    // Writing and verifying the new directory each use one incarnation number.
+    // The incarnation (start counter) rises by two: writing and verifying each open the directory.
     let (id, incarnation) = (old.directory_id, old.incarnation + 2);
     let mut seeds = Vec::new();
-    // A member that was removed or is stale never opens its data again, which may be incomplete.
+    // Skip the data of a removed or stale member. It is never opened again, and may be incomplete.
     if let Some(identity) = old.member.filter(|it| !it.removed && !it.stale) {
         let identity = Identity {
             incarnation: old.incarnation + 1,

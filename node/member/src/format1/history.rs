@@ -12,7 +12,7 @@ use quorate_storage::revision_log::{AppliedMark, MetaKind, Record, Revision};
 const MANIFEST_FIXED_BYTES: usize = 72;
 const SEGMENT_HEADER_BYTES: usize = 64;
 const FRAME_HEADER_BYTES: usize = 16;
-/// The kinds of frame that are not records.
+/// The kind byte of a frame that holds an applied log position instead of a record.
 const MARK: u8 = 5;
 const FOOTER: [u8; 2] = [6, 7];
 
@@ -24,8 +24,8 @@ pub struct Manifest {
     pub installed: Option<(AppliedMark, SnapshotMeta)>,
 }
 
-/// The records of some applied entries, and the position after them. The last records of a sealed
-/// segment can lack a position.
+/// The records of some applied entries, and the applied log position after them. The position can
+/// be missing at the end of a sealed segment.
 pub type Batch<'a> = (Vec<Record<'a>>, Option<AppliedMark>);
 
 impl Manifest {

@@ -75,7 +75,7 @@ pub fn migrate(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<(), LifecycleE
     Ok(())
 }
 
-/// Replaces the old identity. `file` is the copy that is known to be intact, so it goes last.
+/// Replaces the old identity files. `file` names the intact copy, which is replaced last.
 fn commit(disk: &dyn Disk, file: &str) -> Result<(), Error> {
     sync_dir(disk, STAGING)?;
     for other in IDENTITY_FILES.into_iter().filter(|other| *other != file) {
@@ -112,7 +112,6 @@ fn move_up(disk: &dyn Disk, name: &str, to: &str) -> Result<(), Error> {
     sync_dir(disk, STAGING)
 }
 
-/// Deletes a file, or a directory with its contents, if it exists.
 fn remove_tree(disk: &dyn Disk, path: &str) -> Result<(), Error> {
     if !exists(disk, path)? {
         return Ok(());

@@ -11,14 +11,14 @@ use quorate_storage::{Error, IDENTITY_FILES, Identity};
 use std::collections::BTreeSet;
 use std::io;
 
-/// The distance between the two slots of the vote and watermark files.
+/// The distance in bytes between the two copies of the record in the vote and watermark files.
 const SLOT_STRIDE: usize = 4096;
 
 /// A position in the log: segment number and offset.
 pub type Position = (u32, u32);
 
 pub struct OldIdentity {
-    /// The name of the identity file, of the two copies, that was read.
+    /// The name of the file that this identity was read from. There are two copies.
     pub file: &'static str,
     pub directory_id: [u8; 16],
     pub incarnation: u64,
@@ -35,7 +35,6 @@ pub fn damaged(disk: &dyn Disk, what: impl std::fmt::Display) -> Error {
     }
 }
 
-/// Returns the contents of a file, or `None` if it does not exist.
 pub fn read_file(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, Error> {
     let read = || {
         let file = disk.open(path, OpenMode::ReadOnly)?;
@@ -108,7 +107,7 @@ fn decode_identity(file: &'static str, bytes: &[u8]) -> OldIdentity {
     }
 }
 
-/// Returns the intact slots of a file that belong to this log.
+/// Returns the intact copies of a file's record that belong to the log `log_id`.
 fn slots<'a>(bytes: &'a [u8], magic: &[u8], len: usize, log_id: &[u8; 16]) -> Vec<&'a [u8]> {
     let slot = |at| checked(bytes.get(at..)?, magic, len).filter(|slot| slot[8..24] == *log_id);
     [0, SLOT_STRIDE].into_iter().filter_map(slot).collect()

@@ -18,7 +18,7 @@ const RECORD_HEADER_BYTES: usize = 48;
 #[derive(Debug, Default, PartialEq)]
 pub struct Log {
     pub hard_state: HardState,
-    /// The position before the first entry.
+    /// The log position and membership just before the first entry.
     pub base: SnapshotMeta,
     pub entries: Vec<Entry>,
 }
@@ -72,7 +72,7 @@ struct Segment {
     is_sealed: bool,
     end: u32,
     chain: u32,
-    /// The segment with which the log starts, according to this file.
+    /// The number of the log's oldest segment, according to this file.
     oldest: u32,
     /// The position up to which the log was synced, according to this file.
     synced: Position,
@@ -193,7 +193,7 @@ fn scan(bytes: &[u8], id: u32, log_id: &[u8; 16]) -> Segment {
         while !segment.is_sealed && read_record(bytes, seed, &mut segment).is_some() {}
     }
     let mut at = segment.end as usize;
-    // A record after the first bad position can prove that this position had been synced.
+    // Scan past the damage: a later record can prove that the damaged bytes had been synced.
     while !segment.is_sealed && at < bytes.len() {
         if bytes[at..].starts_with(&[0; BLOCK_BYTES]) {
             at += BLOCK_BYTES - RECORD_HEADER_BYTES;
@@ -269,7 +269,7 @@ fn read_record(bytes: &[u8], seed: u32, segment: &mut Segment) -> Option<()> {
                 term: Term(u64_at(header, 32)),
                 index,
             };
-            // An intact record that cannot be converted must not pass for a torn end.
+            // An intact record that cannot be converted must not be mistaken for a torn write.
             let payload = payload(kind, &record[RECORD_HEADER_BYTES..][..length]);
             let item = payload.map_or(Item::Unreadable, |payload| {
                 Item::Entry(Entry { id, payload })

@@ -50,7 +50,7 @@ impl Directory {
     pub fn history_options(&self) -> Options {
         let mut first = [0; 8];
         first.copy_from_slice(&self.identity.directory_id[..8]);
-        // The identity is mixed into every segment. It differs for every member and every start.
+        // This value is mixed into every segment. It is unique to this member and this start.
         let identity = u64::from_le_bytes(first) ^ self.identity.incarnation.rotate_left(48);
         Options {
             identity,
@@ -253,7 +253,7 @@ pub fn restored(recovered: Recovered, applied: EntryId, state_is_lost: bool) -> 
     } = recovered;
     let snapshot: SnapshotMeta = base.unwrap_or_default();
     let base = snapshot.last;
-    // The first entry of a cluster is committed by construction.
+    // A cluster's first entry counts as committed, because all initial members start with it.
     let mut commit = if entries.is_empty() {
         commit.index
     } else {
@@ -264,9 +264,9 @@ pub fn restored(recovered: Recovered, applied: EntryId, state_is_lost: bool) -> 
         applied_index = base.index;
         Some(Repair::State)
     } else if verdict == Verdict::Corrupt {
-        // The entries before the damage may be outdated, because the lost records may have replaced
-        // them. They are valid only as far as they are known to be committed. The log's own commit
-        // index shows that, and so does the state machine if the log has its last entry.
+        // The lost records may have replaced entries before the damage, so only entries that are
+        // known to be committed are trusted. Those reach up to the log's own commit index, or up to
+        // the state machine's last entry if the log contains it.
         let confirmed = applied == base || entries.iter().any(|entry| entry.id == applied);
         if confirmed {
             mark!("repair: the state confirms the log");

@@ -18,8 +18,8 @@ pub fn is_fenced(identity: &Identity, told: u64) -> bool {
 /// Durably appends the membership that starts the epoch, unless it is already the latest one. The
 /// identity keeps its `recovering` flag until then, so an interrupted start repeats this.
 ///
-/// The log's base must be final. Resetting the log to an installed snapshot afterward would discard
-/// the entry.
+/// Call this only after any interrupted snapshot installation has been completed, because resetting
+/// the log would discard the entry.
 pub fn begin_epoch(
     identity: &Identity,
     wal: &mut Wal,

@@ -52,8 +52,8 @@ pub struct NewMember {
     pub epoch: u64,
     /// The first entry of a new cluster; `None` to join a running one.
     pub(crate) first_entry: Option<Entry>,
-    /// Peer URLs of the running cluster. They are asked to verify callers until this member has its
-    /// own membership, or after damage has destroyed it.
+    /// Peer URLs of the running cluster. This member queries them to verify incoming peers while it
+    /// has no membership of its own.
     pub seeds: Vec<String>,
 }
 
@@ -125,7 +125,7 @@ pub fn from_static_list(
             peer_urls,
         });
     };
-    // Only a member that has started has a name: each publishes its own.
+    // Clear the names, because a name shows that a member has started and published it.
     for member in &mut members {
         member.name.clear();
     }
@@ -205,8 +205,8 @@ pub(super) fn write_identity(
     seen: &mut PeersSeen,
     new: &NewMember,
 ) -> Result<(), storage::Error> {
-    // A member without a peer list cannot start, because it may have forgotten which peers are
-    // stale.
+    // Create the file of known peers first. A member that lacks it refuses to start, because it
+    // could not detect stale peers.
     seen.begin(&new.seeds)?;
     dir.become_member(
         new.cluster.uuid,

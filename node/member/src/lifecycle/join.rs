@@ -119,8 +119,8 @@ impl Lifecycle {
                     theirs.sort();
                     theirs == ours
                 });
-                // That member ran with another directory, so this one lacks its votes and
-                // acknowledgments.
+                // If that member has started before, this empty directory lacks its votes and
+                // entries.
                 if let Some(us) = us.filter(|us| us.has_started()) {
                     if !std::mem::replace(&mut complained, true) {
                         tracing::error!(
@@ -177,8 +177,8 @@ impl Lifecycle {
         is_fenced(&identity, self.config.epoch).then_some(identity.member_id.0)
     }
 
-    /// Checks that a non-empty directory may be displaced. It must belong to the same cluster, and
-    /// to the removed or fenced member that the caller specifies.
+    /// Checks that `Join` may move this directory's old data aside. The data must be from the same
+    /// cluster, and from the removed or earlier-epoch member that the caller specifies.
     fn check_displaced(&self, join: &Join) -> Result<(), AdminError> {
         let Some(old) = self.dir.identity() else {
             return Ok(());

@@ -207,8 +207,8 @@ impl Lifecycle {
             Origin::Empty => genesis::create_member(disk, dir, &mut seen, new)?,
             Origin::Restored(how) => restore::adopt_restored(disk, dir, &mut seen, new, &how)?,
         };
-        // Publish the new member ID before the unlock lets a peer be recorded in `seen`. Requests
-        // wait until the member runs.
+        // Publish the new member ID before unlocking `seen`, so that peers are recorded under that
+        // ID. Requests wait until the member runs.
         self.shared
             .status
             .store(Arc::new(idle_status(&self.dir, self.config.epoch)));
@@ -228,8 +228,8 @@ impl Lifecycle {
     pub fn wait(&mut self, refusal: &RequestError) -> Result<Idle, LifecycleError> {
         let mut batch = Vec::new();
         loop {
-            // Check this before draining, so that this batch has all of the old disk thread's
-            // completions. The next member then cannot mistake them for its own syncs.
+            // Check before draining the inbox. If the old disk thread has exited, this batch then
+            // has all its sync completions, and the next member cannot mistake them for its own.
             let is_log_closed = self.log_in_use.has_ended();
             self.shared
                 .turns
@@ -268,7 +268,7 @@ impl Lifecycle {
                             continue;
                         }
                         mark!("life: begins an epoch");
-                        // This step is irreversible. Running the member completes the recovery.
+                        // This begins the irreversible quorum recovery, which startup completes.
                         self.dir.begin_recovery(recover.epoch)?;
                         reply.send(Ok(()));
                         return Ok(Idle::Initialized);

@@ -29,8 +29,8 @@ pub fn adopt_history(
     adopt(disk, dir, &mut seen, store, new, how).map(drop)
 }
 
-/// Makes the revision log in [`RESTORE_DIR`] that of `new`. After a failure or a crash the
-/// directory is still unjoined, and has to be restored again.
+/// Makes the restored revision log in [`RESTORE_DIR`] the state of the member `new`. After a
+/// failure or a crash, the directory is still unjoined and must be restored again.
 pub(super) fn adopt_restored(
     disk: &Arc<dyn Disk>,
     dir: &mut DataDir,

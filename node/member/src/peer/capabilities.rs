@@ -29,7 +29,7 @@ impl Capabilities {
         }
     }
 
-    /// Returns the capabilities of the only release that speaks no later protocol than 4.
+    /// Returns the capabilities of version 0.1.0, the only release that is limited to protocol 4.
     pub fn of_protocol_4() -> Self {
         Self {
             protocol: 4,

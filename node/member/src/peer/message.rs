@@ -199,7 +199,7 @@ pub(crate) enum PeerMessage {
         /// affected, and may have been proposed.
         term: Term,
         why: ForwardRefusal,
-        /// The receiver's own counters of the commands.
+        /// The sequence numbers that the follower has assigned to the rejected commands.
         counters: Vec<u64>,
     },
     Call {
@@ -221,7 +221,7 @@ pub(crate) enum PeerMessage {
     },
     /// A member has found its history damaged and asks the leader for a snapshot to replace it.
     HistoryWanted {
-        /// The base of the sender's log. It reapplies the entries that the snapshot lacks.
+        /// The lowest acceptable snapshot index. The sender's log has every entry after it.
         at_least: LogIndex,
     },
     /// Lease requests for the leader of `term`.
@@ -279,7 +279,7 @@ impl PeerMessage {
             | Self::BackupReport { .. }
             | Self::Resources { .. }
             | Self::BackupCheck => true,
-            // These need protocol 6, and the next connection may lead to an older version.
+            // These messages need protocol 6, and the peer may reconnect as an older version.
             Self::Raft(Envelope {
                 message: Message::Received { .. } | Message::UnsyncedReadIndex { .. },
                 ..

@@ -41,8 +41,7 @@ impl Compacted {
         compacted
     }
 
-    /// Advances the clock by minutes. Every compactor checks each minute, which is more often than
-    /// due.
+    /// Advances the clock one minute at a time, and runs every compactor's check after each step.
     fn advance(&mut self, by: Duration) {
         for _ in 0..by.as_secs() / 60 {
             self.clock.advance(MINUTE);

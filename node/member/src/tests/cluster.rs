@@ -161,7 +161,7 @@ impl TestCluster {
             .with_ansi(false)
             .try_init();
         let root = tempfile::tempdir().unwrap();
-        // On a shared address, another test could take the port of a member that is down.
+        // Each test cluster gets its own IP, so that no other test takes a stopped member's port.
         static CLUSTERS: AtomicUsize = AtomicUsize::new(0);
         let [.., high, low] = CLUSTERS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
         let address = SocketAddr::from(([127, 1, high, low], 0));
@@ -290,7 +290,7 @@ impl TestCluster {
         self.block_on(member.ended()).unwrap_err()
     }
 
-    /// Opens a directory that is in use.
+    /// Starts a second node on a running member's data directory, and returns its error.
     pub(super) fn open_again(&self, slot: usize) -> LifecycleError {
         let config = &self.slots[slot].config;
         let dir = &self.slots[slot].dir;

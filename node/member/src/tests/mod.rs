@@ -332,7 +332,7 @@ fn leadership_moves_on_request_and_writes_go_on() {
     let id = cluster.id(target);
     let follower = cluster.block_on(cluster.handle(target).transfer_leader(Some(id)));
     assert_eq!(follower, Err(AdminError::NotLeader));
-    // A transfer lasts at most one election timeout, which a busy machine may well exceed.
+    // Retry the transfer, because on a busy machine it can exceed its election timeout.
     cluster.wait_for("the transfer", || {
         let leader = cluster.await_leader();
         let moved = cluster.block_on(cluster.handle(leader).transfer_leader(Some(id)));
@@ -428,8 +428,7 @@ fn c12_a_rolled_back_directory_is_refused_by_its_peers() {
     for _ in 0..5 {
         cluster.put(leader, "c", "3");
     }
-    // However often it restarts, its incarnation does not catch up with the one its peers have
-    // seen.
+    // Restarts must not raise the old copy's start counter to the value that its peers have seen.
     for _ in 0..3 {
         cluster.await_phase(victim, Phase::Stale);
         assert_eq!(cluster.handle(victim).status().leader, 0);

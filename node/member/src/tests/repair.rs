@@ -231,7 +231,7 @@ fn sole_voter_rebuilds_a_damaged_revision_log_or_exits() {
         if number % 3 != 0 {
             continue;
         }
-        // With the log's beginning released, there is nothing left to rebuild it from.
+        // Once the start of the WAL is deleted, the revision log cannot be rebuilt from it.
         cluster.put_large(0);
         await_release(&cluster, 0);
         cluster.stop(0);

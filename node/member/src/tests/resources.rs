@@ -36,7 +36,7 @@ fn f16_leader_with_a_stalled_disk_transfers_leadership_and_keeps_serving() {
     stall(&cluster, stalled, "wal/");
     await_handover(&cluster, stalled);
     let durable = cluster.handle(stalled).status().durable;
-    // Each put is one append, and there are more than the leader's window holds.
+    // Send more appends than the leader's replication window holds, one for each put.
     for number in 0..300 {
         cluster.put(stalled, "during", &number.to_string());
     }
@@ -154,7 +154,7 @@ fn members_rewrite_segments_one_at_a_time_and_skip_a_stalled_member() {
     for key in (0..100).chain(0..30) {
         cluster.put(leader, &format!("k{key}"), &value);
     }
-    // After two more flushes, the segments are sealed and the stall cannot interrupt that.
+    // Wait for two more flushes, so that the segments are sealed before the disk stalls.
     let stalled = (leader + 1) % 3;
     let [_, revision] = [(); 2].map(|()| {
         let revision = cluster.put(stalled, "last", "x").revision;

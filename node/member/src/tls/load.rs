@@ -22,8 +22,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The ALPN protocol of peer connections. It prevents a certificate that is valid for two ports
-/// from being used to pass one port off as the other.
+/// The ALPN name of peer connections. It keeps a client or admin port from being mistaken for a
+/// peer port that has the same certificate.
 const PEER_PROTOCOL: &[u8] = b"quorate-peer";
 
 /// Sessions kept so that clients without certificates may resume them.

@@ -49,8 +49,7 @@ pub enum Own {
         /// The private key.
         key: PathBuf,
     },
-    /// A certificate that is generated at startup and cannot be verified. Such members trust any
-    /// peer.
+    /// A self-signed certificate, generated at startup. A member that uses one trusts any peer.
     SelfSigned {
         /// The validity period, in years.
         years: u64,

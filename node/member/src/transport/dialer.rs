@@ -146,10 +146,10 @@ impl Dialer {
         }
     }
 
-    /// Returns a dialer for `urls`, whose member has connected and has advertised `advertised`.
+    /// Returns a dialer for the `urls` of a peer that has connected and advertised `advertised`.
     ///
-    /// A member that listens with TLS only has then verified that peer's certificate. It uses
-    /// plaintext only if the peer asks for that, so changing a stored URL cannot turn TLS off.
+    /// An `http://` URL is allowed despite TLS only if the peer has advertised it itself, so
+    /// changing a stored URL cannot turn TLS off.
     pub(super) fn toward(&self, urls: &[String], advertised: &[String]) -> Self {
         let is_confirmed = |url: &String| url.starts_with("https://") || advertised.contains(url);
         Self {
@@ -178,8 +178,8 @@ impl Dialer {
         if !is_older || hello.purpose != Purpose::Messages {
             return Ok((stream, reply));
         }
-        // The peer may have been upgraded between two attempts. It would then count as an old
-        // member for as long as this connection lasts, and the feature level would never rise.
+        // Try the next protocol again, in case the peer was upgraded between two attempts.
+        // Otherwise, it would count as old and block the feature level for this entire connection.
         match attempt(self.capabilities.speaking(reply.capabilities.protocol + 1)) {
             Err(ConnectError::Refused(HelloRefusal::Version)) => Ok((stream, reply)),
             newer => newer,
@@ -218,8 +218,7 @@ impl Dialer {
         for place in places {
             match self.connect(&place) {
                 Ok(stream) => return Ok(stream),
-                // A refused connection is more informative than an address that this host cannot
-                // use.
+                // Keep an earlier "connection refused", which is more informative than this error.
                 Err(ConnectError::Io(_)) if failure.is_port_closed() => {}
                 Err(error) => failure = error,
             }

@@ -28,8 +28,8 @@ pub enum Purpose {
     Snapshot,
     /// One membership query, from a node that has no identity yet or does not know a caller.
     Query,
-    /// One request to confirm that the receiver, in the given incarnation, has just called the
-    /// sender. It is sent to that member's known address, and is either accepted or rejected.
+    /// One request that asks the receiver to confirm that it has just connected to the sender. It
+    /// goes to the receiver's known address, which exposes an impostor.
     Confirm,
 }
 
@@ -54,11 +54,11 @@ pub struct Hello {
     pub from: u64,
     /// The member that the caller expects to reach, or 0 for a query.
     pub to: u64,
-    /// The caller's data directory and incarnation (W7), in a form that only these two members
-    /// know. With [`Purpose::Confirm`], it is the incarnation that has called the sender as `to`.
+    /// The caller's data directory ID and start counter (W7), in a form unique to these two
+    /// members. With [`Purpose::Confirm`], it is the value that the receiver must confirm.
     pub life: PeerIncarnation,
-    /// The last start of `to` that the caller has seen. An older copy of that directory learns from
-    /// this that it is stale, even if it knows no peer to ask.
+    /// The latest start of the receiver that the caller has seen. From this, an older copy of the
+    /// receiver's data directory learns that it is stale.
     pub seen: Option<PeerStart>,
     /// What the caller wants to use this connection for.
     pub purpose: Purpose,

@@ -137,11 +137,10 @@ pub(crate) trait Sink: Send + Sync {
     fn leads(&self, peer: u64) -> bool;
     /// Returns the URLs of `peer` in an encoded membership that another member has sent.
     fn urls_in(&self, membership: &[u8], peer: u64) -> Option<Vec<String>>;
-    /// Reports that `by` has rejected this node as `member`, or has called with proof that it is
-    /// stale.
+    /// Reports that the peer `by` has rejected this node as `member`, or has proved it stale.
     fn refused(&self, member: u64, by: u64, why: HelloRefusal);
     fn connected(&self, peer: u64, peer_urls: &[String]);
-    /// The leader's process has exited: it refuses connections, or has called in a new incarnation.
+    /// Reports that the leader's process has exited: its port is closed, or it has restarted.
     fn leader_down(&self, peer: u64);
     /// The replicated membership, encoded, for a node that asks; `None` while there is none.
     fn membership(&self) -> Option<Vec<u8>>;
@@ -168,7 +167,7 @@ pub(crate) struct Transport {
 type Links = Mutex<BTreeMap<u64, Arc<sender::Link>>>;
 
 impl Transport {
-    /// Listens; refuses every caller with `NotReady` until [`Transport::identify`].
+    /// Starts listening. Callers are rejected with `NotReady` until [`Transport::identify`].
     pub fn start(port: PeerPort, sink: Arc<dyn Sink>) -> io::Result<Self> {
         let who = Arc::new(receiver::SharedLocal::empty());
         let links = Arc::new(Links::default());
@@ -189,7 +188,7 @@ impl Transport {
     /// Sets this node's member identity. `None` clears it, when the member is removed or stopping.
     pub fn identify(&self, local: Option<Local>) {
         let is_leaving = local.is_none();
-        // Update the identity before closing links: a follower then probes this port immediately.
+        // Clear the identity before closing links, as followers then probe this port immediately.
         self.who.store(local.map(Arc::new));
         if is_leaving {
             let mut links = self.links.lock();

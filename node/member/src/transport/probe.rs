@@ -23,8 +23,8 @@ const PAUSES_MS: [u64; 5] = [0, 1, 4, 16, 64];
 pub(super) struct Restarts(Mutex<BTreeMap<u64, PeerIncarnation>>);
 
 impl Restarts {
-    /// Reports a leader that restarted too quickly for [`check_port`] to find its port closed.
-    /// Every member starts as a follower.
+    /// Reports the leader as down if its hello shows a restart, after which it cannot be the
+    /// leader. This covers restarts that are too quick for [`check_port`].
     pub fn check(&self, sink: &dyn Sink, hello: &Hello) {
         let before = self.0.lock().insert(hello.from, hello.life);
         if before.is_some_and(|it| it != hello.life) && sink.leads(hello.from) {

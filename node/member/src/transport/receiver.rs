@@ -85,7 +85,6 @@ struct Shared {
     sink: Arc<dyn Sink>,
     dialer: Dialer,
     stopping: AtomicBool,
-    /// The bytes held for partly received frames.
     unfinished: AtomicUsize,
     next: AtomicU64,
     /// Open connections by number, the oldest first.
@@ -160,7 +159,7 @@ impl Acceptor {
             open.stream.shutdown(Shutdown::Both);
         }
         for address in &self.addresses {
-            // Wakes the accepting thread, which then sees the flag.
+            // Connect to the port to wake the accepting thread, so that it sees the stop request.
             let network = &self.shared.dialer.network;
             let _ = network.connect(reachable(*address), WAKE_TIMEOUT);
         }
@@ -516,7 +515,7 @@ fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Opt
     if let Some(seen) = hello.seen
         && local.life.is_outlived_by(hello.from, &seen)
     {
-        // The sender need not be trusted, because only this directory can have created the proof.
+        // Even an unverified caller can prove this directory stale: the proof cannot be forged.
         let why = HelloRefusal::Stale(seen);
         shared.sink.refused(local.member, hello.from, why);
         return Some(HelloRefusal::NotReady);

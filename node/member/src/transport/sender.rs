@@ -35,7 +35,7 @@ pub const BACKLOG_DISCONNECTED_BYTES_MAX: usize = 256 << 10;
 const PIECE_BYTES_MAX: usize = 256 << 10;
 /// Longest time a blocking write may take before the connection is given up.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Wait before the second attempt; doubles up to the maximum.
+/// The delay before the first redial of a peer. It doubles after each failure, up to a maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
@@ -54,7 +54,7 @@ struct State {
     connection: Option<(u64, Capabilities)>,
     /// The IP address and incarnation of the peer's last call, until that address has been dialed.
     caller: Option<(IpAddr, PeerIncarnation)>,
-    /// Bytes must be encrypted, which the link's thread does.
+    /// Whether the connection uses TLS, so that only the link's thread may write to it.
     secure: bool,
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
@@ -366,8 +366,8 @@ impl Link {
         let mut state = self.state.lock();
         let called_since = state.caller.is_some_and(|(_, called)| called != life);
         if state.closed || called_since {
-            // The link is closed, or another incarnation called during the handshake and is dialed
-            // next.
+            // Drop this connection if the link is closed or the peer restarted during the
+            // handshake.
             return;
         }
         state.stream = Some(stream.shared_socket());

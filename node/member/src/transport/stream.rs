@@ -22,9 +22,9 @@ const HANDSHAKE_MS_MAX: u64 = 5_000;
 const FAREWELL: Duration = Duration::from_millis(200);
 /// The maximum number of reads that drain a rejected caller's data, so that it receives the alert.
 const FAREWELL_READS_MAX: usize = 8;
-/// The size of one socket read, which holds several TLS records.
+/// The size of one socket read, in bytes. It can hold several TLS records.
 const READ_BYTES: usize = 64 << 10;
-/// Bytes encrypted before they are written.
+/// The maximum number of bytes that are encrypted before they are written to the socket.
 const WRITE_BYTES: usize = 256 << 10;
 
 pub(crate) struct PeerStream {

@@ -274,7 +274,7 @@ fn at_most_once_messages_are_not_kept_for_a_later_connection() {
         .filter(PeerMessage::is_sent_once)
         .collect();
     for message in &once {
-        // After this result, the caller may resend the message, even to another leader.
+        // `Disconnected` guarantees that the message is never sent, so it is safe to resend.
         assert_eq!(a.send(2, message), Sent::Disconnected);
     }
     let ping = PeerMessage::Ping { sent_ns: 1 };

@@ -29,8 +29,7 @@ use std::time::Duration;
 const ROUNDS_MAX: usize = 5;
 /// The interval between the keep-alives of a receiver that is reading or installing.
 pub(crate) const BEAT: Duration = Duration::from_secs(1);
-/// The most keep-alives that a sender waits for. They last an hour, in which a slow disk reads 400
-/// GB.
+/// The most keep-alives that a snapshot's sender waits for, which amounts to one hour.
 const BEATS_MAX: u32 = 3600;
 
 /// The description of a snapshot, which the sender transmits before any chunk.
@@ -268,7 +267,7 @@ fn write(mut stream: &PeerStream, message: &SnapshotMessage) -> io::Result<()> {
     stream.write_all(&bytes)
 }
 
-/// Ascending numbers as (first, count).
+/// Groups ascending chunk numbers into ranges of the form (first, count).
 fn ranges(numbers: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
     let mut ranges: Vec<(u32, u32)> = Vec::new();
     for number in numbers {

@@ -42,8 +42,8 @@ impl Checks {
             || format!("{id} leads term {term} without the votes of a quorum of {membership:?}"),
         )?;
         let base = running.memory.base.last.index;
-        // Delayed votes can elect a leader after a later term has committed more entries. It need
-        // not have those, because it cannot commit anything.
+        // Delayed votes can elect a leader after a later term has committed more entries. This
+        // leader need not have those entries, because it cannot commit anything.
         let owed = self.committed_in.range(..=term).map(|(_, last)| last).max();
         let committed = self.committed.range(base.next()..);
         for (index, (committed, _)) in committed.take_while(|(index, _)| Some(*index) <= owed) {

@@ -14,7 +14,7 @@ impl Checks {
         self.floor = self.floor.max(index);
     }
 
-    /// Checks that the read index `floor` is at least `due`, the last write acknowledged before.
+    /// Checks that a read's index, `floor`, covers `due`, the last write acknowledged before it.
     pub fn read(&self, id: MemberId, floor: LogIndex, due: LogIndex) -> Result<(), Violation> {
         ensure(floor >= due, "read-floor", || {
             format!(

@@ -133,8 +133,7 @@ impl Checks {
     }
 }
 
-/// Checks that a leader confirms a follower's read without a heartbeat round only if the two form a
-/// quorum.
+/// Checks that a leader confirms a follower's read immediately only if the two are a quorum.
 fn confirmed_by_the_two(
     follower: MemberId,
     leader: MemberId,

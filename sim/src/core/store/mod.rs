@@ -17,7 +17,6 @@ use quorate_raft::{
 /// The state that survives a crash, as plain values.
 #[derive(Clone, Debug, Default)]
 pub struct Durable {
-    /// Term and vote.
     pub hard_state: HardState,
     /// The snapshot position after which the log starts.
     pub base: SnapshotMeta,
@@ -32,7 +31,6 @@ pub struct Durable {
 }
 
 impl Durable {
-    /// The end of the log.
     pub fn last(&self) -> EntryId {
         self.entries.last().map_or(self.base.last, |entry| entry.id)
     }
@@ -90,7 +88,7 @@ impl Durable {
         self.entries.push(entry.clone());
     }
 
-    /// Drops the log up to `meta.last`. Later entries stay only if the log matches it (D1, D2).
+    /// Drops the log up to `meta.last`. Later entries stay only if the log has that entry (D1, D2).
     pub fn rebase(&mut self, meta: &SnapshotMeta) {
         if meta.last.index < self.base.last.index {
             return;

@@ -14,7 +14,6 @@ use quorate_raft::{EntryId, HardState, LogIndex, MemberId, Persist, PersistId, S
 use quorate_storage::{Error, Position, Recovered, Verdict, Wal, WalOptions};
 use std::sync::Arc;
 
-/// The directory of the log on the simulated disk.
 pub(super) const DIR: &str = "wal";
 /// The number of alternative post-crash disk states that are checked at each crash.
 const IMAGES: u32 = 4;

@@ -142,7 +142,7 @@ pub fn start(worlds: &Pair) {
     for name in MOVED {
         let (shared, mut first) = (worlds.clone(), links(worlds));
         worlds[0].spawn(move |world, tape| {
-            // Create the keyspace before any move, so that a retry cannot recreate it afterward.
+            // Create the keyspace before moves start, so that a retry cannot recreate a moved one.
             while !first[0].create(name) {
                 if !world.pause(tape, 300) {
                     return;

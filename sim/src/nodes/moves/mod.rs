@@ -72,7 +72,7 @@ fn has_healed(world: &World) -> Result<(), Violation> {
     admin::has_settled(world)
 }
 
-/// Compacts close to the latest revision, so that a compaction can overtake a move.
+/// Compacts close to the latest revision, which can remove revisions that a keyspace move needs.
 fn compact(world: &World, tape: &mut Tape) {
     while world.pause(tape, 4000) {
         let machine = world.any_machine(tape);

@@ -22,7 +22,6 @@ use quorate_raft::mark;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The number of writers in each keyspace.
 pub const WRITERS: u64 = 3;
 const TTL: i64 = 3;
 

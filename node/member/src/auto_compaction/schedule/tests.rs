@@ -17,12 +17,12 @@ struct World {
     history: Vec<(u64, i64)>,
     /// Whether proposed compactions succeed.
     succeeds: bool,
-    /// Proposals: time and revision.
+    /// The time and the revision of each proposed compaction.
     proposed: Vec<(u64, i64)>,
 }
 
 impl World {
-    /// A leader whose store is empty, at a time that is not zero.
+    /// Creates a leader with an empty store. Its clock starts at an arbitrary nonzero time.
     fn new(settings: AutoCompaction) -> Self {
         let now_ms = 7 * HOUR + 123;
         let mut world = Self {
@@ -88,7 +88,7 @@ impl World {
         self.history.push((now_ms, revision));
     }
 
-    /// Writes once a minute.
+    /// Advances the time by `ms`, with one write per minute.
     fn write_for(&mut self, ms: u64) {
         for _ in 0..ms / MINUTE {
             self.write(1);
@@ -204,7 +204,7 @@ fn new_leader_compacts_using_revisions_it_sampled_as_a_follower() {
     assert_eq!(world.proposed(), []);
     world.facts.leads = true;
     world.write_for(10 * MINUTE);
-    // The next check compacts to one hour back, using the samples from its time as a follower.
+    // The new leader compacts to one hour ago, using the samples that it took as a follower.
     assert_eq!(world.proposed(), [(102, 43)]);
     world.facts.leads = false;
     world.write_for(3 * HOUR);

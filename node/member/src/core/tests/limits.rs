@@ -210,7 +210,7 @@ fn f14_forwarded_proposals_over_the_limit_are_rejected() {
     };
     let refused = refusal(&[refused]);
     assert_eq!(refused, Some((7, ForwardRefusal::Busy, vec![taken])));
-    // Raft's limit on uncommitted bytes is reached first. Its commits free capacity for the rest.
+    // Raft accepts only part of the queue at first. The rest is proposed after that part commits.
     lone.turn();
     lone.turn();
     let proposed = lone.core.raft.status().last.index.0 - last.index.0;
@@ -371,7 +371,7 @@ fn membership_view_has_the_index_of_the_applied_membership() {
         },
     };
     append(&mut lone, leader, 1, vec![removal], 1);
-    // A view of three members must not carry the index of the two-member membership.
+    // Until the removal is applied, the view keeps the old members and the old membership index.
     assert_eq!(shown(&lone), (1, false, 3), "in effect, but not applied");
     append(&mut lone, leader, 2, Vec::new(), 2);
     assert_eq!(shown(&lone), (2, true, 2));

@@ -16,7 +16,7 @@ fn far_ahead_term_is_accepted_once_a_majority_of_peers_reports_it() {
         lone.hear_raft(peers[0], term, heartbeat());
         assert_eq!(lone.core.raft.term(), before, "{term}");
     }
-    // Both peers report such a term, as they would after this member was down for a long time.
+    // Both peers report a far higher term, as they would after this member was down for long.
     lone.hear_raft(peers[1], 1 << 40, heartbeat());
     assert_eq!(lone.core.raft.term(), Term(1 << 40));
 }

@@ -54,7 +54,7 @@ fn queued_read_starts_as_soon_as_the_current_read_index_round_completes() {
     assert!(asked_round(&mut lone).is_some(), "and not with a tick");
 }
 
-/// Returns a follower whose keep-alive has the leader's response, and the pending read round.
+/// Returns a follower whose lease keep-alive was answered, but still awaits its ReadIndex round.
 fn renewed() -> (TestCore, Answer<Option<u64>>, ReadId) {
     let (mut lone, (reply, mut answer)) = (follower(), Reply::channel());
     let (id, renews) = (7, true);

@@ -59,7 +59,7 @@ fn peer_that_restarts_during_a_handshake_is_redialed_at_its_new_address() {
     new.identify_as(2, 7, 21);
     new.dial(&a, 1);
     new.send(1, &PeerMessage::Ping { sent_ns: 1 });
-    // The message is delivered only after the call has been recorded.
+    // Once the ping is delivered, `a` has recorded the restarted peer's new address.
     a.recorder
         .wait_for("the call", |seen| !seen.delivered.is_empty());
     let mut reply = Vec::new();

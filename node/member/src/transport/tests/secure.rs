@@ -12,7 +12,7 @@ use quorate_support::wait;
 use std::io::Read;
 use tempfile::TempDir;
 
-/// Opens a peer port with this leaf. Its files are deleted on return, and it keeps what it loaded.
+/// Opens a peer port with this certificate. Its files are deleted on return, after being loaded.
 fn port(leaf: &TestLeaf, trusted: &TestCa) -> (Arc<Port>, Arc<Metrics>) {
     let dir = TempDir::new().unwrap();
     let (certificate, key) = put_leaf(dir.path(), "peer", leaf);
@@ -32,7 +32,7 @@ fn member(ca: &TestCa, id: u64) -> Peer {
     peer
 }
 
-/// Waits until the port has counted `count` rejections for `reason`. It alerts the caller first.
+/// Waits until the port has counted `count` rejections for `reason`, which follows the TLS alert.
 fn await_refusals(metrics: &Metrics, reason: &str, count: usize) {
     let counted = wait::until(reason, Duration::from_secs(10), || {
         refusals(metrics, reason) >= count
@@ -83,14 +83,14 @@ fn a_peer_without_tls_and_one_with_it_refuse_each_other() {
     let secure = member(&ca, 2);
     let mut plain = Peer::start();
     plain.identify(1, 7);
-    // Each uses the other's real URL, whose scheme it rejects before it connects.
+    // Each peer dials the other's real URL, and rejects its scheme before connecting.
     let text = ask(&secure.url(), None).unwrap_err().to_string();
     assert!(text.contains("has no usable --peer-cert-file"), "{text}");
     let text = ask(&plain.url(), secure.tls.as_ref())
         .unwrap_err()
         .to_string();
     assert!(text.contains("requires TLS for peers"), "{text}");
-    // Each uses a URL with the wrong scheme, so the other side cannot parse what it receives.
+    // Each peer dials with the wrong scheme, so the other side cannot parse what it receives.
     let wrong = plain.url().replace("http:", "https:");
     let text = ask(&wrong, secure.tls.as_ref()).unwrap_err().to_string();
     assert!(text.contains("TLS: "), "{text}");

@@ -52,7 +52,7 @@ fn impostor_is_rejected_learns_nothing_and_does_not_block_the_member() {
     for purpose in [Purpose::Messages, Purpose::Snapshot] {
         let answer = call(&b, &forged.hello(2, purpose));
         let refusal = answer.refusal.unwrap();
-        // The real member may have connected in the meantime.
+        // The reason depends on whether the impersonated member has connected yet.
         assert!(
             matches!(
                 refusal,
@@ -72,7 +72,7 @@ fn impostor_is_rejected_learns_nothing_and_does_not_block_the_member() {
 #[test]
 fn c15_unknown_caller_is_admitted_once_a_known_member_lists_it() {
     let (new, mut old, leader) = (wary(3), wary(2), wary(1));
-    // `new` has just joined and knows only a seed. `old` knows one member.
+    // `new` has just joined, and knows only the leader's URL. `old` has a link to the leader.
     let seeds = vec![leader.url()];
     let local = new.local(1, 3, 7, 3);
     new.transport.identify(Some(Local { seeds, ..local }));
