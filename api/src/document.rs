@@ -51,7 +51,7 @@ impl Document {
             },
             _ => return Ok(None),
         };
-        // Measure stored JSON by its text, because duplicate fields are indented too.
+        // Measure stored JSON as text: parsing drops duplicate fields, which are displayed too.
         let indentation = match stored.starts_with(b"k8s") {
             true => indentation(&value.to_string()),
             false => indentation(&String::from_utf8_lossy(stored)),
@@ -142,8 +142,8 @@ fn is_kept(word: &str) -> bool {
             .is_ok_and(|it| it.to_string() == word)
 }
 
-/// Returns an upper bound for the spaces that indent valid JSON, as JSON or as YAML. YAML can
-/// break a string at each escape.
+/// Returns an upper bound for the total indentation, in spaces, when this JSON is displayed as JSON
+/// or YAML. Each escape counts as a line, because YAML can break a string there.
 fn indentation(text: &str) -> usize {
     let (mut depth, mut bytes) = (0, 0);
     for word in words(text) {

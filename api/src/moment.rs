@@ -61,8 +61,8 @@ impl std::error::Error for NoMoment {}
 impl FromStr for Moment {
     type Err = NoMoment;
 
-    /// Parses a duration or a time. A time without a zone is in the zone of this machine, and one
-    /// without a date is within the last day.
+    /// Parses a duration or a time. The default time zone is this machine's. A time without a date
+    /// refers to the last 24 hours.
     fn from_str(text: &str) -> Result<Self, NoMoment> {
         let parsed = parse(text.trim(), TimeZone::system, Timestamp::now());
         parsed.ok_or_else(|| NoMoment::Unreadable(text.to_owned()))
@@ -102,7 +102,7 @@ fn parse(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) -> O
     u64::try_from(time.as_millisecond()).ok().map(Moment::At)
 }
 
-/// Parses a time whose zone, if it has one, is a separate word.
+/// Parses a timestamp whose time zone, if it has one, is a separate word.
 fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) -> Option<Timestamp> {
     let words = text
         .split([' ', ','])

@@ -1,8 +1,8 @@
-//! The clients of a keyspace whose partitions are routed by key prefix.
+//! Routes requests to the partitions of a keyspace by key prefix.
 //!
 //! [`Client::router`] returns the router that a client uses for its own requests. A program that
-//! uses [`Client::read`] and [`Client::write`] sends them to [`Router::for_key`] itself. If such a
-//! request fails with an error for which [`is_outdated`] is true, it connects again and repeats it.
+//! calls [`Client::read`] or [`Client::write`] must pick the client with [`Router::for_key`]. After
+//! an error for which [`is_outdated`] is true, the program must reconnect and retry.
 
 use crate::client::{self, Client, Endpoint, Error, Kind, Options};
 use crate::keyspace::v1::{Partition, Routes, RoutesRequest};
@@ -15,7 +15,7 @@ use tonic::{Code, Response, Status};
 #[derive(Debug)]
 pub struct Router {
     table: Option<Table>,
-    /// One client per partition, in the routing table's order, or a single one without a table.
+    /// One client per partition, in routing table order. Without a table, there is one client.
     clients: Vec<Client>,
 }
 
@@ -28,7 +28,7 @@ impl Router {
         Self::of(client, routes)
     }
 
-    /// Uses a table that was read from the endpoints in `options`, for example with a token.
+    /// Creates a router from a routing table that the caller read from the endpoints in `options`.
     pub fn new(options: &Options, routes: Option<Routes>) -> Result<Self, Error> {
         Self::of(Client::new(options)?.without_routing(), routes)
     }
@@ -63,7 +63,7 @@ impl Router {
         self.table.as_ref().map_or(0, |table| table.owner(key))
     }
 
-    /// Returns each partition's name and client. Without a table there is one, with no name.
+    /// Returns each partition's name and client, or one unnamed client if there is no table.
     pub fn partitions(&self) -> impl Iterator<Item = (Option<&str>, &Client)> {
         let name = |index: usize| Some(&*self.table.as_ref()?.partitions()[index].name);
         (0..self.clients.len()).map(name).zip(&self.clients)
@@ -96,7 +96,7 @@ where
     }
 }
 
-/// Returns whether an error shows that the table is out of date. The request had no effect.
+/// Returns whether a request failed, with no effect, because the routing table is out of date.
 pub fn is_outdated(error: &Error) -> bool {
     matches!(error.kind(), Kind::Moved | Kind::WrongPartition)
 }

@@ -38,7 +38,7 @@ pub struct Table {
     starts: Vec<(Bytes, usize)>,
 }
 
-/// The part of a key range that one partition stores, in the notation of etcd's requests.
+/// The part of a key range that one partition stores, as etcd's `key` and `range_end`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// The index in [`Table::partitions`].
@@ -132,7 +132,7 @@ pub fn is_transient(message: &str) -> bool {
     TRANSIENT.contains(&message)
 }
 
-/// Validates the partitions of a table.
+/// Validates the partitions of a routing table.
 pub fn check(partitions: &[Partition]) -> Result<(), String> {
     if !(1..=PARTITIONS_MAX).contains(&partitions.len()) {
         return Err(format!(

@@ -29,7 +29,7 @@ enum Encoding {
     Utf16Be,
 }
 
-/// Without a BOM, UTF-16 is recognized by the zero byte in its first character.
+/// Detects the encoding. Without a BOM, a zero byte in the first character indicates UTF-16.
 fn detect(start: &[u8]) -> Result<Encoding, NotText> {
     match start {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(NotText::Utf32),

@@ -39,7 +39,7 @@ pub fn explain(error: &Error, text: &str) -> String {
     }
 }
 
-/// The parser notices a no-break space after a colon only on the next line.
+/// Reports a no-break space after a colon on the previous line. The parser fails one line late.
 fn previous_line_hint(text: &str, line: u64) -> Option<&'static str> {
     let previous = text
         .lines()
@@ -48,7 +48,7 @@ fn previous_line_hint(text: &str, line: u64) -> Option<&'static str> {
     previous.contains(":\u{a0}").then_some(hint)
 }
 
-/// Names a character in a line (counted from 1) that looks like YAML syntax but is not.
+/// Returns a hint if `line` (counted from 1) has a character that only resembles YAML syntax.
 pub fn hint(text: &str, line: u64) -> Option<&'static str> {
     let line = text
         .lines()

@@ -180,7 +180,7 @@ fn wrapper_module(version: &str, theirs: &str) -> String {
     text
 }
 
-/// Returns the linker flags without which the API server reports 0.0.0 and refuses to serve.
+/// Returns the linker flags that set the Kubernetes version, which the API server needs to start.
 fn kubernetes_version_flags() -> String {
     let version = versions::KUBERNETES;
     let mut numbers = version.split('.');

@@ -82,7 +82,6 @@ fn make(group: &Path) -> Result<()> {
     })
 }
 
-/// Enables all controllers of a cgroup v2 group for its children.
 fn delegate(group: &Path) -> Result<()> {
     let controllers = std::fs::read_to_string(group.join("cgroup.controllers"))?;
     let wanted: Vec<String> = controllers

@@ -32,7 +32,7 @@ pub fn down(name: Option<&str>) -> Result<()> {
 
 /// Stops a test cluster through the process that owns it, or directly if that is dead or hangs.
 pub fn end(run: &Run) -> Result<()> {
-    // Connecting requests the shutdown. The holder process closes the connection when it exits.
+    // A connection to the control socket tells the test cluster's owning process to shut down.
     let connection = UnixStream::connect(run.control());
     if connection.is_ok() {
         let gone = wait::until("the run is gone", DOWN_MAX, || !run.exists());

@@ -45,7 +45,7 @@ fn hold_until_end(run: &Run) -> Result<()> {
         Ok(prepared) => prepared,
         Err(error) => {
             fail(run, &format!("{error:#}"));
-            // Wait until our parent has read the error and the logs, and closes the pipe.
+            // Stay alive until the parent process has read the logs and closed our stdin.
             let _ = std::io::stdin().read_to_end(&mut Vec::new());
             return Err(error);
         }
@@ -122,7 +122,7 @@ fn watch_first_process(
     waiter
 }
 
-/// Closes the stdin of the test cluster's PID 1 and waits for its exit, which kills the rest.
+/// Stops the test cluster's PID 1 by closing its stdin. Its exit kills all other processes.
 fn end(run: &Run, lifeline: ChildStdin, ended: &std::sync::mpsc::Receiver<()>) -> Result<()> {
     drop(lifeline);
     if ended.recv_timeout(END_MAX).is_ok() {

@@ -162,7 +162,6 @@ impl Kube {
         Ok(child.wait_with_output()?)
     }
 
-    /// Creates or changes the objects of a manifest.
     pub fn apply(&self, manifest: &str) -> Result<()> {
         let output = self.try_kubectl(&["apply", "--filename=-"], manifest)?;
         if !output.status.success() {

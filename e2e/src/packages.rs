@@ -4,7 +4,6 @@ use anyhow::{Result, bail};
 use quorate_support::packages;
 use std::path::{Path, PathBuf};
 
-/// The directory in which Debian installs the CNI plugins.
 pub const CNI_FOLDER: &str = "/usr/lib/cni";
 
 /// Each required file, and the package that provides it.

@@ -50,7 +50,7 @@ impl Processes {
         nodes.try_for_each(|node| self.start(containerd(&self.run, node)))
     }
 
-    /// Starts the rest of the control plane. The API server must respond by now.
+    /// Starts the rest of the control plane. The API server must already be serving.
     pub fn start_rest(&mut self, options: &Options) -> Result<()> {
         for make in [controller_manager, scheduler, coredns, plain_api] {
             self.start(make(&self.run, options))?;

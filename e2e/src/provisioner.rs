@@ -195,7 +195,7 @@ fn carry_out(action: &Action, folder: &Path) -> Result<()> {
 
 /// Mounts a tmpfs of this size on a directory, or resizes the tmpfs that is mounted there.
 fn set_limit(folder: &Path, size: &str) -> Result<()> {
-    // The kernel's units are those of Kubernetes without the `i`.
+    // tmpfs writes `Mi` as `M` and `Gi` as `G`.
     let options = CString::new(format!("size={}", size.trim_end_matches('i')))?;
     let flags = MountFlags::empty();
     let done = if is_mounted(folder)? {
@@ -206,7 +206,6 @@ fn set_limit(folder: &Path, size: &str) -> Result<()> {
     done.with_context(|| format!("{} cannot have {size}", folder.display()))
 }
 
-/// Returns whether a directory is a mount point.
 fn is_mounted(folder: &Path) -> Result<bool> {
     let above = folder.parent().context("a volume lies in a folder")?;
     Ok(folder.metadata()?.dev() != above.metadata()?.dev())
@@ -216,7 +215,7 @@ fn get(path: &str) -> Result<Value> {
     request("GET", path, None)
 }
 
-/// 404 and 409 are not errors, because the next poll sees the current state.
+/// Calls the API server. 404 and 409 are not errors, because the next poll sees the current state.
 fn request(method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
     let body = body.map(Value::to_string).unwrap_or_default();
     let (status, body) = quorate_support::http::request(PLAIN_API_PORT, method, path, &body)?;

@@ -182,18 +182,17 @@ impl Run {
         self.node(node).join("off")
     }
 
-    /// While this file exists, the named process is killed and not restarted.
+    /// Returns the path of a marker file. While it exists, the named process is kept stopped.
     pub fn stopped(&self, process: &str) -> PathBuf {
         self.join(&format!("{process}.stopped"))
     }
 
-    /// A file with more arguments for the next start of the named process, one per line. They
-    /// replace its flags of the same name.
+    /// Returns the path of a file with extra flags for the named process's next start, one per
+    /// line. They override the process's flags of the same name.
     pub fn extra_args(&self, process: &str) -> PathBuf {
         self.join(&format!("{process}.args"))
     }
 
-    /// Returns the control group of a node's pods.
     pub fn cgroup_of(&self, node: Node) -> String {
         format!("{}/{}", self.cgroup(), node.name())
     }

@@ -40,7 +40,7 @@ impl Topology {
         (0..=self.extra_nodes).map(Node)
     }
 
-    /// Returns the families, with the primary one first.
+    /// Returns the IP families, with the primary one first.
     pub fn families(self) -> &'static [Family] {
         match self.ip_family {
             Stack::Ipv4 => &[Family::V4],
@@ -53,7 +53,7 @@ impl Topology {
         self.families()[0]
     }
 
-    /// Joins one value for each family with commas.
+    /// Calls `value` for each IP family, and joins the results with commas.
     pub fn each(self, value: impl Fn(Family) -> String) -> String {
         Vec::from_iter(self.families().iter().copied().map(value)).join(",")
     }
@@ -121,7 +121,6 @@ impl Node {
         )
     }
 
-    /// Returns the network namespace of an extra node.
     pub fn namespace(self) -> Option<String> {
         (self != Node::FIRST).then(|| format!("/run/netns/{}", self.name()))
     }

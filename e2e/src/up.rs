@@ -16,7 +16,7 @@ use std::time::Duration;
 /// How long a test cluster may take to become ready.
 const UP_MAX: Duration = Duration::from_secs(180);
 
-/// Options of `up`.
+/// The options of `cargo xtask kube up`.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Options {
     /// The run's name. Default: a unique name.

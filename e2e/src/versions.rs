@@ -1,18 +1,17 @@
-//! What the test cluster is built from: versions and main packages, one row per program.
+//! The version and the Go source of each program in the test cluster.
 //!
-//! Raising a version is a change of this file alone; the next `cargo xtask kube build` follows.
+//! To upgrade a program, edit only this file and run `cargo xtask kube build`.
 
 /// The Kubernetes release of control plane, kubelet, kube-proxy and kubectl.
 pub const KUBERNETES: &str = "1.34.3";
 pub const HELM: &str = "4.2.0";
-/// The DNS server of the cluster.
 pub const COREDNS: &str = "1.12.4";
 /// The version of our pause container. Raise it when its source changes.
 pub const PAUSE: &str = "1";
 
 #[derive(Clone, Copy, Debug)]
 pub struct Program {
-    /// File name in the cache.
+    /// The binary's file name in the build cache.
     pub name: &'static str,
     /// The program's version, without a leading `v`.
     pub version: &'static str,
@@ -26,15 +25,14 @@ pub enum Source {
     /// A command of `k8s.io/kubernetes`, given by its Go constructor. `go install` cannot build it,
     /// because the module replaces its dependencies with local directories.
     Kubernetes {
-        /// Import path of the package that has the constructor.
+        /// The Go import path of the package that constructs the command.
         package: &'static str,
-        /// The constructor call, with the package called `app`.
+        /// The Go expression that constructs the command. It refers to `package` as `app`.
         constructor: &'static str,
     },
     /// A main package of a published Go module.
     Published {
         module: &'static str,
-        /// Import path of the main package.
         package: &'static str,
     },
     /// Our own Go source. It depends on `module`, or only on the standard library if that is empty.

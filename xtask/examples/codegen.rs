@@ -77,7 +77,7 @@ fn generate(protos: &Path, out: &Path) -> Result<()> {
     for file in &mut named.file {
         file.message_type.iter_mut().for_each(rename_fields);
     }
-    // The second pass overwrites what the first has written for the packages that it imports.
+    // Generate all packages with servers, and then overwrite those that need only clients.
     for served in [true, false] {
         let files = named.file.iter();
         let files = files.filter(|file| served || !SERVED_BY_TONIC.contains(&file.package()));

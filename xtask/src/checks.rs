@@ -8,7 +8,7 @@ use quorate_support::{go, shell, wait};
 /// The version of the Go modules of Kubernetes 1.37.
 pub const KUBERNETES_MODULES: &str = "v0.37.4";
 
-/// Runs the static checks, and writes nothing. The short form skips the last two stages.
+/// Runs the static checks without writing files. `is_short` skips rustdoc and one clippy pass.
 pub fn ci(is_short: bool) -> Result<()> {
     stage("format", || {
         shell::run("cargo", &["fmt", "--all", "--check"])
@@ -22,7 +22,7 @@ pub fn ci(is_short: bool) -> Result<()> {
     if is_short {
         return Ok(());
     }
-    // Without the features of the simulator, unused code and imports differ.
+    // Lint again without the simulator's features, which can hide unused code and imports.
     stage("clippy, features that ship", || {
         clippy(&["--package", "quorate"])
     })?;

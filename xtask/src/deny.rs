@@ -11,7 +11,6 @@ pub fn program() -> Result<PathBuf> {
     conda::rust_program("cargo-deny", VERSION)
 }
 
-/// Checks licenses, banned crates and sources.
 pub fn run() -> Result<()> {
     deny(&[
         "--log-level=error",

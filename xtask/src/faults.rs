@@ -20,16 +20,12 @@ pub struct Options {
     seeds: bool,
 }
 
-/// The document that lists the tests which must detect each injected bug.
 const DOCUMENT: &str = "docs/internals/fault-matrix.md";
 
 /// The number of seeds to try before giving up on finding a bug with the random tests.
 const SEEDS_MAX: u32 = 200;
 
-/// Runs the proofs, or searches for seeds.
-///
-/// # Errors
-/// The operator does not build, or tests pass with their guard disabled. The error names them.
+/// Checks that each injected bug fails its tests. With `--seeds`, searches for failing seeds.
 pub fn run(options: &Options) -> Result<()> {
     let listed = print_matrix(&["--proofs"])?;
     let mut proofs: Vec<Proof> = listed.lines().filter_map(Proof::read).collect();
@@ -70,10 +66,7 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Compares the document with the table, or writes it.
-///
-/// # Errors
-/// With `check`: the document is out of date.
+/// Generates `docs/internals/fault-matrix.md`. With `check`, only fails if that file is stale.
 pub fn document(check: bool) -> Result<()> {
     let text = print_matrix(&[])?;
     let path = shell::root().join(DOCUMENT);

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
 
-/// A removal needs connections between the members that are five seconds old.
+/// The timeout for retries. Removing a member fails until peer connections are five seconds old.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Values of 1 MiB. They fill a segment of the revision log and several of the write-ahead log.
+/// The number of 1 MiB values that fill one revision log segment and several WAL segments.
 const LARGE_VALUES: usize = 70;
-/// Enough entries for members to release the start of the write-ahead log.
+/// The number of small writes after which members truncate the start of the WAL.
 const SMALL_VALUES: usize = 600;
 
 pub fn run(name: &str) -> Result<()> {
@@ -136,7 +136,7 @@ fn write_keys(client: &Client, prefix: &str) -> Result<u64> {
     revision(&client.json(&format!("put {prefix}/last done"))?)
 }
 
-/// Returns the compacted revision.
+/// Writes enough data to fill several log segments, compacts, and returns the compacted revision.
 fn write_and_compact(client: &Client) -> Result<u64> {
     for _ in 0..LARGE_VALUES {
         client.json_with_input("put large -", &[b'x'; 1 << 20])?;
@@ -149,7 +149,7 @@ fn write_and_compact(client: &Client) -> Result<u64> {
     Ok(compacted)
 }
 
-/// Adds and removes one learner, then adds one that stays. That one needs a snapshot.
+/// Adds and removes a learner, and then adds a permanent learner that needs a snapshot.
 fn change_members(cluster: &mut Cluster, client: &Client) -> Result<()> {
     let url = |slot| format!("http://127.0.0.1:{}", cluster.port(slot) + 1);
     let eventually = |command: &str| wait::until(command, TIMEOUT, || client.json(command).is_ok());
@@ -170,7 +170,7 @@ fn change_members(cluster: &mut Cluster, client: &Client) -> Result<()> {
     })
 }
 
-/// Enables authentication, and returns the commands that read what was written.
+/// Adds leases and users, enables authentication, and returns the commands that read them.
 fn write_leases_and_users(client: &Client) -> Result<[String; 6]> {
     // This is the longest TTL, so the lease does not expire.
     let granted = client.json("lease grant 9000000000")?;
@@ -202,7 +202,7 @@ fn write_leases_and_users(client: &Client) -> Result<[String; 6]> {
     .map(str::to_owned))
 }
 
-/// Runs a command, and returns it with its output. It gets `login` unless it names its own user.
+/// Runs a command, and returns it with its output. Appends `login` unless the command has `--user`.
 fn record(client: &Client, command: &str, login: &str) -> Result<Value> {
     let has_user = command.contains("--user");
     let command = format!("{command}{}", if has_user { "" } else { login });
@@ -269,7 +269,7 @@ fn write_keyspaces(client: &Client) -> Result<[String; 5]> {
     .map(str::to_owned))
 }
 
-/// Adds a keyspace with routes, one that a move has left, and one that a move is filling.
+/// Adds three keyspaces: one with a routing table, one moved away, and one being moved in.
 fn write_partitions(client: &Client) -> Result<()> {
     let admin = Admin::logged_in(client.endpoint.clone(), "root")?;
     let call = |route: &str, name: &str, mut body: Value| {

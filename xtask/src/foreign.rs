@@ -56,7 +56,7 @@ fn try_all(venv: &str, program: &str, options: &Options) -> Result<()> {
         )
     };
     trial("tooz")?;
-    // Both trials mostly wait, so run them concurrently.
+    // The Patroni tests with and without TLS mostly wait, so run them concurrently.
     std::thread::scope(|scope| {
         let secure = scope.spawn(|| trial("secure"));
         trial("plain").and(secure.join().expect("it only waits for a process"))

@@ -87,7 +87,7 @@ pub fn run(options: &Options) -> Result<()> {
         let findings = shell::root().join("fuzz/findings").join(name);
         let args = [
             "run",
-            // The workspace forbids unsafe code, and sanitizers need a nightly compiler.
+            // Use no sanitizer: it needs a nightly compiler, and the workspace has no unsafe code.
             "--sanitizer=none",
             &format!("--fuzz-dir={}", dir.display()),
             &format!("--target-dir={}", dir.join("target").display()),

@@ -1,6 +1,5 @@
 //! Finds the string literals in Rust source code, without parsing the rest of it.
 
-/// A string literal.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Literal<'a> {
     /// The byte offset of `source` in the code.

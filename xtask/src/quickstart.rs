@@ -17,9 +17,9 @@ const LOCAL: &str = "docs/start/quickstart.md";
 const KUBERNETES: &str = "docs/start/quickstart-kubernetes.md";
 /// The README's test command, which is a separate step of CI.
 const TEST: &str = "cargo xtask test";
-/// The README's install command. CI has no time for an optimized build.
+/// The README's install command, which is not run because an optimized build is too slow for CI.
 const INSTALL: &str = "cargo install --locked --path cli";
-/// The default ports may belong to a cluster of the developer.
+/// Avoids the default ports, which the developer's own cluster may be using.
 const BASE_PORT: u16 = 24_690;
 /// How long the cluster may take to start, including compilation.
 const START_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -52,7 +52,7 @@ pub fn run() -> Result<()> {
         .with_context(|| format!("cannot start {program}"))?;
     let used = use_cluster(&mut up, rest);
     if up.try_wait()?.is_none() {
-        // `cargo run` has replaced itself with the binary. This is the user's Ctrl-C.
+        // Simulate Ctrl-C. The signal reaches the binary, because `cargo run` has exec'd it.
         shell::signal(up.id(), "INT")?;
     }
     let status = up.wait()?;

@@ -100,7 +100,7 @@ fn go_file(file: &str) -> Result<()> {
     if inside.any(|it| it.join("go.mod").exists()) {
         return go::run(directory, &["vet", "."]).map(drop);
     }
-    // A program of one file gets a module, as it does when it is built.
+    // `go vet` needs a module, so copy a standalone Go file into a temporary one.
     let module = shell::target().join("lint/go");
     std::fs::create_dir_all(&module)?;
     std::fs::write(module.join("go.mod"), "module lint\n\ngo 1.26\n")?;

@@ -21,7 +21,7 @@ pub fn run() -> Result<()> {
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
-    // Keep the repository's layout, so that relative links work in both places.
+    // Copy the repository's layout, so that relative links work on the site as in the repository.
     for part in [
         "docs",
         "deploy",

@@ -13,9 +13,8 @@ use std::process::{Command, Stdio};
 
 /// The directories of the packages whose tests depend on real time.
 const REAL_TIME: [&str; 3] = ["cli", "node/member", "node"];
-/// How many of the slowest tests are listed.
 const SLOWEST: usize = 15;
-/// The simulator's regression seeds, followed by the first few others.
+/// The arguments of two short simulator runs: the regression seeds, plus a few ordinary seeds.
 const SEEDS: [&[&str]; 2] = [
     &["--regression", "--seeds", "200"],
     &["--nodes", "--regression", "--seeds", "5"],
@@ -109,7 +108,7 @@ fn run_suite(suite: &Suite, niceness: u8) -> Result<Vec<Outcome>> {
     let mut child = Command::new("nice")
         .args(["-n", &niceness.to_string()])
         .arg(&suite.program)
-        // The test harness reports times only with unstable options. The toolchain is pinned.
+        // Per-test times need unstable options, which is safe because the toolchain is pinned.
         .args(["-Zunstable-options", "--format=json", "--report-time"])
         .env("RUSTC_BOOTSTRAP", "1")
         .current_dir(&suite.directory)

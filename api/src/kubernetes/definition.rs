@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value};
 
-/// Fields that v1beta1 stores once if all versions of a resource agree, as (v1beta1, v1) names.
+/// The (v1beta1, v1) names of the CRD fields that v1 repeats in each entry of `spec.versions`.
 const SHARED: [(&str, &str); 4] = [
     ("validation", "schema"),
     ("subresources", "subresources"),

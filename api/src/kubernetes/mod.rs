@@ -37,7 +37,6 @@ pub(crate) fn decode(envelope: &[u8]) -> Result<Value, Unreadable> {
     Ok(object)
 }
 
-/// One field as it is on the wire.
 #[derive(Clone, Copy)]
 enum Wire<'a> {
     Number(u64),
@@ -64,7 +63,7 @@ impl<'a> Wire<'a> {
     }
 }
 
-/// The fields of one message, by number.
+/// The fields of one protobuf message, by field number.
 struct Message<'a>(BTreeMap<u64, Vec<Wire<'a>>>);
 
 impl<'a> Message<'a> {
@@ -99,7 +98,7 @@ impl<'a> Message<'a> {
 }
 
 struct Decoder {
-    /// The number of further values that may be decoded.
+    /// How many more values may be decoded before the object is rejected as too large.
     left: usize,
 }
 

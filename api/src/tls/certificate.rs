@@ -93,7 +93,7 @@ impl Certificate {
     }
 }
 
-/// Digest of a set of trusted certificates, lower-case hex; the order in the file does not matter.
+/// Returns the lowercase hex digest of a set of trusted certificates, regardless of their order.
 pub fn bundle_hash(certificates: &[CertificateDer<'_>]) -> String {
     let mut ders: Vec<&[u8]> = certificates.iter().map(AsRef::as_ref).collect();
     ders.sort_unstable();

@@ -33,7 +33,7 @@ const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// A file that has been read: its name, for errors, and its bytes.
+/// The contents of a PEM file, with the file name for error messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pem {
     pub name: String,

@@ -63,7 +63,7 @@ impl<'a> Leaf<'a> {
         })
     }
 
-    /// Wraps an algorithm so that it verifies this leaf's signature against the issued bytes.
+    /// Wraps `inner` so that it verifies the signature against the leaf's original encoding.
     pub fn algorithm(&self, inner: &'static dyn SignatureVerificationAlgorithm) -> AsIssued<'_> {
         AsIssued { leaf: self, inner }
     }

@@ -261,7 +261,7 @@ fn explain_unusable(error: &CertificateError) -> String {
     .to_owned()
 }
 
-/// Formats a validity bound with the local clock's time, so that the user can see which is wrong.
+/// Formats a certificate's start or expiry time next to the current time, to reveal a wrong clock.
 fn compared(limit: UnixTime, time: UnixTime) -> String {
     let shown = |time: UnixTime| utc(i64::try_from(time.as_secs()).unwrap_or(i64::MAX));
     format!("{} (the current time is {})", shown(limit), shown(time))

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use x509_parser::extensions::{GeneralName, NameConstraints, ParsedExtension, X509Extension};
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 
-/// The tag `[0]` of the first optional field, such as the version of a certificate.
+/// The DER tag `[0]`, which marks a first optional field such as a certificate's version.
 const FIRST: u8 = 0xa0;
 /// The encoded object identifier `anyPolicy`.
 const ANY_POLICY: &[u8] = &[0x55, 0x1d, 0x20, 0];
@@ -221,10 +221,10 @@ pub(super) fn check_issuer(
     check_critical(ca)
 }
 
-/// Checks the certificate policies of a chain without its trusted CA.
+/// Checks the certificate policies of `chain`, which excludes the trusted CA.
 ///
-/// If any certificate requires a policy, all must share one. Policy mappings are not evaluated, so
-/// such a chain must have none. This is stricter than RFC 5280, which Go implements in full.
+/// If any certificate requires a policy, all certificates must share a policy and none may have
+/// policy mappings. This is stricter than RFC 5280, which Go implements in full.
 pub(super) fn check_policies(chain: &[X509Certificate<'_>]) -> Result<(), Unusable> {
     let (mut is_required, mut is_mapped, mut any_counts) = (false, false, true);
     let mut lists = vec![Vec::new(); chain.len()];

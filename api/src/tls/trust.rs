@@ -27,13 +27,13 @@ use x509_parser::prelude::X509Certificate;
 #[derive(Debug)]
 pub struct Trust {
     roots: Arc<RootCertStore>,
-    /// The certificates of the roots, if they are known.
+    /// The full certificates of the trusted CAs. Empty if only a rustls root store was given.
     certificates: Vec<CertificateDer<'static>>,
     revoked: Vec<CertRevocationList<'static>>,
 }
 
 impl Trust {
-    /// Trusts the certificates of the file `name`.
+    /// Trusts `certificates`. `name` is their file name, for error messages.
     pub fn new(name: &str, certificates: Vec<CertificateDer<'static>>) -> Result<Self, FileError> {
         let roots = Arc::new(files::roots(name, &certificates)?);
         Ok(Self {
@@ -172,7 +172,7 @@ impl Trust {
             chain.push(ca);
         }
         rules::check_policies(&chain)?;
-        // Any matching root may pass: a renewed CA has the same name and key as the old one.
+        // One valid root suffices. Several can match, as a renewed CA keeps its name and key.
         let is_anchor = |anchor: &TrustAnchor<'_>| anchor == path.anchor();
         let roots = self.certificates.iter().zip(&self.roots.roots);
         let roots = roots.filter(|(_, anchor)| is_anchor(anchor));
@@ -244,7 +244,7 @@ impl ServerCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.verify(issued, intermediates, Purpose::Server, now)?;
-        // webpki would reject a wildcard with one label after the star, which Go accepts.
+        // Match the host name here: webpki rejects a wildcard such as `*.etcd`, which Go accepts.
         let leaf = Certificate::parse(issued).map_err(Unusable)?;
         if !leaf.covers(&name.to_str()) {
             return Err(Error::from(CertificateError::NotValidForNameContext {

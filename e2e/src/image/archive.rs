@@ -19,7 +19,7 @@ pub struct Image {
     pub files: Vec<File>,
 }
 
-/// One tar entry of the image layer.
+/// One file or other entry in the tar archive of the image layer.
 #[derive(Debug)]
 pub struct File {
     path: String,

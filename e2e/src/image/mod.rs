@@ -52,9 +52,9 @@ pub const LABELS: &[(&str, &str)] = &[
 #[derive(Debug, Default)]
 pub struct Config {
     pub entrypoint: Vec<String>,
-    /// User and group, as numbers; empty for root.
+    /// The numeric user and group IDs of the container process. Empty means root.
     pub user: String,
-    /// `NAME=value`.
+    /// The environment variables, each as `NAME=value`.
     pub env: Vec<String>,
     pub ports: Vec<u16>,
     pub labels: Vec<(String, String)>,
@@ -172,8 +172,8 @@ fn image(name: &str, version: &str, program: Vec<u8>) -> Image {
     }
 }
 
-/// Builds a statically linked binary for the host platform. The explicit `--target` keeps the flag
-/// from applying to build scripts and procedural macros, which must stay dynamic.
+/// Builds a statically linked binary for the host platform. The explicit `--target` keeps
+/// `crt-static` from applying to build scripts and procedural macros, which must stay dynamic.
 fn compile_static() -> Result<PathBuf> {
     let target = host_target()?;
     let args = [
@@ -186,7 +186,6 @@ fn compile_static() -> Result<PathBuf> {
         &target,
     ];
     shell::run_with("cargo", &args, &[("RUSTFLAGS", STATIC_FLAGS)])?;
-    // Copy the binary next to the image archive.
     let program = shell::target().join("image/quorate");
     std::fs::create_dir_all(shell::target().join("image"))?;
     std::fs::copy(
@@ -208,7 +207,6 @@ fn host_target() -> Result<String> {
         .context("rustc reported no host")
 }
 
-/// Returns where `build` writes the archive by default.
 pub fn default_archive() -> Result<PathBuf> {
     Ok(shell::target().join(format!("image/quorate-{}.tar", version()?)))
 }

@@ -19,7 +19,7 @@ pub const NOTICE: &str = "/usr/share/doc/ca-certificates/copyright";
 /// Names a directory to use instead of [`SOURCE`], on a system without the package.
 const VARIABLE: &str = "QUORATE_CA_ROOTS";
 
-/// Returns the image's bundle. It installs the package if that is missing.
+/// Returns the image's CA bundle. Installs Debian's `ca-certificates` package if it is missing.
 pub fn file() -> Result<File> {
     let chosen = std::env::var_os(VARIABLE);
     if chosen.is_none() && !Path::new(SOURCE).is_dir() {
@@ -34,7 +34,6 @@ pub fn file() -> Result<File> {
     Ok(File::text(BUNDLE.trim_start_matches('/'), &bundle))
 }
 
-/// Returns the license notice of the roots.
 pub fn notice() -> Result<File> {
     let text = shell::read(Path::new(NOTICE))?;
     Ok(File::text(NOTICE.trim_start_matches('/'), &text))

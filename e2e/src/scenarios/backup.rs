@@ -160,7 +160,7 @@ fn wait_for_status(cluster: &Cluster, what: &str, holds: impl Fn(&Value) -> bool
     waited.map_err(|error| error.context(cluster.evidence()))
 }
 
-/// Members load wrong credentials and then new ones, and stay ready without a restart.
+/// Supplies wrong S3 credentials and then new ones. Members must stay ready and not restart.
 fn rotate_credentials(setup: &Setup, cluster: &Cluster) -> Result<()> {
     let pods = cluster.pods();
     cluster.expect_warnings()?;
@@ -202,7 +202,6 @@ fn verify(cluster: &Cluster) -> Result<()> {
     verified.map_err(|error| error.context(log()))
 }
 
-/// Deletes the namespace with the cluster, its volumes and its Secrets.
 fn lose(cluster: Cluster) -> Result<()> {
     cluster.check_promises()?;
     let args = ["delete", "namespace", cluster.namespace(), "--timeout=180s"];
@@ -222,8 +221,8 @@ fn restore_while_the_operator_is_killed(setup: &Setup) -> Result<Cluster> {
     })
 }
 
-/// Recreates the cluster with the same backup URL but no restore. It must report the archive's
-/// older timelines, and its verification CronJob must check only the new one.
+/// Creates an empty cluster with an earlier cluster's backup URL. Its status must report the older
+/// history (timeline) in the archive, and its verification CronJob must check only the new one.
 fn report_a_cluster_that_starts_empty(setup: &Setup) -> Result<()> {
     let cluster = setup.create("empty", 1, &setup.backup())?;
     cluster.expect_warnings()?;
@@ -241,7 +240,7 @@ fn report_a_cluster_that_starts_empty(setup: &Setup) -> Result<()> {
     cluster.clear()
 }
 
-/// Checks that a standby reports a restore of its source, and follows it only on request.
+/// Checks that a standby follows its restored source cluster only after the spec selects it.
 fn choose_the_new_timeline(standby: &Cluster, source: &Cluster) -> Result<()> {
     standby.expect_warnings()?;
     let wait_for_reason = |reason: &str| {
@@ -275,7 +274,7 @@ fn start_standby(setup: &Setup) -> Result<Cluster> {
     Ok(standby)
 }
 
-/// Switches over without a loss: the source stops after its last write is in the archive.
+/// Promotes the standby after the source cluster has backed up its last write. No key may be lost.
 fn promote_standby(standby: &Cluster, source: Cluster) -> Result<()> {
     let plugin = Plugin::new(standby)?;
     print!(

@@ -26,7 +26,7 @@ pub enum Needs {
     Operator,
 }
 
-/// The default scenarios in execution order. Those that others depend on come first.
+/// The default scenarios, in execution order. A scenario comes after those that it depends on.
 pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "crd",
@@ -311,7 +311,7 @@ pub const PORTABLE: &[&str] = &["crd", "examples", "cel", "image", "install"];
 /// The scenarios that CI runs for every commit.
 const ALWAYS: &[&str] = &["crd", "examples", "image", "install"];
 
-/// CI rotates through these groups of scenarios, and runs one of them for four commits in five.
+/// Groups of short scenarios. Four commits in five run one of these groups in CI, in rotation.
 const SHORT_GROUPS: [&[&str]; 4] = [
     &["scale", "harm", "manual"],
     &["cel", "tls", "changes", "volumes"],
@@ -319,7 +319,7 @@ const SHORT_GROUPS: [&[&str]; 4] = [
     &["recover", "production", "kills", "retain", "ends"],
 ];
 
-/// CI rotates through these groups of slow scenarios, and runs one of them for every fifth commit.
+/// Groups of slow scenarios. Every fifth commit runs one of these groups in CI, in rotation.
 const LONG_GROUPS: [&[&str]; 10] = [
     &["tells", "mishaps", "blind"],
     &["switch", "two", "full", "objects"],
@@ -333,12 +333,10 @@ const LONG_GROUPS: [&[&str]; 10] = [
     &["pool-restore"],
 ];
 
-/// Only the nightly command runs these, because they also build a released commit, or need an
-/// optimized build.
+/// The scenarios that run only nightly, because they need a released or an optimized build.
 #[cfg(test)]
 const NIGHTLY: &[&str] = &["release", "drain"];
 
-/// Returns all scenarios in the order in which they run.
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
     SCENARIOS.iter().chain(LONG)
 }

@@ -199,7 +199,7 @@ fn patched(patch: &str) -> Result<Value> {
     Ok(object)
 }
 
-/// A JSON merge patch (RFC 7386).
+/// Applies a JSON merge patch (RFC 7386) to `target`.
 fn merge(target: &mut Value, patch: &Value) {
     let Value::Object(changes) = patch else {
         *target = patch.clone();
@@ -305,7 +305,7 @@ mod tests {
         let found = without_case(&crd);
         assert!(found[0].contains("spec.things[]"), "{found:?}");
         assert!(found[0].contains("no case tries this rule"), "{found:?}");
-        // The other findings are the real test cases, none of which has a rule in this schema.
+        // Each real test case is also reported, because this schema lacks its rule.
         assert_eq!(found.len(), 1 + cases().count());
     }
 

@@ -1,4 +1,4 @@
-//! More cases for `cel`: the rules about `spec.backup` and `spec.bootstrap.restore`.
+//! Test cases for the CRD's CEL rules on `spec.backup` and `spec.bootstrap.restore`.
 
 use super::cel_cases::{Before, Case, change, new};
 

@@ -1,5 +1,4 @@
-//! More cases for `cel`: the rules about the values of single fields, and manifests on which the
-//! schema alone decides.
+//! Test cases for the CRD's CEL rules on single fields, and for its OpenAPI schema.
 
 use super::cel_cases::{Case, new};
 

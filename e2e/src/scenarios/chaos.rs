@@ -28,8 +28,8 @@ pub fn many_kills(kube: &Kube) -> Result<()> {
     under_kills(kube, "hundred", KILLS)
 }
 
-/// Runs the lifecycle until `kills` operators were killed. Each caller needs its own namespace,
-/// because that of another scenario may still be terminating.
+/// Changes a cluster while the operator is killed at least `kills` times. `namespace` must be
+/// unique, because the namespace of an earlier scenario may still be terminating.
 fn under_kills(kube: &Kube, namespace: &str, kills: usize) -> Result<()> {
     without_lease(kube, 1, || {
         let load = UnderLoad::create(kube, namespace, &plain("kills", 3, QUICK), 3)?;
@@ -60,7 +60,7 @@ fn under_kills(kube: &Kube, namespace: &str, kills: usize) -> Result<()> {
     })
 }
 
-/// Two operators without a Lease work on one cluster.
+/// Checks that two concurrent operators without leader election manage one cluster correctly.
 pub fn two_operators(kube: &Kube) -> Result<()> {
     without_lease(kube, 2, || {
         let load = UnderLoad::create(kube, "two", &plain("two", 3, QUICK), 3)?;
@@ -105,7 +105,7 @@ impl Killer {
                 std::thread::sleep(moments.next());
                 let killed = victims::kill_operators(&kube)?;
                 if killed == 0 {
-                    // The next operator is still starting. Let it run for a moment.
+                    // No operator is running yet, so wait for its replacement to start.
                     poll();
                     continue;
                 }
@@ -134,7 +134,7 @@ impl Killer {
     }
 }
 
-/// Generates random pauses. It is a linear congruential generator, so it discards the low bits.
+/// A linear congruential generator for the pauses between operator kills.
 struct RandomPauses(u64);
 
 impl RandomPauses {

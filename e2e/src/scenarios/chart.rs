@@ -57,8 +57,7 @@ pub fn install_release(kube: &Kube, release: Release) -> Result<()> {
     helm(kube, &args).map(drop)
 }
 
-/// Installs the operator with kubectl, and lets `helm install` take it over, by the commands of
-/// `docs/install.md`.
+/// Installs the operator with kubectl, and then adopts it with Helm as `docs/install.md` describes.
 pub fn take_over(kube: &Kube) -> Result<()> {
     let manifest = shell::root().join("deploy/install.yaml");
     let manifest = manifest.to_string_lossy();
@@ -74,7 +73,7 @@ pub fn upgrade(kube: &Kube, values: &[&str]) -> Result<()> {
     with_chart(kube, "upgrade", &["--force-conflicts"], values)
 }
 
-/// `helm uninstall`; the CRD and the clusters stay.
+/// Runs `helm uninstall`, which keeps the CRD and the clusters.
 pub fn uninstall(kube: &Kube) -> Result<()> {
     helm(kube, &["uninstall", RELEASE, "--wait", "--timeout=60s"]).map(drop)
 }
@@ -156,7 +155,7 @@ pub fn restart_operator(kube: &Kube) -> Result<()> {
     wait_for_operator(kube)
 }
 
-/// Waits until as many operator pods are Ready as there should be.
+/// Waits until the operator's Deployment has finished its rollout.
 pub fn wait_for_operator(kube: &Kube) -> Result<()> {
     let args = [
         "rollout",

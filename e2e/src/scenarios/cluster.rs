@@ -53,9 +53,9 @@ struct Down {
 }
 
 impl Down {
-    /// Handles a change of a pod. A pod whose member was removed does not count as down, but its
-    /// role label shows that only shortly after it starts to stop. A voter's replacement pod has no
-    /// role label at first, and still counts.
+    /// Updates the set of down voters after a pod event. A removed member's pod does not count,
+    /// although its role label changes only after the pod starts to terminate. A voter's
+    /// replacement pod counts as down even before it has a role label.
     fn see(&mut self, name: &str, pods: &Objects) {
         let pod = pods.get(name);
         let role = pod.map(|pod| text(&pod["metadata"]["labels"]["quorate.dev/role"]));
@@ -78,7 +78,6 @@ impl Down {
     }
 }
 
-/// The fields of a pod that scenarios check.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pod {
     /// The UID, which changes when the pod is recreated.
@@ -132,7 +131,7 @@ impl Cluster {
         })
     }
 
-    /// Fails if `Ready` was true too early, or if a Warning event appeared with no fault injected.
+    /// Fails if `Ready` was true before the spec took effect, or after an unexpected Warning event.
     pub fn check_promises(&self) -> Result<()> {
         let broken = lock(&self.broken).join("\n");
         ensure!(broken.is_empty(), "Ready was true too early:\n{broken}");
@@ -239,7 +238,7 @@ impl Cluster {
         Ok(pod)
     }
 
-    /// Starts a new watch of the object. The API server ends the old one when the CRD changes.
+    /// Restarts the KvCluster watch, which the API server closes when the CRD changes.
     pub fn follow_again(&self) -> Result<()> {
         let watch = follow_object(&self.kube, &self.namespace, &self.name, &self.broken)?;
         self.object.replace(watch);
@@ -330,7 +329,7 @@ impl Cluster {
         Ok(output.status.success())
     }
 
-    /// Resets the figures that [`Self::went_down`] returns.
+    /// Resets the record of which voters went down, which [`Self::went_down`] returns.
     pub fn mark(&self) {
         let mut down = lock(&self.down);
         down.most = down.now.len();
@@ -360,8 +359,8 @@ impl Cluster {
         )
     }
 
-    /// Deletes the namespace without waiting, so the operator cleans up while the next scenario
-    /// starts. A failed scenario does not call this, which leaves its cluster for inspection.
+    /// Starts to delete the namespace, so that the cleanup overlaps with the next scenario. A
+    /// failed scenario skips this call, so that its cluster remains for inspection.
     pub fn clear(self) -> Result<()> {
         self.check_promises()?;
         self.kube
@@ -380,7 +379,7 @@ pub fn has(object: &Value, type_: &str, status: &str) -> bool {
     condition(object, type_)["status"] == status
 }
 
-/// A condition by its type; null when the object has none.
+/// Returns the status condition of this type, or JSON null if the object has none.
 pub fn condition<'o>(object: &'o Value, type_: &str) -> &'o Value {
     let conditions = object["status"]["conditions"].as_array();
     let mut all = conditions.into_iter().flatten();

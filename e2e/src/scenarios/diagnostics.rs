@@ -20,13 +20,13 @@ struct Expected {
     condition: [&'static str; 3],
     phase: &'static str,
     quorum: &'static str,
-    /// Parts of what `kubectl describe` prints: what happens, and what to do.
+    /// Substrings that `kubectl describe` must print about the problem and its remedy.
     describe: &'static [&'static str],
     /// The reason of the expected event, or empty if no event is expected.
     event: &'static str,
 }
 
-/// The StorageClass does not exist, so no volume is provisioned.
+/// Checks the diagnostics for PVCs whose StorageClass does not exist.
 fn pending_volume(kube: &Kube) -> Result<()> {
     let manifest = plain("nowhere", 3, SMALL).replace(
         "storage: {size: 1Gi}",
@@ -44,8 +44,7 @@ fn pending_volume(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// The image cannot be pulled. Its registry is a closed loopback port, so that no traffic leaves
-/// the machine.
+/// Checks the diagnostics for a failed image pull. The registry is a closed loopback port.
 fn missing_image(kube: &Kube) -> Result<()> {
     let image = "  image: {repository: 127.0.0.1:1/absent}\n";
     let manifest = plain("imageless", 3, &format!("{SMALL}{image}"));
@@ -116,7 +115,7 @@ fn stuck_learner(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// The spec is invalid in a way that the API server cannot detect.
+/// Checks the diagnostics for an invalid spec that passes the API server's validation.
 fn invalid_spec(kube: &Kube) -> Result<()> {
     let config = "  config: {heartbeat-interval: \"2000\", election-timeout: \"1000\"}\n";
     let manifest = plain("wrong", 1, &format!("{SMALL}{config}"));
@@ -134,7 +133,7 @@ fn invalid_spec(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// Reconciliation is paused by `spec.paused`.
+/// Checks the diagnostics for a cluster with `spec.paused` set.
 fn paused(kube: &Kube) -> Result<()> {
     let cluster = Cluster::create(kube, "tells-pause", &plain("calm", 1, SMALL))?;
     cluster.wait_converged(1)?;
@@ -153,7 +152,6 @@ fn paused(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-/// Checks the diagnostics of every failure case in this file.
 pub fn everything(kube: &Kube) -> Result<()> {
     pending_volume(kube)?;
     missing_image(kube)?;

@@ -73,7 +73,7 @@ fn manifests(names: &[String], cluster: &str) -> String {
     names.iter().map(manifest).collect()
 }
 
-/// Moves the keyspaces with one command, and returns the pauses of their tenants.
+/// Moves the keyspaces to another cluster together, and returns each tenant's longest write outage.
 fn pauses_ms(pool: &Cluster, names: &[String], writers: &[Writer]) -> Result<Vec<u64>> {
     writers.iter().try_for_each(Writer::wait_for_writes)?;
     for writer in writers {
@@ -119,7 +119,7 @@ impl Writer {
         Ok(Self { shared, thread })
     }
 
-    /// Waits for the acknowledgment of a write that has not been sent yet.
+    /// Waits until a write that was sent after this call is acknowledged.
     fn wait_for_writes(&self) -> Result<()> {
         let count = || self.shared.acknowledged.load(Ordering::Relaxed);
         let before = count();

@@ -105,7 +105,7 @@ fn transfer_leadership(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The only member cannot start. The status names the limit, and the cluster still hibernates.
+/// Sets too low a memory limit. The status must name that limit, and hibernation must still work.
 fn out_of_memory(kube: &Kube) -> Result<()> {
     let cluster = Cluster::create_faulty(kube, "memory", &plain("tight", 1, ""))?;
     cluster.wait_converged(1)?;

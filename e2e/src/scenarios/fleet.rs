@@ -35,7 +35,7 @@ const KINDS: &[&str] = &[
     "statefulsets",
 ];
 
-/// Measures an idle operator with 30 one-member clusters, 5 of three, and one with a missing image.
+/// Measures an idle operator with 30 one-member clusters, 5 three-member ones and a broken one.
 pub fn at_rest(kube: &Kube) -> Result<()> {
     let more = "  resources: {requests: {cpu: 1m, memory: 16Mi}}\n";
     let absent = "  image: {repository: quorate/absent}\n";

@@ -72,12 +72,10 @@ impl Follow {
         })
     }
 
-    /// The objects as they were last seen.
     pub fn objects(&self) -> Objects {
         lock(&self.seen).objects.clone()
     }
 
-    /// Waits until `holds` is true for the objects.
     pub fn wait(
         &self,
         what: &str,

@@ -136,7 +136,7 @@ impl Client {
         taken.map(drop)
     }
 
-    /// Reads the first `count` keys, linearizably.
+    /// Checks with linearizable reads that the first `count` keys are intact.
     fn verify(&mut self, count: usize) -> Result<()> {
         for number in 0..count {
             let is_final = |status, _: &str| status == 200 || status == 404;

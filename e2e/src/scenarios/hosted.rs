@@ -16,7 +16,7 @@ use std::process::Child;
 const NAMESPACE: &str = "hosted";
 const BLOG: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvKeyspace\nmetadata: {name: blog}\n\
     spec: {partitions: [{name: main, cluster: pool-a}]}\n";
-/// The rounds of creating and deleting pods before the move, and after it.
+/// How often pods are created and deleted before the keyspace moves, and again afterward.
 const ROUNDS: usize = 6;
 
 pub fn control_planes(kube: &Kube) -> Result<()> {
@@ -95,7 +95,7 @@ impl<'a> Guest<'a> {
         let Files { trusted, identity } =
             Files::of(pool, &folder, &format!("{name}-credentials"), name)?;
         let (certificate, key) = identity.context("no certificate")?;
-        // The API server runs outside any pod, so a hosts file resolves the Services for it.
+        // The API server runs outside any pod, so list the partitions' Services in a hosts file.
         let mut hosts = "127.0.0.1 localhost\n".to_owned();
         for partition in status["partitions"].as_array().context("no partitions")? {
             let service = format!("{name}-{}", text(&partition["name"]));

@@ -92,7 +92,7 @@ fn moves_behind_its_service(pool: &Cluster) -> Result<()> {
     let has_moved = || status()["clusters"] == "pool-b" && status()["phase"] == "Ready";
     wait::until("blog has moved", CONVERGED_MAX, has_moved)
         .with_context(|| status().to_string())?;
-    // The old cluster makes the CLI reconnect until the Service forwards to the new one.
+    // After the move, the CLI retries until the Service points to the keyspace's new cluster.
     Tenant::of(pool, "blog")?.prints("main", GET, "blog")
 }
 
@@ -152,7 +152,7 @@ pub(super) fn wait_for(pool: &Cluster, keyspace: &str, phase: &str) -> Result<()
     waited.with_context(|| format!("{status}\n{}", pool.evidence()))
 }
 
-/// A client with the credentials that a keyspace had when the client was created.
+/// A keyspace client. It keeps its initial credentials, even if the keyspace's Secret changes.
 pub(super) struct Tenant<'a> {
     pool: &'a Cluster,
     name: &'a str,

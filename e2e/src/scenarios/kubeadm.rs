@@ -1,8 +1,7 @@
-//! Follows `docs/start/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, and goes
-//! back.
+//! Follows `docs/start/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, and back.
 //!
-//! The scenario has a cluster of its own. Its API server is a process, so two commands of the guide
-//! are replaced by ones that stop and start that process.
+//! The scenario uses a separate Kubernetes cluster, whose API server is a process and not a pod.
+//! The guide's commands that stop and start the API server are adapted to that.
 
 use super::{Kube, now, seconds_since};
 use crate::image::{self, archive};
@@ -178,7 +177,7 @@ fn run(kube: &Kube, commands: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the name and the UID of each object. A mirror pod changes with its manifest.
+/// Returns the kind, name and UID of Kubernetes objects, to detect lost or recreated ones.
 fn objects(kube: &Kube) -> Result<BTreeSet<String>> {
     let columns = "--output=custom-columns=K:.kind,N:.metadata.name,U:.metadata.uid";
     let all = kube.kubectl(&["get", KINDS, "--all-namespaces", columns])?;

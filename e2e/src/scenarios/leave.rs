@@ -1,4 +1,4 @@
-//! Deletes a cluster, and checks that retained volumes stay and that nothing remains otherwise.
+//! Checks that deleting a cluster keeps its volumes with `Retain`, and nothing with `Delete`.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
@@ -103,7 +103,6 @@ fn delete(cluster: &Cluster) -> Result<()> {
     cluster.wait_pods("all pods are gone", GONE_MAX, |pods| pods.is_empty())
 }
 
-/// Returns the name and the UID of each PVC.
 fn claims(cluster: &Cluster) -> Result<Vec<(String, String)>> {
     let list = cluster.json(&["get", "pvc"])?;
     let items = list["items"].as_array().context("a list of claims")?;

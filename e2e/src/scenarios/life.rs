@@ -16,7 +16,6 @@ const POD_MAX: Duration = Duration::from_secs(60);
 /// Makes a rolling update continue one second after a member is Ready, instead of ten.
 pub const QUICK: &str = "  update: {minReadySeconds: 1}\n";
 
-/// Three members grow to five, shrink to one, grow again.
 pub fn scale(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "scale", &plain("scale", 3, ""), 3)?;
     scale_all(&load)?;
@@ -32,7 +31,6 @@ pub fn scale_all(load: &UnderLoad) -> Result<()> {
     Ok(())
 }
 
-/// Deletes pods and a PVC, and kills the leader's process.
 pub fn harm(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "harm", &plain("harm", 3, ""), 3)?;
     harm_all(kube, &load)?;
@@ -59,7 +57,6 @@ pub fn harm_all(kube: &Kube, load: &UnderLoad) -> Result<()> {
     load.step("drain by evictions", 3, Allowed::ONE_DOWN, drain)
 }
 
-/// Applies spec changes and manual edits.
 pub fn changes(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "changes", &plain("changes", 3, QUICK), 3)?;
     changes_all(&load)?;

@@ -143,7 +143,7 @@ impl UnderLoad {
         Ok(())
     }
 
-    /// Stops the clients, for a period in which the cluster would reject them.
+    /// Stops the write load until `resume` is called.
     pub fn pause(&mut self) {
         self.writer.stop();
     }

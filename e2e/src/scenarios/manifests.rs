@@ -73,7 +73,7 @@ pub fn crd(kube: &Kube) -> Result<()> {
     })
 }
 
-/// Every example is accepted, without a warning.
+/// Checks that the API server accepts every example manifest without a warning.
 pub fn examples(kube: &Kube) -> Result<()> {
     install_crd(kube)?;
     let examples = shell::files("deploy/examples", ".yaml")?;

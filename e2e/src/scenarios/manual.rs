@@ -34,9 +34,8 @@ const PAGES: &[&str] = &[
 const CLUSTERS: &[&str] = &["demo", "orders", "example"];
 const NAMESPACE: &str = "data";
 const QUICKSTART: &str = "docs/start/quickstart-kubernetes.md";
-/// The namespace in which the quickstart runs.
 const NEWCOMER: &str = "newcomer";
-/// The quickstart's commands that are skipped. The test cluster has the image and the operator.
+/// Prefixes of quickstart commands to skip, because the image and the operator are already there.
 const DONE: &[&str] = &["docker ", "kind ", "helm "];
 /// The kubectl subcommands that modify objects.
 const CHANGES: &[&str] = &[
@@ -44,7 +43,7 @@ const CHANGES: &[&str] = &[
 ];
 /// The read-only kubectl subcommands that exit without user input.
 const LOOKS: &[&str] = &["describe", "get"];
-/// Commands that need a running member or a cluster without the chart. Other checks cover them.
+/// Documented commands to skip, because they need a running member or conflict with the chart.
 const ELSEWHERE: &[&str] = &[
     "deploy/install.yaml",
     "describe pod",
@@ -61,7 +60,7 @@ const ELSEWHERE: &[&str] = &[
 pub fn commands(kube: &Kube) -> Result<()> {
     follow_quickstart(kube)?;
     create_namespace(kube, NAMESPACE)?;
-    // The objects only need to exist, and paused clusters have no pods.
+    // Create the KvClusters paused: the commands need the objects, but no pods.
     for name in CLUSTERS {
         let manifest = plain(name, 1, "  paused: true\n");
         let args = ["create", "--namespace", NAMESPACE, "--filename=-"];
@@ -126,7 +125,7 @@ fn to_try(command: &str, node: &str) -> Option<String> {
             .any(|verb| command.split(' ').any(|word| word == *verb))
     };
     match (has(CHANGES), has(LOOKS)) {
-        // The chart has already created the same objects, so the fields would conflict.
+        // Force conflicts, because Helm already owns the fields of these objects.
         (true, _) if command.contains("--server-side") => {
             Some(format!("{command} --force-conflicts --dry-run=server"))
         }
@@ -156,7 +155,6 @@ fn typed(kube: &Kube, config: &Path, folder: &Path, line: &str) -> Command {
     command
 }
 
-/// Runs a command that must succeed.
 fn run(mut command: Command) -> Result<()> {
     let output = command.output().context("cannot start a shell")?;
     let said = String::from_utf8_lossy(&output.stderr);

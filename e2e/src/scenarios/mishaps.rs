@@ -16,7 +16,7 @@ const LABEL: &str = "app.kubernetes.io/instance";
 /// A ResourceQuota that rejects every new NetworkPolicy.
 const QUOTA: &str = "apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: none}\nspec:\n  hard: \
                      {count/networkpolicies.networking.k8s.io: \"0\"}\n";
-/// The role of the operator that the chart installs.
+/// The name of the RBAC role that the chart installs for the operator.
 const ROLE: &str = "quorate-operator";
 
 /// Removes labels, blocks an object's creation while a member is lost, and deletes all PVCs.
@@ -75,7 +75,7 @@ fn refuse(cluster: &Cluster) -> Result<()> {
         .map(drop)
 }
 
-/// Deletes all PVCs. Each exists until its pod is deleted, so members can move to new PVCs first.
+/// Deletes all PVCs while their pods still run, and waits until every member has a new PVC.
 fn delete_claims(cluster: &Cluster) -> Result<()> {
     let before = members(&cluster.object());
     cluster.kubectl(&["delete", "pvc", "--all", "--wait=false"])?;

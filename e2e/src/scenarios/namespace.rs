@@ -32,7 +32,7 @@ fn protect_and_recover(kube: &Kube) -> Result<()> {
             .is_err_and(|it| it.to_string().contains("allow-deletion=true"));
         ensure!(is_denied, "{target} is not protected: {said:?}");
     }
-    // Scaling down must still delete a protected PVC. It leaves a former member's retained PV.
+    // Scaling down must delete a PVC despite deletion protection. Its PV is retained.
     for replicas in [2, 3] {
         cluster.scale(replicas)?;
         cluster.wait_converged(replicas)?;

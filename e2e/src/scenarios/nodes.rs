@@ -60,7 +60,7 @@ fn is_spread(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The member's volume is local, so its pod cannot be scheduled until the node is uncordoned.
+/// Drains a node, waits until its member's pod is unschedulable, and uncordons the node.
 fn drain(cluster: &Cluster, node: &str) -> Result<()> {
     let kube = cluster.kube();
     kube.kubectl(&["drain", node, "--ignore-daemonsets", "--timeout=120s"])?;
@@ -70,7 +70,7 @@ fn drain(cluster: &Cluster, node: &str) -> Result<()> {
     kube.kubectl(&["uncordon", node]).map(drop)
 }
 
-/// The member is replaced only after its Node has been deleted.
+/// Powers off a node. Its member must be replaced only after the Node object is deleted.
 fn lose_node(cluster: &Cluster) -> Result<()> {
     let kube = cluster.kube();
     let path = "--output=jsonpath={.items[*].spec.nodeName}";

@@ -85,7 +85,7 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
 fn served(kube: &Kube) -> Result<Vec<Value>> {
     let resources = kube.kubectl(&["api-resources", "--verbs=list", "--output=name"])?;
     let resources = Vec::from_iter(resources.lines()).join(",");
-    // Request JSON, so that a bug in our YAML parser cannot affect both sides equally.
+    // Get the expected objects as JSON, so that a bug in our YAML parser cannot hide a difference.
     let mut list = kube.json(&["get", "--all-namespaces", &resources])?;
     // Remove the only defaults that the API server adds on read.
     let items = list["items"].as_array_mut().into_iter().flatten();

@@ -1,4 +1,4 @@
-//! `kubectl quorate` on a cluster with TLS, and Secrets for hosted control planes.
+//! Tests `kubectl quorate` on a cluster with TLS, and the Secrets for hosted control planes.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
@@ -19,7 +19,7 @@ spec:
   clientSecrets: [{name: hosted, format: HyperShift}, {name: edge, format: ClusterAPI}]
 ";
 
-/// The plugin on the PATH of the test cluster's kubectl.
+/// Runs the `kubectl quorate` plugin in the test cluster.
 pub struct Plugin<'a> {
     kube: &'a Kube,
     namespace: &'a str,

@@ -1,5 +1,4 @@
-//! Replaces a cluster underneath its keyspaces, as docs/kubernetes/keyspaces-on-kubernetes.md
-//! describes.
+//! Restores a cluster that hosts keyspaces, following `docs/kubernetes/keyspaces-on-kubernetes.md`.
 
 use super::Kube;
 use super::backup::Setup;

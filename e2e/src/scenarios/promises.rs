@@ -31,7 +31,7 @@ pub fn watch_ready(kube: &Kube, namespace: &str, broken: &Broken) -> Each {
             return;
         }
         checked = generation.clone();
-        // The KvCluster is read last. If it has changed, the other objects may follow a later spec.
+        // List KvClusters last, to detect a spec change while the other objects are read.
         let kinds = "statefulsets,pods,pvc,services,secrets,kvclusters";
         let found = match kube.json(&["get", kinds, "--namespace", &namespace]) {
             Ok(live) => differences(object, live["items"].as_array().map_or(&[], Vec::as_slice)),
@@ -120,7 +120,7 @@ fn pods_wanted(spec: &Value) -> u64 {
     }
 }
 
-/// Returns the name, the live value and the wanted value of each field of one member.
+/// Returns the name, live value and desired value of the checked fields of a member's pod and PVC.
 fn member_fields<'a>(
     spec: &'a Value,
     set: &'a Value,

@@ -23,9 +23,9 @@ const WRITES: u64 = 200;
 /// The ordinal whose volume survives.
 const SURVIVOR: usize = 1;
 
-/// Deletes two of three PVCs with their pods. The operator must report the evidence and not act.
-/// The command in the condition must recover all of the survivor's data and restore three voters. A
-/// data directory from the old epoch must then be fenced.
+/// Deletes two of three PVCs with their pods. The operator must report the lost quorum and wait.
+/// The recovery command that its condition suggests must keep the survivor's data and restore three
+/// voters. A data directory from before the recovery must then be fenced.
 pub fn lost_quorum(kube: &Kube) -> Result<()> {
     let more = format!("  recovery: {{minOutage: {}s}}\n", OUTAGE.as_secs());
     let cluster = Cluster::create_faulty(kube, "recover", &plain("recover", 3, &more))?;

@@ -93,7 +93,7 @@ fn restore(kube: &Kube, url: &str, time: &str, backup: &str) -> Result<()> {
 /// keep four pods or fail to replace the deleted one.
 fn controller_follows_the_earlier_spec(kube: &Kube, pod: &str) -> Result<()> {
     kube.kubectl(&["delete", "pod", pod, "--ignore-not-found"])?;
-    // The controller reports a new generation only after it has seen this change.
+    // Change the spec, so that `observedGeneration` shows when the controller has caught up.
     let change = r#"--patch={"spec":{"minReadySeconds":1}}"#;
     let changed = kube.json(&["patch", "replicaset", "idle", change])?;
     ensure!(changed["spec"]["replicas"] == 2, "the store has {changed}");

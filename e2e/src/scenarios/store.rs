@@ -20,8 +20,7 @@ const WRITERS: usize = 8;
 const MAPS_PATH: &str = "/api/v1/namespaces/maps/configmaps";
 const STEP_MAX: Duration = Duration::from_secs(600);
 
-/// Every way in which a socket reports that a killed member is gone. Which one the API server sees
-/// depends on whether it was connecting, reading or writing at that moment.
+/// The socket errors that the API server can log when a member is killed.
 const MEMBER_KILLED: &[&str] = &[
     "connection refused",
     "connection reset by peer",
@@ -53,8 +52,7 @@ pub fn under_kubernetes(outer: &Kube) -> Result<()> {
     })
 }
 
-/// Runs `work` on a new Kubernetes cluster on Quorate. It reuses the store binary of `outer`, if
-/// any.
+/// Runs `work` on a new Kubernetes cluster backed by Quorate, with `outer`'s binary if it has one.
 pub fn on_quorate(outer: &Kube, work: fn(&Kube) -> Result<()>) -> Result<()> {
     let program = if outer.run().options()?.on_quorate {
         outer.run().join("quorate")
@@ -237,7 +235,7 @@ fn by_pages(kube: &Kube) -> Result<Vec<String>> {
     Ok(kube.kubectl(&args)?.split(' ').map(str::to_owned).collect())
 }
 
-/// Lists the names with a watch that sends initial events, and a bookmark after the last one.
+/// Lists the ConfigMap names with a streaming list (`sendInitialEvents`).
 fn as_stream(kube: &Kube) -> Result<Vec<String>> {
     let path = format!(
         "{MAPS_PATH}?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan\

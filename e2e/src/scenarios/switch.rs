@@ -1,7 +1,7 @@
 //! Switches client TLS on and off under a write load.
 //!
-//! Plaintext clients write through their Service for as long as they are served. A TLS client
-//! starts as soon as `TLSReady` is true. Neither may notice anything but member restarts.
+//! Plaintext clients write for as long as plaintext is allowed, and a TLS client starts as soon as
+//! `TLSReady` is true. Member restarts must be the only disruption for either kind of client.
 
 use super::Kube;
 use super::cluster::{Cluster, plain};

@@ -111,7 +111,6 @@ fn change(
     Ok(())
 }
 
-/// The Secret that applications use.
 fn credentials(cluster: &Cluster) -> String {
     format!("{}-client-credentials", cluster.name())
 }
@@ -192,7 +191,7 @@ fn refuses_strangers(kube: &Kube, cluster: &Cluster, client: &Client, folder: &P
         (0, ("client", 2379), &foreign, "unknown_authority"),
         (1, ("client", 2379), &expired, "expired"),
         (2, ("client", 2379), &nobody, "no_certificate"),
-        // The admin port rejects a client certificate like any other from an unknown CA.
+        // The admin port does not trust the CA that issues client certificates.
         (0, ("admin", 2381), &misused, "unknown_authority"),
         (1, ("admin", 2381), &member, "not_allowed"),
     ];
@@ -251,7 +250,7 @@ impl Files {
         })
     }
 
-    /// Returns files with the same CA, and another certificate and key.
+    /// Returns credentials that trust the same CA, but use the certificate and key in `pair`.
     fn with(&self, folder: &Path, stem: &str, pair: &(String, String)) -> Result<Files> {
         let certificate = put(folder, &format!("{stem}.crt"), pair.0.as_bytes())?;
         let key = put(folder, &format!("{stem}.key"), pair.1.as_bytes())?;
@@ -343,7 +342,7 @@ struct Seen {
     trouble: String,
 }
 
-/// Writes one key after the other until told to stop.
+/// A background client that writes sequential keys until it is stopped.
 pub(super) struct Writer {
     stop: Arc<AtomicBool>,
     seen: Arc<Mutex<Seen>>,
@@ -410,7 +409,6 @@ impl Writer {
         (seen.acknowledged, seen.failed)
     }
 
-    /// Returns the error of the last failed write.
     pub(super) fn trouble(&self) -> String {
         lock(&self.seen).trouble.clone()
     }

@@ -1,4 +1,4 @@
-//! `deploy/examples/users.yaml`, as docs/operations/users.md describes it.
+//! Tests the users that `deploy/examples/users.yaml` declares, as in `docs/operations/users.md`.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
@@ -37,7 +37,7 @@ pub fn declared(kube: &Kube) -> Result<()> {
 
     set_password(&cluster, "shop-reports", "second")?;
     ask("user grant-role reports root --user=root:r")?;
-    // Patch the spec to trigger a reconcile, which password and role changes do not.
+    // Password and role changes do not trigger a reconcile, so patch the spec to cause one.
     cluster.patch(r#"{"spec":{"recovery":{"minOutage":"6m"}}}"#)?;
     cluster.wait_converged(3)?;
     is_refused("get orders/1 --user=reports:first", "authentication failed")?;

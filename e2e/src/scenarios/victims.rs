@@ -77,7 +77,6 @@ pub fn operator_usage(kube: &Kube) -> Result<Usage> {
 
 /// The operator's binary name and first arguments, as they appear in `/proc/PID/cmdline`.
 const OPERATOR: &str = "quorate\0operator\0run";
-/// The path of the binary in the image.
 const PROGRAM: &str = crate::image::PROGRAM;
 
 fn find(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<u32> {

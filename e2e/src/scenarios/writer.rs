@@ -24,9 +24,7 @@ const PACE: Duration = Duration::from_millis(20);
 const ANSWER_MAX: Duration = Duration::from_millis(600);
 /// How long verification may take to find a member that responds.
 const READ_MAX: Duration = Duration::from_secs(20);
-/// The number of keys that verification reads per page.
 const PAGE: usize = 2_000;
-/// The size limit of a response body.
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
 /// The writer's statistics since the last call of [`Writer::mark`].
@@ -214,7 +212,7 @@ fn write(client: usize, address: SocketAddr, stop: &AtomicBool, shared: &Mutex<S
     }
 }
 
-/// Reads the first `count` keys of a client.
+/// Checks that the first `count` keys that a client wrote exist with the right values.
 fn find_all(address: SocketAddr, client: usize, count: u64) -> Result<()> {
     let (mut connection, mut found) = (None, 0);
     let deadline = now() + READ_MAX;

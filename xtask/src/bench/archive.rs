@@ -22,7 +22,7 @@ const ROUNDS: usize = 5;
 /// A backup archive on a running S3 server.
 struct Archive {
     _server: s3::Server,
-    /// The URL, followed by the flags that give access to it.
+    /// The archive's URL, followed by the command-line flags that give access to it.
     args: String,
 }
 
@@ -112,7 +112,7 @@ fn loss(stage: &Stage) -> Result<Vec<String>> {
     const RATE: f64 = 1000.0;
     let archive = Archive::start(stage)?;
     let mut cluster = archive.cluster(stage)?;
-    // The load ends just before the third upload, which is the worst case.
+    // Stop writing just before the third backup upload, when the most data is not yet archived.
     let (time, endpoints) = (Duration::from_millis(14_500), cluster.endpoints());
     stage.load(
         &cluster,

@@ -67,8 +67,8 @@ fn save(stage: &Stage) -> Result<Vec<String>> {
     )))
 }
 
-/// Returns the median seconds of a native snapshot and of an export, and the MiB that exports add
-/// to the member's memory. All keys are older than the compacted revision, so they must be sorted.
+/// Returns the median seconds of a native snapshot and of an export, and the MiB of memory that
+/// exports add. All keys predate the compacted revision, which makes the export sort them.
 fn export_figures(stage: &Stage, keys: u32) -> Result<[f64; 3]> {
     let cluster = stage.start(QUORATE)?;
     let fill = format!("--clients=8 --keys={keys} --value-bytes=1000 fill");

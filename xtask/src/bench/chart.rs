@@ -14,9 +14,9 @@ const TITLE: &str = "Quorate's figure divided by etcd's (lower is better)";
 const WIDTH: f64 = 820.0;
 const MARGIN: f64 = 16.0;
 const LINE: f64 = 22.0;
-/// The position of the first row.
+/// The y coordinate of the chart's first row.
 const TOP: f64 = 62.0;
-/// The position and the greatest length of the bars.
+/// The x coordinate at which the bars start.
 const BAR_X: f64 = 330.0;
 const BAR_WIDTH: f64 = 420.0;
 /// Longer bars are cut off at this ratio. Their labels still show the full value.

@@ -5,7 +5,7 @@ use super::publish::pair;
 use super::report::{Report, Table};
 use super::stats::{Ratio, median};
 
-/// The goal for the ratio to etcd, if Quorate only has to be no worse.
+/// The highest Quorate-to-etcd ratio for a measurement in which Quorate only has to match etcd.
 pub const BELOW_ETCD: f64 = 1.0;
 
 /// The measurements of one repetition of a workload on one server.
@@ -71,7 +71,7 @@ fn ratio(samples: &[Vec<Sample>], which: u16, figure: Figure) -> Ratio {
 }
 
 impl Comparison<'_> {
-    /// Prints the medians and adds the workload to the report. `samples` is by server and round.
+    /// Prints the medians of `samples[server][round]`, and adds the workload to the report.
     pub fn record(&self, stage: &Stage, samples: &[Vec<Sample>], report: &mut Report) {
         let heading = format!(
             "{:<44} {:<8} {:>9} {:>9} {:>9} {:>11}  CPU ratio (spread)",

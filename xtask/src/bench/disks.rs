@@ -17,7 +17,7 @@ use std::time::Duration;
 
 const HEALTHY: Duration = Duration::from_secs(10);
 const FAULTY: Duration = Duration::from_secs(20);
-/// The p99 may be this many times the healthy one, or this many milliseconds if that is more.
+/// With a slow disk, the p99 may be twice the healthy p99, or 20 ms if that is more.
 const P99_GOAL: (f64, f64) = (2.0, 20.0);
 
 /// Each case: its name, the sync delay in ms, and the slow member (0: leader, 1: a follower).
@@ -34,7 +34,6 @@ struct Outcome {
     healthy_p99_ms: f64,
 }
 
-/// Runs the selected slow-disk benchmarks.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (title, delay_ms, offset) in ROWS.into_iter().filter(|row| stage.selects(row.0)) {
         let outcomes = stage.interleave(1, |which| measure(stage, which, delay_ms, offset));

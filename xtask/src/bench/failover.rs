@@ -13,7 +13,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 const KILLS: u32 = 20;
-/// The highest ratios to etcd that meet the goals after SIGKILL.
+/// After a SIGKILL, the median write outage may be at most this fraction of etcd's.
 const MEDIAN_GOAL: f64 = 0.10;
 const P90_GOAL: f64 = 0.25;
 
@@ -29,7 +29,6 @@ const ROWS: [(&str, usize, Signal); 3] = [
     ("failover, SIGTERM, 3 members", 3, Signal::Terminate),
 ];
 
-/// Runs the selected failover benchmarks.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (title, members, signal) in ROWS.into_iter().filter(|row| stage.selects(row.0)) {
         let gaps = measure(stage, members, signal).context(title)?;
@@ -58,7 +57,7 @@ fn measure(stage: &Stage, members: usize, signal: Signal) -> Result<Vec<Vec<f64>
 /// Stops the leader under writes, restarts it, and returns the longest write outage in ms.
 fn fail_over(stage: &Stage, cluster: &mut Cluster, signal: Signal, number: usize) -> Result<f64> {
     let leader = leader(&stage.tools.etcdctl, cluster)?;
-    // The writer rotates over the followers, so that it does not always use the next leader.
+    // Write through a different follower each time, because one of them becomes the next leader.
     let follower = (leader + 1 + number % (cluster.size() - 1)) % cluster.size();
     let mut writer = Command::new(&stage.tools.failover)
         .arg(format!("--endpoint={}", cluster.endpoint(follower)))
@@ -91,8 +90,8 @@ fn fail_over(stage: &Stage, cluster: &mut Cluster, signal: Signal, number: usize
     Ok(gap_ms)
 }
 
-/// Returns the ratio of a statistic over all kills. For the spread, the kills are divided into
-/// `rounds` groups.
+/// Returns Quorate's `statistic` of the write outages divided by etcd's. The ratio's minimum and
+/// maximum come from splitting the outages into `rounds` groups.
 fn ratio(ours: &[f64], theirs: &[f64], rounds: usize, statistic: fn(&[f64]) -> f64) -> Ratio {
     let by_round = |gaps: &[f64]| {
         let groups = gaps.chunks(gaps.len().div_ceil(rounds.max(1)));

@@ -37,7 +37,7 @@ fn without_and_with(stage: &Stage, figure: impl Fn(bool) -> Result<f64>) -> Resu
     Ok(rounds.map(|it| median(&it)))
 }
 
-/// Without keyspaces, the tenants are users whose role allows every key.
+/// Compares many tenants with keyspaces to the same number of ordinary users without them.
 fn density(stage: &Stage) -> Result<Vec<String>> {
     let tenants = stage.scaled(1000, 10);
     let [without, with] = without_and_with(stage, |has_keyspaces| {

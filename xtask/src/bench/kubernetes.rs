@@ -12,10 +12,9 @@ use quorate_support::cluster::{Cluster, Layout};
 use std::path::Path;
 
 const OBJECTS: u32 = 20_000;
-/// Each load with its CPU goal. A list reads the objects that the updates have written.
+/// Each workload with its highest allowed CPU ratio to etcd. `list` reads what `update` wrote.
 const LOADS: [(&str, f64); 2] = [("update", 0.20), ("list", 0.25)];
 
-/// Runs the selected benchmarks that imitate kube-apiserver.
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (security, is_tls) in [("plain", false), ("mutual TLS", true)] {
         let titles = LOADS.map(|(load, _)| format!("kubernetes {load}, {security}"));
@@ -44,7 +43,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Runs the first `loads` loads on a new cluster, and returns a sample of each.
+/// Runs the first `loads` workloads on a new cluster, and returns a sample of each.
 fn round(stage: &Stage, which: u16, tls: Option<&Path>, loads: usize) -> Result<Vec<Sample>> {
     let layout = Layout {
         certificates: tls.map(Path::to_path_buf),

@@ -136,7 +136,7 @@ impl Measured {
     }
 }
 
-/// Parses the numbers of the `end` line of a load generator.
+/// Parses the results that a load generator prints in its `end N N …` line.
 pub fn figures<const N: usize>(line: &str) -> Result<[f64; N]> {
     let parse = || {
         let numbers = line

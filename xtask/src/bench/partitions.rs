@@ -59,7 +59,7 @@ impl Pool {
     }
 }
 
-/// Runs a command as root.
+/// Runs a `quorate` CLI command as the user `root`.
 fn run(stage: &Stage, line: &str) -> Result<()> {
     let status = Command::new(&stage.servers[usize::from(QUORATE)].program)
         .args(line.split(' '))

@@ -2,7 +2,7 @@
 
 use super::report::{Row, Table};
 
-/// Returns the columns of a table after the first one.
+/// Returns a Markdown table's column headings, except for the first one, `Workload`.
 fn columns(table: Table) -> &'static [&'static str] {
     const CPU: &str = "CPU per request (µs)";
     match table {
@@ -40,7 +40,7 @@ fn columns(table: Table) -> &'static [&'static str] {
     }
 }
 
-/// Returns a table for each kind of row, in the order of the run.
+/// Formats the benchmark results as Markdown, with one table for each kind of workload.
 pub fn tables(rows: &[Row]) -> String {
     let mut text = String::new();
     for rows in rows.chunk_by(|a, b| a.table == b.table) {

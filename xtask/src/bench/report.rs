@@ -19,7 +19,7 @@ pub enum Table {
 pub struct Row {
     pub table: Table,
     pub title: String,
-    /// The columns after the title.
+    /// The table cells that follow the workload's title.
     pub cells: Vec<String>,
     /// The ratio to etcd that the chart shows.
     pub ratio: Option<Ratio>,
@@ -48,7 +48,7 @@ impl Report {
         });
     }
 
-    /// Records a missed goal if the ratio exceeds `goal`, or a tie if that is within the noise.
+    /// Records a ratio above `goal` as a missed goal, or as a tie if its best round met the goal.
     pub fn judge(&mut self, title: &str, what: &str, ratio: Ratio, goal: f64) {
         let line = format!("{title}: {what} is {ratio} of etcd's; the goal is at most {goal:.2}");
         match ratio.verdict(goal) {

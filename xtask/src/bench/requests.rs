@@ -47,7 +47,7 @@ const WATCH: &[&str] = &["watch", "--streams=10", "--watch-per-stream=100"];
 const WATCHERS: u32 = 1000;
 const LINEARIZABLE: &[&str] = &["range", KEY, "--consistency=l"];
 const SERIALIZABLE: &[&str] = &["range", KEY, "--consistency=s"];
-/// The key that the read rows get. It is written before the first row runs.
+/// The key that the read workloads fetch. It is written before the first workload runs.
 const KEY: &str = "bench-key-000001";
 
 const KEEP_ALIVE: &[&str] = &["lease-keepalive"];
@@ -133,7 +133,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
             title: &row.title(),
             table: Table::Requests,
             cpu_goal: row.cpu_share_max,
-            // The tool does not measure how long an event takes to arrive.
+            // etcd's benchmark tool does not measure the latency of watch events.
             latency: if row.command == WATCH {
                 Latency::Unknown
             } else {

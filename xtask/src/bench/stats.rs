@@ -2,14 +2,13 @@
 
 use std::fmt;
 
-/// Returns the nearest-rank percentile of at least one figure.
+/// Returns the nearest-rank percentile of `figures`, which must not be empty.
 pub fn percentile(figures: &[f64], percent: usize) -> f64 {
     let mut sorted = figures.to_vec();
     sorted.sort_by(f64::total_cmp);
     sorted[(sorted.len() * percent).div_ceil(100).max(1) - 1]
 }
 
-/// Returns the middle figure, or the mean of the two middle ones.
 pub fn median(figures: &[f64]) -> f64 {
     let mut sorted = figures.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -31,7 +31,7 @@ const LOADS: &[(&str, &str, Option<Memory>)] = &[
         "--connections=10 --clients=10 --watchers=1000 --rate=100 watch",
         Some(GROWTH),
     ),
-    // The clients cannot read events as fast as they are written, so the latency is their backlog.
+    // Clients cannot keep up with the events here, so the latency measures their backlog.
     (
         "watch: ten streams at the peak write rate",
         "--connections=10 --clients=10 --watchers=1000 --writes=3000 watch",
@@ -109,7 +109,7 @@ fn keep_alive(stage: &Stage, report: &mut Report) -> Result<()> {
 fn expiry(stage: &Stage, report: &mut Report) -> Result<()> {
     let leases = stage.scaled(200_000, 1);
     let rounds = stage.interleave(stage.options.trial_rounds, |which| {
-        // All leases must be granted before the first one expires, and etcd grants them slower.
+        // Give etcd longer: it is slower to grant the leases, and none may expire before the last.
         let seconds = 5 + stage.scaled(if which == ETCD { 150 } else { 60 }, 1);
         let args = format!("--clients=512 --keys={leases} --for={seconds}s --rate=500 expire");
         stage.load(&stage.start(which)?, &args)

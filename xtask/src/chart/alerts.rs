@@ -15,9 +15,8 @@ pub struct Alert {
     pub name: String,
     /// The PromQL condition under which the alert fires.
     pub expression: String,
-    /// The name of the rule file that defines the alert.
     pub file: String,
-    /// For how long the expression must hold.
+    /// How long the alert's expression must hold before the alert fires.
     pub pending_minutes: u64,
     runbook: String,
     severity: String,
@@ -32,7 +31,6 @@ fn rule_files() -> Result<Vec<PathBuf>> {
         .collect())
 }
 
-/// Every alert of every file.
 pub fn all() -> Result<Vec<Alert>> {
     let mut alerts = Vec::new();
     for path in rule_files()? {

@@ -66,7 +66,7 @@ pub fn every_reason_is_explained() -> Result<Vec<Finding>> {
     Ok(missing.chain(unknown).collect())
 }
 
-/// A tidy rule: every repository path that these documents mention exists.
+/// A tidy rule: every repository path that the pages in `DOCUMENTS` mention exists.
 pub fn documents_name_what_exists() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for document in DOCUMENTS {

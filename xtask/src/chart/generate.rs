@@ -12,7 +12,7 @@ use quorate_support::shell;
 const FIX: &str = "cargo xtask fix";
 const CHART_YAML: &str = "charts/quorate-operator/Chart.yaml";
 
-/// Every generated file with its content.
+/// Returns the path and the content of each generated chart file.
 fn generated() -> Result<Vec<(String, String)>> {
     let mut files = vec![
         (
@@ -20,7 +20,7 @@ fn generated() -> Result<Vec<(String, String)>> {
             crd_template()?,
         ),
         (
-            // kustomize reads no file outside of its folder.
+            // Copy the CRDs, because kustomize reads no file outside its directory.
             "deploy/kustomize/crd/crds.yaml".to_owned(),
             shell::read(&shell::root().join("deploy/crds.yaml"))?,
         ),
@@ -113,7 +113,7 @@ fn crd_template() -> Result<String> {
     ))
 }
 
-/// Adds the chart's labels and annotations to one definition.
+/// Adds the chart's labels and annotations to one CRD.
 fn crd_document(crd: &str) -> Result<String> {
     let (head, body) = crd
         .split_once("\nspec:\n")

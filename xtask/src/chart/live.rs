@@ -49,7 +49,7 @@ pub fn inside(tools: &Tools) -> Result<()> {
     let operator =
         json!({"job_name": "quorate-operator", "honor_labels": true, "static_configs": targets});
     let jobs = [member_job(pods(METRICS_PORT)?), operator];
-    // Leave out `QuorateMembersNotReady`: with its shortened delay, it fires while pods start.
+    // Skip `QuorateMembersNotReady`: this test shortens alert delays, so pod starts would fire it.
     let is_loaded =
         |alert: &Alert| alert.file == "operator.yaml" && alert.name != "QuorateMembersNotReady";
     let prometheus = Prometheus::start(tools, &dir, PROMETHEUS_PORT, &jobs, is_loaded)?;

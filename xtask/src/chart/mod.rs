@@ -35,7 +35,6 @@ pub use render::rendered_manifests_are_current;
 pub use states::expected::every_panel_has_a_value;
 pub use values::{schema_is_closed, values_are_described};
 
-/// Options of `cargo xtask chart`.
 #[derive(Args)]
 pub struct Options {
     /// Write the generated and rendered files instead of comparing them.
@@ -95,12 +94,11 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// A YAML file as a JSON value.
 fn yaml(text: &str, name: &str) -> Result<Value> {
     serde_saphyr::from_str(text).with_context(|| format!("{name} is not valid YAML"))
 }
 
-/// Compares `wanted` with the file at `path` (relative to the root), or writes it.
+/// Compares `wanted` with the file at `path` in the workspace. With `fix`, writes the file instead.
 fn settle(path: &str, wanted: &str, fix: bool, remedy: &str) -> Result<()> {
     let file = shell::root().join(path);
     if fix {

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// No rule waits longer than this before it fires.
+/// The longest time that an alert stays pending before it fires in the test Prometheus.
 pub const PENDING_SECONDS_MAX: u64 = 10;
 const SHORTENED: [(&str, &str); 5] = [
     ("m]", "s]"),
@@ -28,7 +28,7 @@ pub struct Series {
     pub values: Vec<f64>,
 }
 
-/// The `seconds` before the Unix time `end`.
+/// The time range of a query: the `seconds` that precede the Unix time `end`.
 #[derive(Clone, Copy)]
 pub struct Period {
     end: f64,
@@ -48,7 +48,7 @@ impl Period {
     }
 }
 
-/// Dropping this stops the server and deletes its directory.
+/// A running Prometheus server. Dropping this stops it and deletes its directory.
 pub struct Prometheus {
     child: Child,
     dir: PathBuf,
@@ -56,7 +56,7 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts a server with these scrape jobs, and with some of the alerts.
+    /// Starts Prometheus with these scrape jobs, and with the alerts that `is_loaded` selects.
     pub fn start(
         tools: &Tools,
         dir: &Path,
@@ -94,7 +94,7 @@ impl Prometheus {
         Ok(server)
     }
 
-    /// Evaluates an expression four times a second.
+    /// Runs a PromQL range query over the period, with a step of 0.25 s.
     pub fn query(&self, expression: &str, Period { end, seconds }: Period) -> Result<Vec<Series>> {
         let form = [
             ("query", expression.to_owned()),

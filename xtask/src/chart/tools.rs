@@ -16,9 +16,7 @@ pub struct Tools {
     helm: PathBuf,
     pub kubectl: PathBuf,
     unittest: PathBuf,
-    /// Tests and checks rules.
     pub promtool: PathBuf,
-    /// Scrapes and answers queries.
     pub prometheus: PathBuf,
 }
 

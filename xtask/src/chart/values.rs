@@ -151,7 +151,6 @@ fn open_objects(node: &Value, path: &mut String, found: &mut Vec<Finding>) {
     }
 }
 
-/// The chart's README.
 pub fn readme() -> Result<String> {
     let text = values_text()?;
     let (values, schema) = (yaml(&text, "values.yaml")?, schema()?);

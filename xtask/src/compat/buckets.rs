@@ -41,7 +41,7 @@ impl Drop for Emulator {
     }
 }
 
-/// Where one run backs up to.
+/// The emulated cloud bucket that one test backs up to.
 struct Bucket<'a> {
     name: &'a str,
     url: &'a str,
@@ -244,7 +244,7 @@ fn suite(program: &Path, dir: &Path, bucket: &Bucket<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the first of two timelines and the kept snapshot.
+/// Deletes the older of the archive's two histories (timelines), and its named snapshot.
 fn prune(run: &dyn Fn(&str) -> Result<String>, archive: &str) -> Result<()> {
     let list = || -> Result<Value> {
         Ok(serde_json::from_str(&run(&format!(

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Both clusters use these ports, one after the other, and so have the same IDs.
+/// The first port. etcd and Quorate use the same ports in turn, so that they derive the same IDs.
 const BASE_PORT: u16 = 26890;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const FLAGS: &[&str] = &[
@@ -163,8 +163,7 @@ fn play(endpoint: String, options: &Options) -> Result<Record> {
         ]);
         let (path, body) = generator.request();
         if path == "auth/role/grant" {
-            // Revoke first. etcd lists a regranted permission twice if another has the same start
-            // key.
+            // Revoke before granting: etcd can list a permission twice if it is granted again.
             let mut same = body["perm"].clone();
             same["role"] = body["name"].clone();
             session.ask(who, "auth/role/revoke", &same)?;
@@ -223,7 +222,7 @@ pub(super) fn exchange(
     let mut response = gateway.post(path, token, body, REQUEST_TIMEOUT)?;
     let mut answers = Vec::new();
     while let Some(answer) = response.message()? {
-        // After its creation, a watch sends one message with all past events or with none.
+        // A watch never closes, so stop at its second message, which has any past events.
         let is_last =
             path == "watch" && (answers.len() == 1 || answer["result"]["canceled"] == true);
         answers.push(answer);

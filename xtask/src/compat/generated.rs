@@ -67,7 +67,7 @@ impl Generator {
         (self.revision + 2 - self.below(30) as i64).max(0) * i64::from(self.one_in(one_in))
     }
 
-    /// Adds `key` and `range_end`.
+    /// Adds a random `key` and `range_end` to a request.
     pub fn interval(&mut self, mut request: Value) -> Value {
         let [start, end] = [self.pick(&KEYS), self.pick(&KEYS)];
         let (start, end) = match self.below(5) {

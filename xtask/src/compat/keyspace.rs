@@ -27,7 +27,7 @@ const REVISIONS: [&str; 9] = [
     "compact_revision",
 ];
 
-/// Plays the requests in a keyspace if `is_confined`, and otherwise on the whole server.
+/// Sends the generated requests to a keyspace if `is_confined`, and otherwise to the whole server.
 pub fn play(endpoint: String, is_confined: bool, requests: usize, seed: u64) -> Result<Record> {
     let tokens = is_confined.then(|| set_up(&endpoint)).transpose()?;
     let gateway = Gateway::new(endpoint);

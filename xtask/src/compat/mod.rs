@@ -45,7 +45,6 @@ const PLAYS_MAX: u32 = 5;
 /// of one second, and the resulting election would show up as a spurious difference.
 const PATIENT: &[&str] = &["--heartbeat-interval=100", "--election-timeout=3000"];
 
-/// One command of a script and what it printed.
 struct Exchange {
     line: String,
     printed: String,
@@ -130,7 +129,7 @@ fn compare(
     if "certificates".contains(filter) {
         commands += probes::certificates([etcd, quorate], dir, BASE_PORT)?;
     }
-    // Testing each flag separately takes minutes, so those cases run only when they are named.
+    // `startup-flags` takes minutes, so it runs only when the filter names it exactly.
     if "startup".contains(filter) || filter == "startup-flags" {
         commands += startup::run(etcdctl, [etcd, quorate], dir, filter == "startup-flags")?;
     }

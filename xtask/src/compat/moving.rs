@@ -36,7 +36,7 @@ struct Move<'a> {
     compared: usize,
 }
 
-/// Returns how many commands were compared.
+/// Runs the migration tests, and returns the number of etcdctl commands that were compared.
 pub fn run(etcdctl: &Path, [etcd, quorate]: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
     eprintln!("compat: moving");
     let mut moving = Move {
@@ -154,7 +154,7 @@ impl Move<'_> {
     }
 }
 
-/// Starts a migration, calls `write` after the initial copy, and kills it when it prints `last`.
+/// Starts a migration, calls `write` after the initial copy, and kills the migration at `last`.
 fn follow(command: &mut Command, last: &str, write: impl Fn() -> Result<()>) -> Result<()> {
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();

@@ -150,7 +150,7 @@ impl Player {
         })
     }
 
-    /// Returns the value for `--initial-cluster`. The unstarted member gets the name `new`.
+    /// Returns the value for `--initial-cluster`. `new` names the member that has not started yet.
     pub fn initial_cluster(&self, new: &str) -> Result<String> {
         let members = self.members()?;
         let named = members.iter().map(|member| match member.name.as_str() {
@@ -169,7 +169,6 @@ impl Player {
         })
     }
 
-    /// How many members have started.
     pub fn started(&self) -> Result<usize> {
         let members = self.members()?.into_iter();
         Ok(members.filter(|member| !member.name.is_empty()).count())

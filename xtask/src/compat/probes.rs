@@ -107,7 +107,7 @@ pub fn go_client(servers: [&Server; 2], dir: &Path, port: u16) -> Result<usize> 
     })
 }
 
-/// Returns how many lines were compared.
+/// Checks that `observe` gives the same lines for etcd and Quorate, and returns their number.
 fn compare(servers: [&Server; 2], dir: &Path, port: u16, observe: Observe) -> Result<usize> {
     let [theirs, ours] = observe_both(servers, dir, port, observe)?;
     let (etcd, quorate) = (theirs.join("\n"), ours.join("\n"));

@@ -39,7 +39,7 @@ struct Trip {
     compared: usize,
 }
 
-/// Returns how many responses were compared.
+/// Moves data from etcd to Quorate and back, and returns the number of responses compared.
 pub fn run([etcd, quorate]: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
     eprintln!("compat: round-trip");
     let (etcdutl, (old, old_etcdctl)) = (etcd::etcdutl()?, etcd::old()?);
@@ -116,7 +116,7 @@ fn number(value: &Value) -> i64 {
     value.as_str().and_then(|it| it.parse().ok()).unwrap_or(0)
 }
 
-/// Removes what may differ. Of an error, only the code remains.
+/// Removes the response fields that may differ between servers, and reduces an error to its code.
 fn comparable(mut value: Value) -> Value {
     match &mut value {
         Value::Array(all) => all.iter_mut().for_each(|it| *it = comparable(it.take())),
@@ -148,7 +148,7 @@ impl Trip {
                 &json!({"name": "root", "password": "root"}),
             )?;
             root.change("auth/user/grant", &json!({"user": "root", "role": "root"}))?;
-            // Write 5 MB under unused keys in one seed, so that bbolt's B+tree has three levels.
+            // For seed 1, write 5 MB of extra keys, so that bbolt's B+tree has three levels.
             for at in 0..if seed == 1 { 300 } else { 10 } {
                 let (key, value) = (format!("0/{at}"), "x".repeat(at * 111));
                 let put = json!({"key": STANDARD.encode(key), "value": STANDARD.encode(value)});
@@ -197,7 +197,7 @@ impl Trip {
         for _ in 0..REQUESTS {
             let (path, body) = self.generator.request();
             if path == "auth/role/grant" {
-                // etcd can list a permission twice if it is granted again.
+                // Revoke before granting: etcd can list a permission twice if it is granted again.
                 let mut same = body["perm"].clone();
                 same["role"] = body["name"].clone();
                 self.both(&roots, "auth/role/revoke", &same)?;
@@ -214,7 +214,7 @@ impl Trip {
     fn compare(&mut self, age: Age) -> Result<()> {
         let is_old = age == Age::Old;
         let (roots, mut first) = (self.roots()?, self.generator.revision + 1);
-        // The gateway of the old etcd rejects a response above 4 MB.
+        // Read the keys in two ranges, because etcd 3.4's gateway rejects a response above 4 MB.
         for range in [["\0", "0/2"], ["0/2", "\0"]] {
             let [key, end] = range.map(|key| STANDARD.encode(key));
             self.both(&roots, "kv/range", &json!({"key": key, "range_end": end}))?;
@@ -253,7 +253,7 @@ impl Trip {
         Ok(())
     }
 
-    /// Deletes and compacts everything in the moved cluster, so that bbolt merges all our pages.
+    /// Deletes and compacts all keys in etcd, so that bbolt merges every page that Quorate wrote.
     fn empty(&self) -> Result<()> {
         let root = Root::of(&self.clusters[1])?;
         root.change(

@@ -36,7 +36,7 @@ struct Admin<'a> {
     port: u16,
 }
 
-/// Returns how many procedures have run.
+/// Runs the administration procedures against both servers, and returns how many have run.
 pub fn run(etcdctl: &Path, [etcd, quorate]: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
     let (link, program) = (dir.join("bin/etcd"), quorate.program.canonicalize()?);
     fs::create_dir_all(dir.join("bin"))?;

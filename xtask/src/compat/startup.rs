@@ -13,19 +13,19 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 const BASE_PORT: u16 = 27100;
-/// A start mostly waits for an election, so more cases than cores run at once.
+/// The number of concurrent test cases. Each mostly waits for an election, so it uses little CPU.
 const WORKERS: u16 = 6;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const MANUAL: &str = "docs/reference/etcd-differences.md";
 
 enum Expected {
-    /// Both servers accept a write.
+    /// etcd and Quorate must both start and accept a write.
     Serves,
-    /// Neither server accepts a write.
+    /// Neither etcd nor Quorate may accept a write with these settings.
     Rejected,
-    /// Only etcd accepts a write, and the manual's exceptions contain this text.
+    /// Only etcd accepts a write. The manual's list of differences must contain this text.
     Exception(String),
-    /// Quorate accepts a write if etcd does, unless the manual's exceptions contain this text.
+    /// Quorate must accept a write if etcd does, unless the manual lists this text as a difference.
     AsEtcd(String),
 }
 
@@ -37,11 +37,11 @@ struct Case {
 struct Bench<'a> {
     etcdctl: &'a Path,
     quorate: &'a Path,
-    /// Where the shared certificates are.
+    /// The directory with the certificates that all test cases share.
     dir: &'a Path,
 }
 
-/// Runs the table of cases. With `every_flag`, each flag of etcd gets cases of its own too.
+/// Runs the startup test cases. `every_flag` adds generated cases for each etcd flag.
 pub fn run(
     etcdctl: &Path,
     [etcd, quorate]: [&Server; 2],

@@ -9,7 +9,7 @@ use quorate_support::{go, shell};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// The store itself, and the watch cache on top of it.
+/// The Go packages to test: the API server's etcd storage layer and its watch cache.
 const PACKAGES: [&str; 2] = ["etcd3", "cacher"];
 const TEST_SERVER: &str = "pkg/storage/etcd3/testserver";
 const CONNECT: &str = "kubernetes.New(";
@@ -61,7 +61,7 @@ fn patched_module() -> Result<PathBuf> {
     Ok(copy)
 }
 
-/// Returns the number of tests and subtests that passed.
+/// Runs one package's Go tests, and returns the number of tests and subtests that passed.
 fn test(dir: &Path, quorate: &Path, has_neighbor: bool) -> Result<usize> {
     let mut tests = shell::command(&dir.join("tests").to_string_lossy());
     tests.current_dir(dir).env("QUORATE_BIN", quorate);

@@ -20,7 +20,6 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "zsh/vendor-completions/_quorate"),
 ];
 
-/// Options of `cargo xtask dist`.
 #[derive(Args)]
 pub struct Options {
     /// Also run `quorate up --once` from the archive, the Debian package, the packaged crates and

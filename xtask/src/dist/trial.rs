@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use quorate_support::{notices, shell};
 use std::path::Path;
 
-/// The default ports may belong to a cluster of the developer.
+/// Avoids the default ports, which the developer's own cluster may be using.
 const BASE_PORT: &str = "--base-port=24990";
 /// The crates that are used only to develop and test Quorate.
 const UNPUBLISHED: [&str; 6] = [
@@ -38,7 +38,7 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
     // Cargo verifies each package by building it, which leaves the binary in the target directory.
     let built = shell::target().join("dist-crates");
     let target = format!("--target-dir={}", built.display());
-    // A packaged crate lacks the workspace's profiles, so disable these slow defaults here.
+    // Disable debug info and incremental builds, as a packaged crate lacks the workspace profiles.
     let profile = [
         "--config=profile.dev.debug=false",
         "--config=profile.dev.incremental=false",

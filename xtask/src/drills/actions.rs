@@ -88,7 +88,7 @@ fn clock_jump(drill: &mut Drill) -> Result<()> {
     if drill.random.below(2) == 0 {
         drill.write()?;
     }
-    // A member without peers trusts a forward jump of its clock.
+    // A lone member cannot detect a forward clock jump, so it records wrong times.
     drill.has_wrong_times |= drill.production.size() == 1 && seconds > 0;
     drill.production.shift_clock(member, 0)
 }
@@ -105,7 +105,7 @@ fn wrong_clock(drill: &mut Drill) -> Result<()> {
         drill.write()?;
         pause(SECOND);
     }
-    // A member without peers cannot know that its clock is wrong.
+    // A lone member cannot detect that its clock is wrong, so it records wrong times.
     drill.has_wrong_times |= drill.production.size() == 1;
     Ok(())
 }
@@ -125,7 +125,7 @@ fn run_briefly(drill: &mut Drill, site: &mut Site, flags: &str) -> Result<()> {
     Ok(())
 }
 
-/// Restores the production timeline into a new cluster.
+/// Restores the production cluster's backup into a new cluster.
 fn restore(drill: &mut Drill, options: &str) -> Result<Site> {
     let (site, archive) = (drill.site()?, drill.archive());
     drill.quorate(&format!(
@@ -172,7 +172,7 @@ fn wipe(drill: &mut Drill) -> Result<()> {
     take_over(drill, site)
 }
 
-/// Returns a cluster with a copy of the first member's disk.
+/// Returns a new cluster whose data directory is a copy of the first production member's.
 fn cloned(drill: &mut Drill) -> Result<Site> {
     let site = drill.site()?;
     drill.production.kill(0);
@@ -188,7 +188,7 @@ fn clone(drill: &mut Drill) -> Result<()> {
         drill.write()?;
     }
     drill.await_backup()?;
-    // A clone has the peer URL of its original.
+    // Start the cloned member with the peer URL of the member that it was copied from.
     let peer = format!("http://127.0.0.1:{}", drill.production.port + 1);
     let flags = format!("--initial-advertise-peer-urls={peer} --initial-cluster=m0={peer}");
     let forced = if is_forced { "--force-new-cluster" } else { "" };
@@ -209,7 +209,7 @@ fn rehearse(drill: &mut Drill) -> Result<()> {
     run_briefly(drill, &mut site, "")
 }
 
-/// Restores an earlier time, if the archive still has it, and backs up to the same URL.
+/// Restores the production cluster to a random earlier time, if the archive still covers that time.
 fn rewind(drill: &mut Drill) -> Result<()> {
     let mark = drill.marks[drill.random.below(drill.marks.len())].clone();
     drill.production.kill_all();
@@ -242,7 +242,7 @@ fn start_standby(drill: &mut Drill) -> Result<()> {
         has_exited = child.try_wait()?.is_some();
         Ok(has_exited || shell::read(&standby_log(&site))?.contains("Following"))
     });
-    // The standby exits instead of following if the archive has competing timelines.
+    // A standby exits if the archive has competing histories (timelines).
     drill.standby = (!has_exited).then_some((child, site));
     started
 }
@@ -294,7 +294,6 @@ fn promote(drill: &mut Drill) -> Result<()> {
     Ok(())
 }
 
-/// Returns the entries of a directory, sorted.
 fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut all = Vec::from_iter(fs::read_dir(dir)?.flatten().map(|it| it.path()));
     all.sort();
@@ -315,7 +314,7 @@ fn prune(drill: &mut Drill) -> Result<()> {
             .quorate(&line)
             .or_else(|_| drill.quorate(&format!("{line} --force"))),
     );
-    // Forget the recorded times, because only another cluster's timeline may still cover them.
+    // Forget the recorded restore times, because their backup may just have been deleted.
     drill.marks.clear();
     Ok(())
 }
@@ -334,7 +333,7 @@ fn choose(drill: &mut Drill) -> Result<()> {
     Ok(())
 }
 
-/// Deletes or corrupts one archive object. Listings miss corruption, so that needs a full backup.
+/// Deletes or corrupts one archive object. After a corruption, it requests a new full backup.
 fn damage(drill: &mut Drill) -> Result<()> {
     let timeline = drill.dir.join("bucket/archive").join(&drill.timeline);
     let mut objects = shell::output("find", &[&text(&timeline), "-type", "f"])?;
@@ -362,7 +361,7 @@ fn damage(drill: &mut Drill) -> Result<()> {
     shell::output("rm", &["-f", object]).map(drop)
 }
 
-/// Checks that a copy of the archive restores the same, with modification times in reverse order.
+/// Checks that an archive copy with reversed modification times restores the same data.
 fn copy_archive(drill: &mut Drill) -> Result<()> {
     let number = drill.number();
     let (to, archive) = (drill.dir.join(format!("copy{number}")), drill.archive());

@@ -1,10 +1,9 @@
 //! `cargo xtask drills`: runs seeded sequences of administrators' actions and accidents on real
 //! processes, through the public commands only.
 //!
-//! `actions` has the actions, and `model` checks after each of them that an operation gives the
-//! right data or stops, that OK means restorable, that the revision never falls, and that a restore
-//! has the users of its time. A seed fixes the actions, but not the timing of the processes. Every
-//! fourth seed runs the drill of `tenants` instead.
+//! After each action, `model` checks that restores return the right keys and users or fail, that a
+//! backup reported as healthy can be restored, and that the revision never decreases. A seed fixes
+//! the actions, but not the timing. Every fourth seed runs the keyspace drill in `tenants` instead.
 
 mod actions;
 mod leaving;
@@ -20,7 +19,6 @@ use quorate_support::{cluster, shell, wait};
 use std::time::Duration;
 use tenants::TenantDrill;
 
-/// Options of `cargo xtask drills`.
 #[derive(Args)]
 pub struct Options {
     /// The first seed.

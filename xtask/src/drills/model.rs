@@ -15,10 +15,10 @@ use std::time::Duration;
 
 /// How long a cluster may take to serve, or to repair its archive.
 pub const PATIENCE: Duration = Duration::from_secs(45);
-/// The maximum age of the backup health that a member reports.
+/// How stale the backup health in a member's `backup status` response can be.
 const STATUS_AGE: Duration = Duration::from_secs(6);
 
-/// The data of a cluster. Keys and users are only added, and each has a new number.
+/// The keys and the user count of a cluster. Drills only ever add keys and users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     pub keys: BTreeSet<String>,
@@ -40,7 +40,7 @@ pub struct Drill {
     pub production: Site,
     pub state: State,
     pub revision: u64,
-    /// The production cluster's backup timeline, as of the last `backup wait`.
+    /// The name of the production cluster's history in the archive, as of the last `backup wait`.
     pub timeline: String,
     pub marks: Vec<Mark>,
     /// Set once a timestamp may be wrong. From then on, a restore or read by time may be rejected.
@@ -95,7 +95,7 @@ impl Drill {
         )
     }
 
-    /// Returns a new cluster of one member, which backs up to the same URL.
+    /// Returns a new one-member cluster that uses the production cluster's backup URL.
     pub fn site(&mut self) -> Result<Site> {
         let number = self.number();
         Self::site_at(&self.program, &self.dir, number, 1)
@@ -124,7 +124,7 @@ impl Drill {
         Ok(())
     }
 
-    /// Stops all processes, and returns the actions and the commands.
+    /// Stops all processes, and returns the names of the actions and the commands that were run.
     pub fn end(mut self) -> (Vec<&'static str>, Vec<String>) {
         self.stop_standby();
         (self.actions, self.commands)
@@ -206,7 +206,7 @@ impl Drill {
         Ok(())
     }
 
-    /// Waits for the backup on any member.
+    /// Runs `backup wait` on a random member, and records the name of the archive's timeline.
     pub fn await_backup(&mut self) -> Result<()> {
         let endpoint = self
             .production

@@ -1,7 +1,7 @@
 //! A drill with two clusters and their tenants, which are added, removed, moved and restored.
 //!
-//! After each action, every tenant has its keys with their mod revisions in exactly one cluster.
-//! Its revision never falls. A cluster that it has left rejects it, although it has the root role.
+//! After each action, exactly one cluster has a tenant's keys with their mod revisions, and the
+//! tenant's revision has not decreased. A tenant's former cluster must reject it even as root.
 
 use super::model::{PATIENCE, pause};
 use crate::compat::Generator;
@@ -38,7 +38,7 @@ struct Tenant {
     home: usize,
     /// The number of tenants that have had this name, including deleted ones.
     life: u64,
-    /// The mod revision of each key. The keys are encoded.
+    /// The mod revision of each base64-encoded key.
     keys: BTreeMap<String, u64>,
     /// The highest revision that the tenant has seen.
     revision: u64,
@@ -174,7 +174,7 @@ impl TenantDrill {
             .collect()
     }
 
-    /// Writes a new key, and notes the time after it.
+    /// Writes a new key as a tenant, and records the time and its state for later restores.
     fn write(&mut self, who: usize) -> Result<()> {
         self.count += 1;
         let key = STANDARD.encode(self.count.to_string());
@@ -270,7 +270,7 @@ impl TenantDrill {
         self.settle(who)
     }
 
-    /// Returns a time at which the move was under way, or had ended.
+    /// Starts a keyspace move and kills it at a random point. Returns a time before the kill.
     fn start_and_kill_move(&mut self, who: usize) -> Result<String> {
         let from = self.tenants[who].home;
         let line = format!(
@@ -304,7 +304,7 @@ impl TenantDrill {
         self.settle(who)
     }
 
-    /// Finishes an interrupted move as docs/concepts/partitions.md says, and drops the old copy.
+    /// Finishes an interrupted keyspace move as documented, and deletes the keyspace's old copy.
     fn settle(&mut self, who: usize) -> Result<()> {
         let from = self.tenants[who].home;
         let to = format!("--to=c{}", 1 - from);

@@ -56,7 +56,7 @@ fn section(binary: &Path, words: &[&str], top: &str, page: &mut String) -> Resul
     Ok(())
 }
 
-/// Removes trailing spaces, and each group whose options are all in `top`.
+/// Removes trailing spaces from a help text, and the option groups that the top-level help has.
 fn without_shared(text: &str, top: &str) -> String {
     let joined = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
     let top = joined(top);

@@ -12,7 +12,7 @@ until its first series has a value. [Monitoring](../operations/monitoring.md) ex
 scrape the metrics, and which dashboards and alerts use them.
 ";
 
-/// The families that a member registers outside its tables, in the format of `families.txt`.
+/// The metric families that a member exports but `families.txt` lacks, in that file's format.
 const PROCESS: &str = "\
 etcd_server_version gauge_vec server_version 1 for the etcd version that the member reports.
 os_fd_limit gauge - Maximum number of open file descriptors.

@@ -56,7 +56,7 @@ pub fn run(check: bool) -> Result<()> {
     Ok(())
 }
 
-/// Returns the first two lines of a table.
+/// Returns the header and separator lines of a Markdown table.
 fn table(columns: &[&str]) -> String {
     let rule = "---|".repeat(columns.len());
     format!("| {} |\n|{rule}\n", columns.join(" | "))
@@ -80,7 +80,6 @@ fn row(cells: &[&str]) -> String {
     line + "\n"
 }
 
-/// Puts backticks around text that is not empty.
 fn code(text: &str) -> String {
     match text {
         "" => String::new(),

@@ -1,7 +1,7 @@
 //! `cargo xtask surface`: compares the public surface with its record, `docs/public-surface.txt`.
 //!
-//! Each line is one thing that a program can depend on, with its type. A change of the type is a
-//! line that disappears. This command never removes a line from the record.
+//! Each line names something that a program can depend on, with its type. A changed type therefore
+//! shows up as a missing line. This command never removes a line from the record.
 
 mod commands;
 mod declared;

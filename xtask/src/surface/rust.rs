@@ -33,12 +33,12 @@ const IGNORED_TRAITS: [&str; 6] = [
     "UnsafeUnpin",
     "UnwindSafe",
 ];
-/// Starts the entry of a struct or an enum that cannot gain fields or variants.
+/// The prefix of the API list entry for a struct or enum that cannot gain fields or variants.
 pub const EXHAUSTIVE: &str = "exhaustive";
 /// A wrapper that enables rustdoc's unstable JSON output without rebuilding the dependencies.
 const RUSTDOC: &str = "#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc \"$@\"\n";
 
-/// An item: the name of its crate, and its ID there.
+/// Identifies a rustdoc item by its crate name and its ID within that crate.
 type Key<'a> = (&'a str, String);
 
 pub fn entries(tree: &Path, target: &Path) -> Result<Entries> {
@@ -134,7 +134,7 @@ impl<'a> Walk<'a> {
         &self.docs[*name]["index"][id]
     }
 
-    /// Finds the item that an ID of one crate refers to, if it is in one of our crates.
+    /// Resolves a rustdoc ID from the crate `name`. Returns `None` for a third-party item.
     fn resolve(&self, name: &'a str, id: &Value) -> Option<Key<'a>> {
         let key = (name, id.to_string());
         if self.item(&key)["crate_id"] == 0 {
@@ -210,8 +210,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Lists the variants or fields of a type if a program can match or build it by naming all of
-    /// them. An addition then changes the entry, as it breaks such a program.
+    /// Lists the variants or fields of a type that callers can match or construct exhaustively.
+    /// Adding one breaks those callers, so it must change the type's entry in the API list.
     fn closed_members(&self, name: &'a str, item: &Value) -> Option<String> {
         let (kind, inner) = variant(&item["inner"]);
         let (_, shape) = variant(&inner["kind"]);
@@ -248,7 +248,7 @@ impl<'a> Walk<'a> {
             is_named,
         );
         self.visit_all(name, &inner["items"], path, is_named);
-        // Without a path to an enum, a program cannot name its variants.
+        // Skip an enum that has no public path, because callers cannot name its variants.
         if is_named {
             self.add(path, kind);
             self.visit_all(name, &inner["variants"], path, is_named);
@@ -264,7 +264,7 @@ impl<'a> Walk<'a> {
                     .is_some_and(|it| path.ends_with(it.rsplit("::").next().unwrap_or(it)));
                 let queued = self.mentioned.len();
                 let rendered = self.render(name, &block["trait"]);
-                // A conversion from one of our private types is of no use to a program.
+                // Skip trait impls that mention a private type, because callers cannot use them.
                 let is_private = self.mentioned.len() > queued;
                 self.mentioned.truncate(queued);
                 if is_for_it

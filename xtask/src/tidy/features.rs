@@ -7,7 +7,7 @@ use quorate_support::shell;
 use std::collections::BTreeSet;
 
 const HACK: &str = "workspace-hack";
-/// The code generator needs features of this crate that the binary must not have.
+/// The crate that may be built twice, because only the code generator enables some of its features.
 const BUILT_TWICE: &str = "prost-reflect ";
 const TEST_FEATURES: [&str; 3] = ["sim", "marks", "testing"];
 

@@ -10,8 +10,7 @@ const HAZARDS: u32 = 82;
 const DOCUMENT: &str = "docs/internals/fault-matrix.md";
 const SAFETY: &str = "docs/internals/safety.md";
 
-/// Checks that every hazard has a complete row in the document, and that its tests exist. The
-/// document is compared with the table that generates it elsewhere.
+/// Checks that `docs/internals/fault-matrix.md` has a complete row with real tests for each hazard.
 pub fn matrix_is_whole() -> Result<Vec<Finding>> {
     let text = shell::read(&shell::root().join(DOCUMENT))?;
     check(&text, &|path| shell::read(&shell::root().join(path)).ok())
@@ -55,7 +54,6 @@ fn check(text: &str, file: &dyn Fn(&str) -> Option<String>) -> Result<Vec<Findin
     Ok(found)
 }
 
-/// Returns the spans of text that are enclosed in backticks.
 fn named(cell: &str) -> Vec<&str> {
     cell.split('`').skip(1).step_by(2).collect()
 }

@@ -12,7 +12,7 @@ const FOLDERS: [&str; 3] = ["raft", "node", "sim"];
 const OF_THE_CORE: [char; 5] = ['A', 'B', 'C', 'D', 'E'];
 const NOT_BUILT: &str = "not built";
 
-/// Returns the ID and the text of each row of the document.
+/// Returns the scenario ID and the text of each table row in `docs/internals/safety.md`.
 fn catalogue() -> Result<Vec<(String, String)>> {
     let text = shell::read(&shell::root().join(DOCUMENT))?;
     let rows = text.lines().filter_map(|line| {
@@ -58,7 +58,7 @@ pub fn catalogue_is_covered() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Checks that the document lists every scenario ID that the sources cite, as in `(W7, C12)`.
+/// Checks that `docs/internals/safety.md` lists every scenario ID that the sources cite.
 pub fn numbers_are_listed() -> Result<Vec<Finding>> {
     let listed: BTreeSet<String> = catalogue()?.into_iter().map(|(number, _)| number).collect();
     let mut found = Vec::new();

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 /// The maximum number of lines in a file, excluding tests.
 const FILE_LINES_MAX: usize = 600;
-/// The maximum width of a line of Rust, in columns.
 const COLUMNS_MAX: usize = 100;
 /// The maximum number of lines in a golden script, including its expected output.
 const SCRIPT_LINES_MAX: usize = 400;

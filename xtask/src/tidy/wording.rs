@@ -12,7 +12,7 @@ use std::path::Path;
 
 const ACTOR: &str = "the actor, such as \"a client\" or \"another controller\"";
 
-/// The forms of each term, and its replacement.
+/// The spellings of each banned term, and its suggested replacement.
 #[rustfmt::skip]
 const TERMS: &[(&[&str], &str)] = &[
     (&["somebody", "anybody"], ACTOR),
@@ -95,7 +95,7 @@ fn comments(code: &str) -> Vec<(usize, String)> {
     paragraphs(&code.split_inclusive('\n').map(blank).collect::<String>())
 }
 
-/// Returns the literals of several words, each with its offset. Spaces replace the escapes.
+/// Returns the multi-word string literals with their offsets. Spaces replace the escapes.
 fn sentences(code: &str) -> Vec<(usize, String)> {
     let blank = |source: &str| {
         let escapes = ["\\n", "\\t", "\\\n"].iter();
@@ -106,7 +106,7 @@ fn sentences(code: &str) -> Vec<(usize, String)> {
     sentences.map(|it| (it.offset, blank(it.source))).collect()
 }
 
-/// Returns the offset, the form and the replacement of each term outside backticks.
+/// Returns the offset, spelling and replacement of each banned term outside backticks.
 fn terms(passage: &str) -> Vec<(usize, &'static str, &'static str)> {
     // Treat these characters as letters, so that a flag or a format argument is one word.
     let is_in_word = |letter: char| letter.is_alphanumeric() || "-_{}".contains(letter);

@@ -14,7 +14,7 @@ use std::time::Duration;
 const WRITERS: usize = 3;
 const LEASE: &str = "7";
 const LEASE_TTL_S: u64 = 15;
-/// A watch also reconnects after this time, so it resumes on every member.
+/// The timeout of each request. It also ends watches, so that they resume on each member in turn.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);

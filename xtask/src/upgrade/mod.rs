@@ -22,7 +22,7 @@ const FLAGS: &[&str] = &[
     "--snapshot-catchup-entries=10",
     "--feature-gates=InitialCorruptCheck=true",
 ];
-/// The writes that a stopped member misses. They exceed the leader's log, so it needs a snapshot.
+/// The number of writes that a stopped member must miss to need a snapshot from the leader.
 const MISSED_WRITES: usize = 700;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -47,7 +47,7 @@ pub fn run(release: Release) -> Result<()> {
     let rolled = load.during(|| {
         for (program, what) in [(&new.program, "upgraded"), (&old, "rolled back")] {
             for slot in 0..3 {
-                // Only the first member is sure to get its snapshot from the other version.
+                // Force a snapshot only for m0, whose leader is certain to run the other version.
                 replace(&mut cluster, &load, slot, program, slot == 0)
                     .with_context(|| format!("m{slot}:\n{}\n", cluster.log_tail(slot)))?;
                 println!(
@@ -84,7 +84,7 @@ pub fn run(release: Release) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the backup is up to date in its first timeline, and that both versions restore it.
+/// Checks that the backup is current and unbroken, and that both versions can restore it.
 fn check_backup(cluster: &Cluster, url: &str, programs: [&Path; 2]) -> Result<()> {
     for program in programs {
         let client = Client {
@@ -102,8 +102,8 @@ fn check_backup(cluster: &Cluster, url: &str, programs: [&Path; 2]) -> Result<()
     Ok(())
 }
 
-/// Checks that the level can rise only when the last member is upgraded, and raises it. Returns
-/// whether this version has a higher level than the release.
+/// Checks that the feature level can rise only once all members are upgraded, and raises it.
+/// Returns whether this version supports a higher feature level than the old release.
 fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path, old: Release) -> Result<bool> {
     let client = Client {
         program: new.to_path_buf(),

@@ -297,7 +297,7 @@ impl Cluster {
         Ok(start.elapsed().as_secs_f64())
     }
 
-    /// Replaces the data of all Quorate members with a snapshot, and keeps its revisions.
+    /// Restores all Quorate members from a snapshot file, without bumping the revision.
     pub fn restore(&mut self, file: &str, token: &str) -> Result<()> {
         let (server, token) = (
             self.server.clone(),

@@ -1,12 +1,12 @@
 //! Chooses between the short and the exhaustive form of a slow test.
 
-/// Set this variable to run the exhaustive forms.
+/// The environment variable that enables the exhaustive forms of slow tests.
 pub const EXHAUSTIVE: &str = "QUORATE_TEST_EXHAUSTIVE";
-/// Set this variable to a number to run only a sixth of the exhaustive forms, as CI does.
+/// The environment variable whose number selects a sixth of the exhaustive tests, as CI does.
 const SHARE: &str = "QUORATE_TEST_SHARE";
 const SHARES: usize = 6;
 
-/// Returns the value for this run, such as a number of seeds or a stride.
+/// Returns `exhaustive` if the calling test must run in its exhaustive form, and otherwise `short`.
 pub fn choose<T>(short: T, exhaustive: T) -> T {
     let thread = std::thread::current();
     let own: usize = thread.name().unwrap_or("").bytes().map(usize::from).sum();

@@ -94,7 +94,7 @@ pub fn etcdutl() -> Result<PathBuf> {
     let program = Program {
         name: "etcdutl",
         require: format!("{module} v{VERSION}"),
-        // The import only makes Go download what the module's own main package needs.
+        // This file is not built. Its import makes Go download etcdutl's dependencies.
         main: "package main\n\nimport _ \"go.etcd.io/etcd/etcdutl/v3/etcdutl\"\n",
     };
     build_package(&go::cache()?, &program, module)

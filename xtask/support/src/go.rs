@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The release that is fetched when the Go on the PATH cannot fetch one automatically.
+/// The Go release to download if the installed Go is too old to download toolchains itself.
 const GO_RELEASE: &str = "1.26.8";
 /// The first minor version of Go 1 that downloads the toolchain that a module requires.
 const GO_FETCHES_ITSELF: u32 = 21;

@@ -12,7 +12,7 @@ use ureq::Agent;
 pub struct Admin {
     agent: Agent,
     endpoint: String,
-    /// Empty until authentication is enabled.
+    /// The auth token, which is empty until authentication is enabled.
     token: String,
 }
 
@@ -51,7 +51,7 @@ impl Admin {
         self.call("auth/user/add", &user).map(drop)
     }
 
-    /// Adds a keyspace with these settings, and a user with its name as its client.
+    /// Adds a keyspace with these settings, and a user of the same name who is its only client.
     pub fn add_keyspace(&self, name: &str, mut settings: Value) -> Result<()> {
         self.add_user(name)?;
         settings["clients"] = json!([name]);

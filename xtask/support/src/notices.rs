@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Where the image and the Debian package keep the files.
+/// The directory for the license notices and the SBOM in the image and the Debian package.
 pub const DIRECTORY: &str = "usr/share/doc/quorate";
 /// Debian's copies of the notices and the license of glibc.
 const GLIBC: [&str; 2] = [
@@ -22,7 +22,7 @@ const LICENSE_FILES: [&str; 5] = ["license", "licence", "copying", "copyright", 
 struct Component {
     name: String,
     version: String,
-    /// An SPDX expression.
+    /// The component's license, as an SPDX expression.
     license: String,
     /// The `type` in the component's package URL (purl), such as `cargo`.
     ecosystem: &'static str,
@@ -51,7 +51,7 @@ pub fn write(directory: &Path) -> Result<()> {
 
 fn crates() -> Result<Vec<Component>> {
     let cargo = |line: &str| shell::output("cargo", &Vec::from_iter(line.split(' ')));
-    // `metadata` alone would include the crates that only the features of tests need.
+    // Filter with `cargo tree`, because `cargo metadata` also lists test-only dependencies.
     let tree = cargo("tree --locked --package=quorate --edges=normal,no-proc-macro --prefix=none")?;
     let linked = BTreeSet::from_iter(tree.lines().map(|line| line.trim_end_matches(" (*)")));
     let metadata = cargo("metadata --locked --format-version=1 --filter-platform=host-tuple")?;

@@ -55,7 +55,7 @@ const UNOPTIMIZED: [(&str, &str); 4] = [
     ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"),
 ];
 
-/// Finds a release by its commit, or the last one with a version, for a command-line option.
+/// Parses a commit or a version from the command line. For a version, the latest commit wins.
 pub fn parse(name: &str) -> Result<Release, String> {
     let mut releases = RELEASES.into_iter();
     let found = releases.rfind(|release| [release.commit, release.version].contains(&name));

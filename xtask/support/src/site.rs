@@ -12,11 +12,11 @@ use std::time::Duration;
 pub struct Site {
     /// The binary that members start next.
     pub program: PathBuf,
-    /// Holds the data directories and the logs.
+    /// The directory that holds the members' data directories and logs.
     pub dir: PathBuf,
     /// The client port of the first member. Each member uses two ports.
     pub port: u16,
-    /// Further flags of every start, separated by spaces.
+    /// Extra flags for every member start, separated by spaces.
     pub flags: String,
     members: Vec<Option<Child>>,
 }
@@ -142,7 +142,7 @@ impl Drop for Site {
     }
 }
 
-/// Returns the current time as Quorate's commands accept it.
+/// Returns the current time as an RFC 3339 timestamp with milliseconds.
 pub fn now() -> Result<String> {
     let printed = shell::output("date", &["-u", "+%FT%T.%3NZ"])?;
     Ok(printed.trim().to_owned())

@@ -13,7 +13,7 @@ use quorate_support::shell;
 use store::Store;
 use writes::Timing;
 
-/// Ten times the data may take this many times as long.
+/// With ten times the data, an operation may take at most this many times as long.
 const GROWTH_GOAL: f64 = 12.0;
 /// The p99 of concurrent puts may be this many times their usual p99.
 const P99_GOAL: f64 = 2.0;
@@ -58,7 +58,7 @@ const OPERATIONS: [(&str, Operation); 4] = [
 ];
 
 impl Shape {
-    /// Returns the key counts of both sizes. They are multiples of the batch size.
+    /// Returns the key counts of the small and the large store, as multiples of the batch size.
     fn sizes(&self, stage: &Stage) -> [u32; 2] {
         let keys = stage.scaled(self.keys / self.batch, 2 * self.part) * self.batch;
         [keys, 10 * keys]

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const FLAGS: &str = "--quota-backend-bytes=1000000000000 --max-txn-ops=1000";
 const TIMEOUT: Duration = Duration::from_secs(3600);
-/// A member rewrites a file of 64 MiB only when a third of it is obsolete, so this much can remain.
+/// The obsolete bytes that compaction can leave: a 64 MiB file is rewritten once a third is stale.
 const RESIDUE_BYTES: u64 = (64 << 20) / 3;
 
 pub struct Store<'a> {
@@ -70,7 +70,7 @@ impl<'a> Store<'a> {
         let overwritten = self.keys / self.shape.part / 2 / self.shape.batch * self.shape.batch;
         let obsolete = u64::from(overwritten) * u64::from(self.shape.value_bytes);
         let in_use_max = integer(&status["dbSizeInUse"]) - obsolete / 2;
-        // The response confirms only that one member has pruned its index. Files shrink later.
+        // Poll the database size, because files shrink only after the compaction has responded.
         let is_reclaimed = |slot| {
             let status = self.status(slot)?;
             let [size, in_use] = ["dbSize", "dbSizeInUse"].map(|field| integer(&status[field]));

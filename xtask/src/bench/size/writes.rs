@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The puts use new keys, so that they leave nothing for a compaction to reclaim.
 const PUTS: &str = "--connections=2 --keys=1000000000 --rate=500 --for=2h";
-/// How long the usual p99 is measured before each operation.
+/// How long the baseline p99 latency of puts is measured before each operation.
 const USUAL: Duration = Duration::from_secs(5);
 
 /// The duration of an operation, and its effect on concurrent puts.

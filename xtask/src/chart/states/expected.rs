@@ -15,7 +15,7 @@ pub type Facts = BTreeMap<String, f64>;
 
 /// The value that replaces `$__rate_interval`, in seconds.
 pub const RATE_SECONDS: u64 = 5;
-/// Within this time, every rule whose condition holds has fired.
+/// The time within which every alert fires if its condition holds.
 const HOLD: Duration = Duration::from_secs(RATE_SECONDS + PENDING_SECONDS_MAX + 3);
 const TIMEOUT: Duration = Duration::from_mins(1);
 const SECTIONS: [&str; 3] = ["finally", "throughout", "peaks"];

@@ -48,7 +48,7 @@ impl Load {
         }
     }
 
-    /// Returns the rates of the last seconds, and the mean `latency` of a put. Call it each second.
+    /// Returns the recent request rates and the mean put `latency`. Call it once a second.
     pub fn facts(&mut self) -> Facts {
         let now = (self.counts.ended.each_ref()).map(|it| it.load(Ordering::Relaxed));
         self.readings.push_back((wait::now(), now));

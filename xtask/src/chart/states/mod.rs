@@ -148,7 +148,7 @@ fn rolling_restart(setup: Setup<'_>) -> Result<()> {
             .iter()
             .position(|slot| role(*slot).is_ok_and(|it| it == "leader"));
         let slot = waiting.remove(leader.unwrap_or(0));
-        // Time runs 60 times as fast, so a shortened window must not span two restarts.
+        // Space out the restarts, so that no `rate()` window contains two of them.
         std::thread::sleep(Duration::from_secs(expected::RATE_SECONDS + 2));
         world.cluster.stop(slot)?;
         world.cluster.restart(slot)?;
@@ -197,7 +197,7 @@ fn leader_killed(setup: Setup<'_>) -> Result<()> {
     world.check()
 }
 
-/// All members crash, and one returns. Its commit index is then lower than the last one scraped.
+/// Checks a lost quorum: all members crash, and one restarts with a lower commit index than before.
 fn no_quorum(mut setup: Setup<'_>) -> Result<()> {
     // Do not check the slow-request alert: whether timed-out requests are recorded is random.
     setup.is_timed = false;
@@ -278,7 +278,7 @@ fn clock_skew(setup: Setup<'_>) -> Result<()> {
     world.check()
 }
 
-/// The bucket denies every request.
+/// Checks the panels and alerts while the backup bucket denies every request.
 fn denied_bucket(setup: Setup<'_>) -> Result<()> {
     let (listener, file) = (
         TcpListener::bind("127.0.0.1:0")?,

@@ -23,12 +23,12 @@ pub struct Setup<'a> {
     pub dir: PathBuf,
     /// The puts per second.
     pub rate: u32,
-    /// Whether slow requests may raise an alert.
+    /// Whether the `QuorateRequestsSlow` alert is loaded and checked.
     pub is_timed: bool,
     pub members: usize,
     /// Prometheus also scrapes this many members that have not joined yet.
     pub newcomers: usize,
-    /// The flags for backup, and any others.
+    /// Extra flags for the members, such as those for backup.
     pub flags: String,
 }
 
@@ -85,7 +85,7 @@ impl<'a> Setup<'a> {
 }
 
 impl World<'_> {
-    /// Starts the usual load.
+    /// Starts sending requests at the configured rate.
     pub fn loaded(mut self) -> Self {
         let endpoints = Vec::from_iter(self.cluster.endpoints().split(',').map(str::to_owned));
         let load = Load::start(&endpoints, self.setup.rate, None);
@@ -93,7 +93,7 @@ impl World<'_> {
         self
     }
 
-    /// Runs a command of the CLI on m0.
+    /// Runs a `quorate` CLI command against the first member.
     pub fn quorate(&self, line: &str) -> Result<String> {
         let line = format!("{line} --endpoints={}", self.cluster.endpoint(0));
         let program = self.setup.server.program.to_string_lossy();
@@ -122,7 +122,7 @@ impl World<'_> {
     }
 }
 
-/// Returns what the kernel reports about m0.
+/// Returns the first member's resource usage, such as CPU and open files, from `/proc`.
 fn process_facts(cluster: &Cluster, cpu: &mut Vec<(f64, f64)>) -> Result<Facts> {
     let pid = cluster.pid(0);
     let now = (unix_seconds(), quorate_support::cluster::cpu_seconds(pid)?);

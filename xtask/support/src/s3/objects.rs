@@ -1,6 +1,6 @@
-//! The objects of the embedded S3 server, in memory.
+//! Stores the objects of the embedded S3 server in memory.
 //!
-//! `s3s-fs` cannot hold them: it encodes a whole key into one file name, and ours are too long.
+//! The `s3s-fs` crate is unsuitable: it uses each key as a file name, and our keys are too long.
 
 use s3s::dto::*;
 use s3s::{Body, S3, S3Request, S3Response, S3Result, s3_error};

@@ -37,7 +37,7 @@ impl Server {
 
     /// Starts a server whose S3 port is on `host`, an address of this network namespace.
     pub fn start_on(dir: &Path, host: &str) -> Result<Self> {
-        // Another process can take a port between its choice and its use.
+        // Retry once, because another process can take a chosen port before the server binds it.
         Self::try_start(dir, host).or_else(|_| Self::try_start(dir, host))
     }
 
