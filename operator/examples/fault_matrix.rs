@@ -3,7 +3,7 @@
 //!
 //! `cargo xtask fix` writes the document, CI compares it, and `cargo xtask faults` runs the proofs.
 
-// Some seed kinds may be unused, because they are also meant for future rows.
+// A variant of `rows::Seed` is unused while `SEEDS` has no entry of that kind.
 #[allow(dead_code, reason = "the same file serves the tests")]
 #[path = "../src/tests/matrix/rows.rs"]
 mod rows;

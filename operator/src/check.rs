@@ -17,7 +17,7 @@ pub struct Checked {
     pub clusters: Vec<Desired>,
     /// The name of each `KvKeyspace`, and the number of its partitions.
     pub keyspaces: Vec<(String, usize)>,
-    /// The likely mistakes in the keyspaces. Those of a cluster are in its desired state.
+    /// Warnings about likely mistakes in the keyspaces. Cluster warnings are in `clusters`.
     pub warnings: Vec<String>,
 }
 

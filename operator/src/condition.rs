@@ -3,7 +3,7 @@
 //! A stored status keeps them as text, so that it can be read after a newer operator has written
 //! it. Programs depend on every name here. `docs/troubleshooting.md` explains the reasons.
 
-/// Declares an enum whose variants have names. A name is that of its variant, unless one is given.
+/// Declares an enum with a `name` method, which returns a variant's identifier or given string.
 macro_rules! named {
     ($(#[$doc:meta])* pub enum $enum:ident {
         $($(#[$about:meta])* $variant:ident $(= $name:literal)?,)*
@@ -73,7 +73,7 @@ named! {
         /// The first pod cannot restore the backup, or the spec no longer names one.
         RestoreFailed,
         RestoreSecretMissing,
-        /// The first pod follows an archive, as the spec requests.
+        /// The cluster is a standby: its only pod keeps applying changes from a backup archive.
         Standby,
         /// A standby has data, but cannot apply new changes.
         StandbyBehind,
@@ -194,7 +194,7 @@ named! {
 }
 
 impl Reason {
-    /// Returns whether the spec requests this state, in which case there is nothing to wait for.
+    /// Returns whether the spec itself asks for this state: paused, hibernated or standby.
     pub fn is_requested(self) -> bool {
         matches!(self, Reason::Paused | Reason::Hibernated | Reason::Standby)
     }

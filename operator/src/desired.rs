@@ -76,8 +76,8 @@ pub enum Asks {
     Lead(Slot),
     /// Abort the operation whose ID is [`Once::text`].
     Abort,
-    /// Promote this standby with the data that it has. The UUID keeps a request that stays in a
-    /// manifest from affecting a later restore.
+    /// Promote this standby with the data that it already has. The request names the cluster's
+    /// UUID, so it cannot affect a later restore if it stays in the manifest.
     ForcePromotion(ClusterUuid),
 }
 
@@ -90,7 +90,7 @@ pub enum Bootstrap {
     Restore(Restore),
 }
 
-/// The part of a restore that the planner acts on. The platform passes the rest to the node.
+/// The settings of `spec.bootstrap.restore` that the planner needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Restore {
     /// Keep following the archive as a standby, instead of starting the cluster.

@@ -38,7 +38,6 @@ pub struct Observed {
     pub objects_due: Seen<Vec<String>>,
     /// Whether the PodDisruptionBudget must be updated for the cluster's size.
     pub budget_due: bool,
-    /// The certificates of the ports that use TLS.
     pub encryption: Encryption,
     pub auth: AuthView,
     pub restore: RestoreSource,
@@ -68,15 +67,15 @@ pub struct ObjectView {
     pub is_replaced: bool,
     /// Whether request annotations are never removed, because they are in the user's manifest file.
     pub requests_stay: bool,
-    /// A newer version of the spec exists and cannot be read; the text names file, line and field.
-    /// The pass works with the last good version.
+    /// The error, with file, line and field, if the latest spec cannot be parsed. The pass then
+    /// uses the last valid spec.
     pub unreadable: Option<String>,
 }
 
 /// How the cluster's users and roles compare with the spec.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AuthView {
-    /// The spec does not declare them, so clients manage them.
+    /// The spec declares no users or roles, so clients manage them.
     Undeclared,
     /// A password is unavailable. The text states the cause and the remedy.
     PasswordMissing(String),
@@ -120,8 +119,8 @@ pub struct SlotsView {
     pub count: Option<u32>,
     /// Why the platform could not create a pod or process, for status messages.
     pub refused: Option<String>,
-    /// Whether a deleted KvCluster of this name orphaned the StatefulSet, and it is not adopted
-    /// yet.
+    /// Whether a deleted KvCluster of this name orphaned the StatefulSet, and this one has not
+    /// adopted it yet.
     pub left: bool,
     /// The current or most recent pod or process, by ordinal. An ordinal below `count` has no entry
     /// if nothing has been started for it yet.
@@ -151,7 +150,6 @@ pub struct InstanceView {
     pub volume: Option<VolumeUid>,
     /// The name in messages: the pod's name, or `slot 0` for a local process.
     pub label: String,
-    /// The client address, for display.
     pub endpoint: Option<String>,
     /// The pod's role label. `None` if the label is unset or the platform has no labels.
     pub role_label: Option<Role>,
@@ -253,7 +251,7 @@ pub enum Growth {
     /// The operator could not determine whether expansion is allowed.
     Unknown(String),
     UnderWay,
-    /// The volume has grown. Its file system is resized online or at the next mount.
+    /// The volume has grown, but its file system must still be resized, online or at a remount.
     Unmounted {
         since: UnixMs,
     },
@@ -288,7 +286,7 @@ impl fmt::Display for Stamp {
 }
 
 impl Stamp {
-    /// Returns whether this object owns the volume. A recreated object has a different UID.
+    /// Returns whether the KvCluster with this UID owns the volume.
     pub fn is_owned_by(&self, owner: &ObjectUid) -> bool {
         self.owner_uid == *owner
     }
@@ -360,12 +358,12 @@ pub struct PortCertificate {
     pub bundle: String,
 }
 
-/// The last entry of a member's log. Of two logs, the one with the greater `LogEnd` contains every
-/// committed entry of the other.
+/// The term and index of a member's last log entry. The log with the greater `LogEnd` contains
+/// every committed entry of the other log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct LogEnd {
     pub term: u64,
-    /// The entry's index, or 0 if it is unknown.
+    /// The index of the last log entry, or 0 if it is unknown.
     pub index: u64,
 }
 
@@ -405,7 +403,7 @@ pub enum Refusing {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Role {
     Voter,
-    /// Receives the log, but does not vote.
+    /// A member that receives the log, but does not vote.
     Learner,
 }
 
@@ -415,14 +413,14 @@ pub struct MembershipView {
     pub cluster_uuid: ClusterUuid,
     /// The log index of the latest configuration entry. Changes are compare-and-set on it.
     pub config_index: u64,
-    /// Grows with each quorum recovery.
+    /// The cluster's epoch, which grows with each recovery from quorum loss.
     pub epoch: u64,
     pub term: u64,
     pub leader: Option<MemberId>,
     /// A configuration change is in flight (joint, or appended and not committed).
     pub changing: bool,
     pub cluster_id: ClusterId,
-    /// The members, by ID (H57: never by position).
+    /// The members by ID. They are never identified by their position in a list (H57).
     pub members: BTreeMap<MemberId, MemberView>,
 }
 

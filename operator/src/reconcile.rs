@@ -80,7 +80,7 @@ pub struct Memory {
 /// The retry delay after two consecutive failures, in milliseconds. It doubles with each failure.
 const PAUSE_MS: i64 = 1_000;
 const PAUSE_MS_MAX: i64 = 30_000;
-/// A failure is forgotten this many milliseconds after its retry was due, as its step is obsolete.
+/// A failed step is forgotten as obsolete this many milliseconds after its retry was due.
 const FORGOTTEN_MS: i64 = 300_000;
 
 impl Memory {
@@ -155,7 +155,7 @@ impl<E> Pass<E> {
             .as_ref()
             .map_or(Requeue::Refused, |plan| plan.requeue);
         // A change inside a member triggers no watch event. Poll again soon while a member is not
-        // ready, has not loaded its new certificates, or is uploading the first base.
+        // ready, has not loaded its new certificates, or is uploading the first full backup.
         let waits = |condition: &ConditionStatus| {
             condition.type_ == Type::TlsReady && condition.reason == Reason::WaitingForMember
                 || condition.type_ == Type::Ready && condition.reason == Reason::BackupPending

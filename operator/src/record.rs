@@ -29,7 +29,7 @@ pub struct Record {
     /// The cluster's identity, chosen once.
     pub cluster_uuid: Option<ClusterUuid>,
     pub cluster_id: Option<ClusterId>,
-    /// Grows with each quorum recovery; 0 before bootstrap.
+    /// The cluster's epoch: 0 before bootstrap, and raised by each recovery from quorum loss.
     pub epoch: u64,
     pub bootstrap: Option<BootstrapRecord>,
     /// The operation in flight: written before its first effect, cleared after its last.
@@ -37,7 +37,7 @@ pub struct Record {
     pub recovery: Option<Recovery>,
     /// Requests that were executed or canceled, oldest first.
     pub requests: Vec<PastRequest>,
-    /// After an aborted operation: when to try again.
+    /// The delay before the next operation, if the previous one was aborted.
     pub backoff: Option<Backoff>,
     /// When the quorum was first found missing, as last published. `None` while there is a quorum.
     pub quorum_absent_since: Option<UnixMs>,
@@ -53,7 +53,7 @@ pub struct Record {
 pub struct LastMember {
     pub member: MemberId,
     pub incarnation: u64,
-    /// Whether it was a voter.
+    /// Whether the member was a voter.
     pub voter: bool,
 }
 
@@ -179,7 +179,7 @@ pub enum BootstrapState {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Operation {
-    /// Its ID, sixteen hexadecimal digits.
+    /// The operation's ID, as sixteen hexadecimal digits.
     pub id: String,
     pub started_at: UnixMs,
     pub kind: OperationKind,
@@ -235,7 +235,7 @@ pub struct ScaleUp {
     pub from: u32,
     pub to: u32,
     pub newcomer: Newcomer,
-    /// Set when the rollback is decided. Never cleared, because the ID may already be removed.
+    /// Why the scale-up is rolled back. Never cleared, because the learner may already be removed.
     pub abort: Option<Abort>,
 }
 

@@ -45,8 +45,8 @@ pub fn cold(spec: &KvClusterSpec) -> Settings {
     settings
 }
 
-/// Returns how many bytes of history fit on a volume of this size. The rest is needed for dead
-/// history data, a second copy received from the leader, the log and a reserve.
+/// Returns how many bytes of key revisions fit on a volume of this size. The rest is needed for
+/// compacted data that is not yet freed, a snapshot from the leader, the WAL and a reserve.
 pub const fn history_bytes(volume_bytes: u64) -> u64 {
     volume_bytes / 4
 }

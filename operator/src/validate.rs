@@ -240,7 +240,7 @@ fn check_version(resource: &KvCluster, found: &mut Findings) {
     let Some(feature) = status.and_then(|version| version.feature.as_ref()) else {
         return;
     };
-    // The feature version has two or three parts.
+    // `status.version.feature` is either `major.minor` or `major.minor.patch`.
     let Some((from_major, from_minor, _)) =
         semver(feature).or_else(|| semver(&format!("{feature}.0")))
     else {

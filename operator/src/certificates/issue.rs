@@ -107,7 +107,7 @@ impl Authority {
         })
     }
 
-    /// Returns the certificate and key to store in a Secret.
+    /// Returns the CA's certificate and key, to be stored in a Secret.
     pub fn kept(&self) -> &Issued {
         &self.kept
     }
@@ -123,7 +123,7 @@ impl Authority {
         self.issue_with(names, holder, &[], now_s, life_s)
     }
 
-    /// Signs a certificate that, for the client port, also has the `extra` names.
+    /// Like `issue`. If `holder` is the client port, the certificate also has the `extra` names.
     pub(crate) fn issue_with(
         &self,
         names: &ClusterNames,
@@ -196,7 +196,7 @@ fn named(common_name: String) -> DistinguishedName {
     name
 }
 
-/// Sets the validity, in seconds since 1970.
+/// Sets a certificate's validity period. Both times are in seconds since 1970.
 fn valid(params: &mut CertificateParams, from_s: i64, until_s: i64) {
     let start = rcgen::date_time_ymd(1970, 1, 1);
     let after = |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or(0));

@@ -21,7 +21,7 @@ impl Use {
     }
 }
 
-/// Who holds a certificate.
+/// The party that presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// Every member, as both server and client on its peer and admin ports.
@@ -39,7 +39,7 @@ pub enum Holder {
 pub struct ClusterNames {
     /// The name of the `KvCluster`.
     pub cluster: String,
-    /// Its namespace.
+    /// The namespace of the `KvCluster`.
     pub namespace: String,
     /// The domain of the Kubernetes cluster; `None` when it is not known.
     pub domain: Option<String>,
@@ -73,7 +73,7 @@ impl ClusterNames {
                 for service in &self.client_services {
                     names.extend(self.forms(service));
                 }
-                // For clients that connect to individual members, and for port forwarding.
+                // Add the members' own host names, for direct connections and port forwarding.
                 self.members(&mut names);
             }
             // The operator and applications are only TLS clients, so they need no server names.

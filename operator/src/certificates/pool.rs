@@ -7,7 +7,7 @@
 use super::issue::Authority;
 use super::rotation::Phase;
 
-/// The client CAs of one cluster.
+/// The current and the next client CA of one cluster, and the phase of their rotation.
 #[derive(Clone, Copy)]
 pub struct Authorities<'a> {
     pub phase: Phase,
@@ -16,7 +16,7 @@ pub struct Authorities<'a> {
 }
 
 impl<'a> Authorities<'a> {
-    /// Returns the CAs that the members are told to trust, the oldest first.
+    /// Returns the CAs that the members trust in this rotation phase, the oldest first.
     pub fn offered(self) -> Vec<&'a Authority> {
         let both = match self.phase {
             Phase::Stable => [self.current, None],

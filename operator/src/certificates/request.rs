@@ -14,8 +14,8 @@ const TOKEN_BYTES_MAX: usize = 128;
 pub struct Asked {
     pub request: Request,
     pub token: String,
-    /// The grace period per phase for clients that cannot be queried, in seconds. `None` selects
-    /// the default.
+    /// How long each phase of a CA rotation waits for clients to load the new certificates, in
+    /// seconds. `None` selects the default.
     pub grace_s: Option<i64>,
 }
 

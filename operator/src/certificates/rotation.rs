@@ -95,7 +95,7 @@ pub struct LeafFacts {
     pub names_fit: bool,
 }
 
-/// A member that is expected to load the certificate files.
+/// A member that must load the new certificate files before a rotation can advance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberFacts {
     pub name: String,
@@ -127,7 +127,7 @@ pub struct Facts {
     pub request: Option<Request>,
 }
 
-/// What to do next. Every step is idempotent.
+/// The next step of issuing or rotating certificates. Every step is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     CreateAuthority,
@@ -142,10 +142,10 @@ pub enum Step {
     /// running, in which case `members` is empty.
     Wait {
         members: Vec<String>,
-        /// The cause: `leaf`, `bundle`, `time`, or `keyspaces` (which `members` then lists).
+        /// What is awaited: `leaf`, `bundle`, `time`, or `keyspaces` (then listed in `members`).
         what: &'static str,
     },
-    /// Nothing is due before `until_s`, in seconds since 1970.
+    /// No renewal is due before `until_s`, in seconds since 1970.
     Rest {
         until_s: i64,
     },
@@ -217,7 +217,7 @@ pub fn next(facts: &Facts) -> Step {
 fn stable(facts: &Facts, current: &AuthorityFacts) -> Step {
     let due_s = renew_at_s(current.not_before_s, current.not_after_s);
     let requested = facts.request == Some(Request::Authority);
-    // A rotation request does not delay the first leaf.
+    // Start a CA rotation only after the first leaf certificate has been issued.
     if facts.leaf.is_some() && (facts.now_s >= due_s || requested) {
         return Step::CreateNext;
     }
@@ -236,7 +236,7 @@ fn stable(facts: &Facts, current: &AuthorityFacts) -> Step {
     )
 }
 
-/// What every member must report before the phase is left.
+/// The certificate files that every member must have loaded before a rotation phase ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Awaited {
     Nothing,

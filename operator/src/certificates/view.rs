@@ -43,8 +43,7 @@ pub struct UseView {
     pub in_the_clear: Vec<String>,
     /// The names of the members that still use certificates from a previous source.
     pub elsewhere: Vec<String>,
-    /// The message about a CA that has replaced a missing one. It is set while applications may not
-    /// have loaded the new CA.
+    /// A warning that a lost CA was replaced, while applications may not have loaded the new one.
     pub replaced: Option<String>,
     /// Why members keep their current certificate source, although the spec names another.
     pub kept: Option<Problem>,
@@ -157,7 +156,7 @@ impl UseView {
         }
     }
 
-    /// Returns `TLSReady` for the peer or client certificates, or `None` if there is no finding.
+    /// Returns the condition `TLSReady`, or `None` if these certificates have nothing to report.
     pub fn verdict(&self, of: Use, now_s: i64) -> Option<Verdict> {
         if !self.in_the_clear.is_empty() {
             let text = format!(

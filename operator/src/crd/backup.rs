@@ -228,7 +228,7 @@ impl BackupSpec {
         Some(Archive { url, access })
     }
 
-    /// Returns the retention as text, or `None` if it is unset or the first release's object.
+    /// Returns the retention as text, or `None` if it is unset or an object, as 0.1.0 stored it.
     pub fn retention(&self) -> Option<String> {
         match self.retention.as_ref()? {
             Value::Object(_) => None,
@@ -246,7 +246,7 @@ impl RestoreSpec {
 }
 
 impl KvClusterSpec {
-    /// Returns the archive that the members write, or `None` if backup is off.
+    /// Returns the location to which the members upload backups, or `None` if backup is off.
     pub fn archive(&self) -> Option<Archive<'_>> {
         self.backup.as_ref()?.archive()
     }

@@ -11,8 +11,8 @@ pub struct Syntax {
     pub message: &'static str,
 }
 
-/// `$` is excluded, because the kubelet expands it in a container's arguments. No path segment
-/// consists of dots only.
+/// The syntax of a backup URL. It excludes `$`, which the kubelet expands in a container's
+/// arguments, and path segments that consist only of dots.
 pub const ARCHIVE_URL: Syntax = Syntax {
     pattern: r"^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[.]*[^/.?#$\s][^/?#$\s]*)(/[.]*[^/.?#$\s][^/?#$\s]*)*/?$",
     message: "must be s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or file:///PATH",

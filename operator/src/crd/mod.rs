@@ -38,23 +38,23 @@ pub const KIND: &str = "KvCluster";
 pub const FINALIZER: &str = "quorate.dev/cleanup";
 /// Annotation: replace one member in place, `ordinal=<n>,id=<member id>`.
 pub const ANNOTATION_REPLACE_MEMBER: &str = "quorate.dev/replace-member";
-/// Annotation: abort the operation of that ID.
+/// Annotation: abort the current operation. The value is that operation's ID.
 pub const ANNOTATION_ABORT_OPERATION: &str = "quorate.dev/abort-operation";
 /// Annotation: transfer leadership to the member with that ordinal, `to=<ordinal>,token=<any>`.
 pub const ANNOTATION_TRANSFER_LEADER: &str = "quorate.dev/transfer-leader";
 /// Annotation: recover from a lost quorum, `from=<ordinal>|auto,epoch=<n>[,force=true]`.
 pub const ANNOTATION_RECOVER_QUORUM: &str = "quorate.dev/recover-quorum";
-/// Annotation: promote a standby without contacting the bucket; the cluster's UUID.
+/// Annotation: promote a standby without contacting the bucket. The value is the cluster's UUID.
 pub const ANNOTATION_FORCE_PROMOTION: &str = "quorate.dev/force-promotion";
-/// Annotation: delete a cluster although keyspaces use it, in order to replace it; `true`.
+/// Annotation: if `true`, the cluster can be deleted for replacement although keyspaces use it.
 pub const ANNOTATION_REPLACE_CLUSTER: &str = "quorate.dev/replace-cluster";
-/// Annotation: restart all pods, one by one; an RFC 3339 time.
+/// Annotation: restart all pods, one by one. The value is an RFC 3339 time.
 pub const ANNOTATION_RESTARTED_AT: &str = "quorate.dev/restarted-at";
 /// Annotation: renew a certificate or a CA, `leaf|ca,token=<any>[,grace=<duration>]`.
 pub const ANNOTATION_ROTATE_CERTIFICATES: &str = "quorate.dev/rotate-certificates";
 /// The prefix of the operator's labels and annotations.
 pub const RESERVED_PREFIX: &str = "quorate.dev/";
-/// The other labels that the operator sets on every object.
+/// The labels without `RESERVED_PREFIX` that the operator sets on every object.
 pub const RESERVED_LABELS: [&str; 5] = [
     "app.kubernetes.io/component",
     "app.kubernetes.io/instance",
@@ -129,8 +129,8 @@ pub const CONFIG_WITH_FIELD: [(&str, &str); 13] = [
     ("console", "spec.console"),
     ("quota-backend-bytes", "spec.quotaBackendBytes"),
 ];
-/// The maximum length of a cluster name. The revision labels of its pods add 18 characters. The
-/// name of its CronJob adds 7, and is limited to 52.
+/// The maximum length of a cluster name. A CronJob name is limited to 52 characters, and adds
+/// `-verify` to the cluster name. A pod's revision label is limited to 63, and adds 18.
 pub const NAME_LENGTH_MAX: usize = 45;
 /// The maximum number of voters. Beyond it, the cost per write outweighs the added fault tolerance.
 pub const REPLICAS_MAX: u32 = 7;

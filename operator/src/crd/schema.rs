@@ -123,7 +123,6 @@ pub fn schema() -> Result<Value, serde_json::Error> {
     Ok(schema.map_or(Value::Null, Value::take))
 }
 
-/// The schema of `KvKeyspace`.
 pub fn keyspace_schema() -> Result<Value, serde_json::Error> {
     let mut crd = keyspace_crd()?;
     let schema = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema");
@@ -140,7 +139,7 @@ pub fn crd_yaml() -> Result<String, Box<dyn std::error::Error>> {
     ))
 }
 
-/// The schema node at a path of field names.
+/// Returns the schema node at a path of field names.
 fn descend<'a>(schema: &'a mut Value, path: &[&str]) -> Option<&'a mut Map<String, Value>> {
     let mut node = schema;
     for field in path {
@@ -167,7 +166,7 @@ fn bound(node: &mut Value) {
         _ => {}
     }
     say_default(map);
-    // Numbers of unsigned types carry formats that API servers warn about.
+    // Drop the `uint*` formats of unsigned integers, because API servers warn about them.
     if map
         .get("format")
         .and_then(Value::as_str)
@@ -213,7 +212,7 @@ fn say_default(field: &mut Map<String, Value>) {
 fn strip(node: &mut Value, depth: u32) {
     match node {
         Value::Object(map) => {
-            // A field may itself be called `description`; then its value is a schema.
+            // Remove only strings, because an object under this key is the schema of a field.
             if depth > 0 && map.get("description").is_some_and(Value::is_string) {
                 map.remove("description");
             }

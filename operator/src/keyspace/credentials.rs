@@ -24,7 +24,7 @@ fn uid_in<'a>(client: &'a str, name: &str) -> Option<&'a str> {
     rest.split('.').next()
 }
 
-/// Returns whether a name is that of the resource's current certificate or of an earlier one.
+/// Returns whether `client` is the common name of any certificate issued for this KvKeyspace.
 pub(super) fn is_client_of(keyspace: &KvKeyspace, client: &str) -> bool {
     match keyspace.metadata.uid.as_deref() {
         Some(uid) => uid_in(client, &keyspace.name_any()) == Some(uid),
@@ -32,10 +32,10 @@ pub(super) fn is_client_of(keyspace: &KvKeyspace, client: &str) -> bool {
     }
 }
 
-/// Returns the change that revokes obsolete certificates whose access a restore has brought back.
+/// Returns the request that revokes obsolete client certificates that a restore has revived.
 ///
-/// `resource` must have been read after `stored`. `orphan` is the name in a Secret that
-/// `--cascade=orphan` has left behind.
+/// `resource` must have been read after `stored`. `orphan` is the certificate name in a Secret that
+/// `--cascade=orphan` has left behind, and keeps its access.
 pub fn without_strays(
     stored: &pb::Keyspace,
     resource: Option<&KvKeyspace>,

@@ -7,7 +7,7 @@ use super::plan::{Call, Decision, Reason, problem};
 use crate::crd::RetentionPolicy;
 
 impl Partition<'_> {
-    /// Ends any move of the partition, then deletes each copy or revokes the tenant's access to it.
+    /// Ends any move, then deletes the partition in each cluster or revokes the tenant's access.
     pub(super) fn release(&self) -> Vec<Decision> {
         let home = &self.place.cluster;
         if let Some(to) = &self.place.moving_to
@@ -55,7 +55,7 @@ impl Partition<'_> {
     fn release_copy(&self, cluster: &str, stored: &pb::Keyspace) -> Option<Call> {
         match self.keyspace.spec.when_deleted {
             RetentionPolicy::Delete => Some(removal(cluster, stored)),
-            // The copy left behind by a move serves no clients and is immutable, so skip it.
+            // A partition that has moved away is immutable here and serves no clients.
             RetentionPolicy::Retain if stored.stage() == Stage::Moved => None,
             RetentionPolicy::Retain => Some(revocation(cluster, stored)),
         }

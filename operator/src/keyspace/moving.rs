@@ -9,14 +9,14 @@ use quorate_api::keyspace::v1::{self as pb, Stage};
 
 /// The lowest feature level at which a moved keyspace keeps its identity and its mod revisions.
 pub const EXACT_LEVEL: u32 = 4;
-/// How far above the source's last revision a revision-preserving copy starts to serve. A response
-/// that was in flight when the source stopped serving may carry a later revision.
+/// How far above the source cluster's last revision a moved keyspace starts to serve, if the move
+/// preserves revisions. Responses that were still in flight may carry later revisions.
 const MARGIN: i64 = 100_000;
-/// How far above the source's revision a copy starts if the move cannot preserve revisions.
+/// How far above the source cluster's revision a keyspace starts if its move cannot keep revisions.
 const LEAP: i64 = 1_000_000_000;
-/// Writes to the source are frozen once a copy round needs at most this many pages of keys.
+/// A moving keyspace's writes are frozen once one round of copying takes at most this many pages.
 const QUIET_PAGES_MAX: u32 = 2;
-/// The most copy rounds before writes to the source are frozen, so that a busy keyspace moves too.
+/// After this many rounds of copying, a moving keyspace's writes are frozen even if it is busy.
 const ROUNDS_MAX: u32 = 16;
 
 /// A request to move a keyspace to another cluster, or to cancel that move.
@@ -32,18 +32,18 @@ pub struct Order {
     pub endpoints: Vec<String>,
 }
 
-/// How far a move has come.
+/// The state of a keyspace move from a source cluster to a target cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The target serves the keyspace.
+    /// The move has completed, and the target cluster serves the keyspace.
     Moved,
-    /// The source serves it, and the target has no copy.
+    /// The move was canceled. The source cluster serves the keyspace, and the target has no copy.
     Canceled,
     /// The move needs more steps.
     Unfinished,
     /// The move is blocked temporarily, for the given reason.
     Waiting(String),
-    /// A user must act. The text states the cause and the remedy.
+    /// The move cannot continue until a user acts. The text states the cause and the remedy.
     Failed(String),
 }
 
@@ -75,13 +75,13 @@ pub fn has_arrived(keyspace: &pb::Keyspace, id: u64) -> bool {
     keyspace.arrived_by == id && keyspace.stage() != Stage::Filling
 }
 
-/// Returns whether the target of a move has copied all data of the write-frozen source.
+/// Returns whether a move has copied all data to the target since writes to the source were frozen.
 pub fn is_complete(target: &pb::Keyspace) -> bool {
     let progress = target.progress.as_ref();
     progress.is_some_and(|it| it.next.is_none() && it.frozen_generation != 0)
 }
 
-/// Returns whether the source's tombstone proves that `target` is a complete, final copy.
+/// Returns whether the source cluster's tombstone proves that `target` is the final, complete copy.
 pub fn is_sealed_for(source: &pb::ListResponse, target: &pb::Keyspace) -> bool {
     let frozen = target.progress.as_ref().map(|it| it.frozen_generation);
     let is_seal =
@@ -167,7 +167,7 @@ pub fn next(
     }
 }
 
-/// Returns the step that starts the copy, or starts it again.
+/// Returns the step that starts or restarts copying a keyspace to the target cluster.
 pub fn prepare(source: &pb::ListResponse, from: &pb::Keyspace, target: &pb::ListResponse) -> Step {
     let exact = source.feature_level.min(target.feature_level) >= EXACT_LEVEL;
     Step::Prepare(Prepare {
@@ -211,7 +211,7 @@ fn fill(
                  keep the source's data, cancel the move. To keep the target's, suspend the source, \
                  and run `quorate keyspace activate --force` in the target",
             ),
-            // Two moves in opposite directions would otherwise overtake each other forever.
+            // Two moves in opposite directions would restart each other forever, so one waits.
             Stage::Active if source.inbound_moves.iter().any(|id| *id < order.id) => {
                 waiting("another keyspace must first finish its move to the source")
             }

@@ -13,28 +13,28 @@ use crate::seen::Seen;
 
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
-    /// The clusters that the spec or the status names. Before a partition is created, it also has
-    /// the other clusters of the pool.
+    /// The clusters that the keyspace's spec or status names, by name. Until every partition is
+    /// created, this includes all other clusters that share their client CA.
     pub homes: BTreeMap<String, Home>,
     /// The IDs of the Services and Secrets that differ from the rendered ones.
     pub objects_due: Vec<String>,
     /// The IDs in `objects_due` whose objects have another owner.
     pub foreign_objects: Vec<String>,
-    /// The missing clusters whose pods still exist, as after `--cascade=orphan`.
+    /// The names of deleted KvClusters whose pods still exist, as after `--cascade=orphan`.
     pub abandoned: Vec<String>,
-    /// The CAs in the keyspace's credentials Secret, without the times of their changes.
+    /// The CAs in the keyspace's credentials Secret. The timestamp fields are unset.
     pub credentials: Option<CredentialsStatus>,
-    /// Whether the status was rebuilt from the clusters, so that all of them must respond.
+    /// Whether every cluster must respond, because the keyspace's status was rebuilt from them.
     pub needs_all_homes: bool,
     /// Whether the clusters trust no common CA, so that no certificate can be issued.
     pub lacks_signer: bool,
     /// Whether the resource is deleted with `--cascade=orphan`.
     pub orphans: bool,
-    /// The time, in milliseconds since 1970.
+    /// The current time, in milliseconds since 1970.
     pub now_ms: i64,
 }
 
-/// A KvCluster that a keyspace names.
+/// The result of reading a KvCluster that a keyspace refers to.
 #[derive(Clone, Debug)]
 pub enum Home {
     Missing,
@@ -77,7 +77,7 @@ impl Observed {
         matches!(self.homes.get(name), None | Some(Home::Missing))
     }
 
-    /// Returns the keyspace with the resource's name in a cluster, or why that is unknown.
+    /// Returns this keyspace as the cluster `name` stores it, or why that cluster cannot be read.
     pub fn stored(&self, name: &str) -> Result<Option<&pb::Keyspace>, Problem> {
         let (why, rest) = match self.homes.get(name) {
             None | Some(Home::Missing) => {
@@ -118,7 +118,7 @@ impl Observed {
             })
     }
 
-    /// Returns the keyspace in a cluster if it belongs to this resource.
+    /// Returns the keyspace that `cluster` stores, if it belongs to this KvKeyspace resource.
     pub fn owned(&self, keyspace: &KvKeyspace, cluster: &str) -> Option<&pb::Keyspace> {
         let stored = self.stored(cluster).ok()??;
         let clients = &stored.settings.as_ref()?.clients;
@@ -126,7 +126,7 @@ impl Observed {
         is_owned.then_some(stored)
     }
 
-    /// Returns the URLs of a partition that is in `cluster`.
+    /// Returns the URLs at which clients reach a partition that `cluster` serves.
     pub fn endpoints(
         &self,
         keyspace: &KvKeyspace,

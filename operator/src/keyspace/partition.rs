@@ -14,24 +14,24 @@ use crate::ids::UnixMs;
 /// The time allowed for every node to learn the new endpoints of a Service, in milliseconds.
 const REDIRECT_MS: i64 = 60_000;
 
-/// One partition with everything that a decision about it needs.
+/// One partition of a keyspace, with the spec and observed state needed to plan its changes.
 pub(super) struct Partition<'a> {
     pub keyspace: &'a KvKeyspace,
     pub observed: &'a Observed,
-    /// The placement of all partitions.
+    /// The status of every partition of the keyspace, including the cluster that serves it.
     pub places: &'a [PartitionStatus],
     pub spec: &'a PartitionSpec,
     pub place: &'a PartitionStatus,
 }
 
 impl<'a> Partition<'a> {
-    /// Returns the keyspace in the partition's cluster, unless it is an unfinished copy.
+    /// Returns the keyspace in the partition's cluster, unless a move is still copying it there.
     pub fn served(&self) -> Option<&'a pb::Keyspace> {
         let stored = self.observed.stored(&self.place.cluster).ok()??;
         (stored.stage() != Stage::Filling).then_some(stored)
     }
 
-    /// Returns whether the stored status already has this placement.
+    /// Returns whether the stored status already names this partition's current and target cluster.
     fn is_recorded(&self) -> bool {
         is_recorded(self.keyspace, std::slice::from_ref(self.place))
     }
@@ -112,7 +112,6 @@ impl<'a> Partition<'a> {
         Ok(Some(Call::Set(cluster.clone(), request)))
     }
 
-    /// Reports a partition that would reject a write.
     pub fn check_space(&self) -> Decision {
         let Some(full) = self.served().filter(|it| !it.full_reason.is_empty()) else {
             return Ok(None);
@@ -137,7 +136,7 @@ impl<'a> Partition<'a> {
         problem(Reason::ClusterOccupied, message)
     }
 
-    /// An empty partition is created only if no cluster of the pool has this partition.
+    /// Checks that no other cluster already has this partition, before an empty one is created.
     fn check_new(&self) -> Result<(), Problem> {
         let (partition, home) = (&self.spec.name, &self.place.cluster);
         if self.observed.cluster(home).is_some_and(|it| it.is_deleting) {
@@ -193,7 +192,7 @@ impl<'a> Partition<'a> {
         problem(Reason::AdoptionRequired, message)
     }
 
-    /// Continues or cancels the recorded move, or explains why none has been recorded.
+    /// Continues or cancels the partition's move to another cluster, or explains why none starts.
     pub fn relocate(&self) -> Decision {
         let (from, wanted) = (&self.place.cluster, &self.spec.cluster);
         let Some(to) = &self.place.moving_to else {
@@ -208,7 +207,7 @@ impl<'a> Partition<'a> {
         if is_wanted {
             self.check_pool(to)?;
         }
-        // The tenant's certificate must be valid in the target before the partition arrives there.
+        // Copy no data until the tenant has a certificate that the target cluster accepts.
         let has_credentials = !self.observed.lacks_signer && self.observed.objects_due.is_empty();
         let is_copying = self.served().is_some_and(|it| it.stage() == Stage::Active);
         if !self.is_recorded() || is_wanted && is_copying && !has_credentials {
@@ -296,7 +295,7 @@ impl<'a> Partition<'a> {
         problem(Reason::ClusterOccupied, message)
     }
 
-    /// Returns this resource's copy in a cluster that the partition has left.
+    /// Returns the copy of this keyspace that remains in a cluster after the partition moved away.
     pub fn left_in(&self, cluster: &str) -> Option<&'a pb::Keyspace> {
         let stored = self.observed.owned(self.keyspace, cluster)?;
         occupant(self.places, cluster).is_none().then_some(stored)
@@ -323,8 +322,8 @@ impl<'a> Partition<'a> {
         }
     }
 
-    /// Removes the copy that a move has left, once the backup of the new cluster holds the move. A
-    /// copy that a restore has revived is suspended, and never removed.
+    /// Deletes the partition's old copy in `cluster`, once the new cluster's backup covers the
+    /// move. An old copy that a restore has reactivated is suspended instead, and never deleted.
     pub fn retire(&self, cluster: &str) -> Decision {
         let Some(copy) = self.left_in(cluster) else {
             return Ok(None);

@@ -70,7 +70,7 @@ pub(super) fn id_of(place: &PartitionStatus) -> u64 {
     id.and_then(Result::ok).unwrap_or_default()
 }
 
-/// Returns the state of each of `spec.partitions`. Values that could not be read are kept.
+/// Returns the status of each partition in the spec. Unreadable values keep their previous value.
 pub fn placed(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus> {
     let specs = &keyspace.spec.partitions;
     let mut places = Vec::from_iter(specs.iter().map(|it| located(keyspace, it, observed)));
@@ -137,7 +137,7 @@ fn located(keyspace: &KvKeyspace, spec: &PartitionSpec, observed: &Observed) -> 
     place
 }
 
-/// Returns the partition's own, active copy in the cluster that its spec names.
+/// Returns the active copy of this partition in the cluster that the spec names, if there is one.
 pub(super) fn restored_copy<'a>(
     keyspace: &KvKeyspace,
     spec: &PartitionSpec,
@@ -147,8 +147,8 @@ pub(super) fn restored_copy<'a>(
     (copy.stage() == Stage::Active && name_of(copy) == Some(&spec.name)).then_some(copy)
 }
 
-/// Switches to a copy in another cluster, if the recorded one is known not to serve the partition.
-/// A cluster that is only unreachable may still accept writes.
+/// Assigns a partition to its restored copy in another cluster, once its recorded cluster is known
+/// not to serve it. A cluster that is only unreachable may still accept writes.
 fn follow_restore(
     keyspace: &KvKeyspace,
     spec: &PartitionSpec,
@@ -243,12 +243,11 @@ pub fn rediscovered(observed: &Observed) -> Vec<PartitionStatus> {
         }
         Some(place)
     };
-    // Include partitions that the spec omits, so that such a spec is rejected.
+    // Include stored partitions that the spec omits, so that validation rejects that spec.
     let names = BTreeSet::from_iter(rows.iter().filter_map(|(_, row)| name_of(row)));
     names.into_iter().filter_map(find).collect()
 }
 
-/// Returns the partition name of a stored keyspace.
 pub(super) fn name_of(row: &pb::Keyspace) -> Option<&String> {
     let routes = row.routes.as_ref().or(row.next_routes.as_ref());
     routes.map(|it| &it.partition)

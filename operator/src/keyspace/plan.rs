@@ -54,7 +54,7 @@ impl Step {
 }
 
 named! {
-    /// The reasons of the condition `Ready`.
+    /// The reasons of a KvKeyspace's condition `Ready`.
     pub enum Reason {
         Ready,
         Suspended,
@@ -79,7 +79,7 @@ named! {
 }
 
 impl Reason {
-    /// Whether nothing changes until a user acts. A missing cluster may be about to be applied.
+    /// Whether only a user can fix this problem. A missing cluster may still be created soon.
     pub fn is_stalled(self) -> bool {
         matches!(
             self,
@@ -106,7 +106,7 @@ impl Reason {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Problem {
     pub reason: Reason,
-    /// States the cause and the remedy.
+    /// A message for users that states the cause of the problem and its remedy.
     pub message: String,
 }
 
@@ -210,7 +210,7 @@ fn maintain(
         plan.add(problem(Reason::WaitingForCa, message.to_owned()));
     }
     for partition in partitions {
-        // Plan at most one move, because a reconcile pass has no time for more.
+        // Plan at most one partition move, because a reconcile pass has no time for more.
         let is_first = !plan.steps.iter().any(Step::is_move);
         plan.add(partition.relocate().map(|call| call.filter(|_| is_first)));
     }

@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use quorate_api::keyspace::v1 as pb;
 use quorate_api::routes::is_routed;
 
-/// Returns the next change for the partition at `index`, unless it has the table or must wait.
-///
-/// `stored` has one entry for each of `wanted`. It is `None` if the partition was not read, or, at
-/// `index`, if it is about to be created.
+/// Returns the next routing table change for the partition at `index`, or `None` if it is up to
+/// date or must wait. `stored` has one entry for each of `wanted`. An entry is `None` if its
+/// partition was not read, or, at `index`, is about to be created.
 pub fn route_change(
     wanted: &[pb::Partition],
     stored: &[Option<&pb::Keyspace>],

@@ -139,7 +139,7 @@ fn summary(
     places: &[PartitionStatus],
     observed: &Observed,
 ) -> (Reason, String) {
-    // Sort problems by severity, so that a harmless one does not hide one that needs the user.
+    // Sort problems by severity, so that a harmless one does not hide one that needs user action.
     let rank = |problem: &&Problem| {
         (
             !problem.reason.is_stalled(),
@@ -196,8 +196,8 @@ fn moving(place: &PartitionStatus, observed: &Observed) -> Option<String> {
     ))
 }
 
-/// The first partition without `resources` stores every resource that no partition lists.
-/// kube-apiserver cannot use a keyspace that is routed by prefix.
+/// Returns the `--etcd-servers*` flags for kube-apiserver, or none if the keyspace is routed by
+/// prefix. The first partition without `resources` stores all resources that are not listed.
 fn api_server_flags(keyspace: &KvKeyspace, places: &[PartitionStatus]) -> Vec<String> {
     let specs = &keyspace.spec.partitions;
     if specs.iter().any(|it| !it.prefixes.is_empty()) {

@@ -116,8 +116,7 @@ fn mismatch(node: &Node, expected: &str) -> String {
         _ => "expected a string",
     };
     match node {
-        // The value is not quoted, because YAML has already turned `n` into false and 1.10 into
-        // 1.1.
+        // Do not echo the value, because YAML has turned `n` into false and 1.10 into 1.1.
         Node::Number(_) if expected == "string" => {
             "YAML reads this value as a number; put it in quotes".to_owned()
         }
@@ -330,7 +329,6 @@ fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a String>) -> Option<&
         .map(|(_, name)| name)
 }
 
-/// Returns the Levenshtein distance between two strings.
 fn distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();

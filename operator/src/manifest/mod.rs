@@ -145,12 +145,10 @@ pub fn cluster_names(file: &str, text: &str) -> Result<Vec<String>, ManifestErro
     Ok(names)
 }
 
-/// Reads the `KvCluster`s of a manifest.
 pub fn clusters(file: &str, text: &str) -> Result<Vec<KvCluster>, ManifestError> {
     all_of_kind(file, text, KIND, &CLUSTER_SCHEMA)
 }
 
-/// Reads the `KvKeyspace`s of a manifest.
 pub fn keyspaces(file: &str, text: &str) -> Result<Vec<KvKeyspace>, ManifestError> {
     all_of_kind(file, text, KEYSPACE_KIND, &KEYSPACE_SCHEMA)
 }
@@ -263,12 +261,12 @@ fn decode<T: DeserializeOwned>(
         )
     })?;
     let location = document.location;
-    // The same deserializer as for a stored object, so that it is compiled only once.
+    // Use the deserializer that stored objects use, so that only one is compiled.
     serde_path_to_error::deserialize(document.into_json())
         .map_err(|error| ManifestError::at(file, location, "", error.into_inner().to_string()))
 }
 
-/// Returns the Secrets with these names in the cluster's namespace. An error quotes no value.
+/// Returns the manifest's Secrets with these names. Error messages never contain secret values.
 pub fn secrets<'a>(
     text: &str,
     cluster: &KvCluster,
@@ -328,7 +326,7 @@ fn documents(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
 
 /// Parses YAML documents, or JSON objects that follow each other, as `jq` prints them.
 fn yaml_or_json(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
-    // The size of a manifest already bounds the number of its documents.
+    // Lift the parser's limit on documents, because the manifest's size already bounds them.
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! { max_documents: MANIFEST_BYTES_MAX },
     };

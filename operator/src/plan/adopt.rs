@@ -77,7 +77,7 @@ pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, N
     }))
 }
 
-/// Starts a pod for each volume, and waits for their members.
+/// Starts a pod on each volume, so that the members can report which cluster they belong to.
 fn start(facts: &Facts, why: &str) -> Result<Step, Note> {
     let waiting = |message: String| Err(note(Reason::Bootstrapping, message));
     let Seen::Known(slots) = &facts.observed.slots else {

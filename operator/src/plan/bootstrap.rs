@@ -76,7 +76,7 @@ fn next(facts: &Facts) -> Result<Step, Note> {
 /// Chooses new cluster and member IDs, or adopts existing ones. Once they are recorded, every
 /// object that pods need is created before the first pod (H63).
 fn begin(facts: &Facts) -> Result<Step, Note> {
-    // The `identity` rule has checked the volumes, but only if they could be read.
+    // Wait for readable volumes, or the `identity` rule has not checked them for foreign data.
     if let Seen::Unknown(why) = &facts.observed.volumes {
         return Err(waiting(format!("The volumes could not be read: {why}.")));
     }
@@ -180,7 +180,7 @@ fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note
     }
 }
 
-/// Waits for the data, records the target of the bootstrap request, and then sends the request.
+/// Waits for any restore, records which volume gets the bootstrap request, and then sends it.
 fn instruct(
     facts: &Facts,
     cluster_uuid: ClusterUuid,
@@ -197,7 +197,7 @@ fn instruct(
         Data::Restored(restored) => Some(restored),
         Data::Empty => None,
     };
-    // A restore that was repeated after a restart may have reached a later point.
+    // A restore that reran after a restart may have reached a later revision than the recorded one.
     let point = restored.map(|it| it.point.clone());
     if !issued || latch.restored != point {
         return Ok(Step::Latch(Latch::Issued(BootstrapRecord {

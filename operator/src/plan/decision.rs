@@ -8,7 +8,6 @@ use crate::condition::Reason;
 use crate::record::Operation;
 
 pub(super) enum Decision {
-    /// The rule has nothing to do or to report.
     Pass,
     Act(Step),
     /// Reports a note without blocking other rules.
@@ -21,7 +20,7 @@ pub(super) enum Decision {
     Conflict(Note),
 }
 
-/// Ends the operation without a backoff.
+/// Ends the current operation, and lets the next one start without a backoff.
 pub(super) fn end(operation: &Operation, outcome: Outcome) -> Decision {
     Decision::Act(Step::ClearIntent {
         id: operation.id.clone(),

@@ -37,7 +37,7 @@ fn next(facts: &Facts) -> Result<Step, Note> {
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return Err(waiting(format!("The pods could not be read: {why}."))),
     };
-    // A deletion in the foreground removes the members regardless of their keyspaces.
+    // Keyspaces block the deletion only while members exist. Foreground deletion removes those.
     let has_members = slots.count.is_some() || !slots.lives.is_empty();
     let when_deleted = match check_keyspaces(&object.keyspaces) {
         Err(why) if !object.is_replaced && has_members => return Err(waiting(why)),
@@ -109,7 +109,7 @@ fn release_volumes(facts: &Facts, when_deleted: VolumePolicy) -> Result<Step, No
     ))
 }
 
-/// The members keep running until no KvKeyspace uses them.
+/// Fails while a KvKeyspace uses the cluster, so that its members keep running.
 fn check_keyspaces(keyspaces: &Seen<Vec<String>>) -> Result<(), String> {
     match keyspaces {
         Seen::Known(names) if names.is_empty() => Ok(()),

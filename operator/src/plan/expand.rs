@@ -142,10 +142,10 @@ fn template_is_due(facts: &Facts) -> bool {
     named.is_some_and(|bytes| bytes != facts.desired.storage_bytes)
 }
 
-/// Requests the desired size, even during another operation. Also remounts a volume whose pod is in
-/// a crash loop.
+/// Resizes each PVC to the size in the spec, even during another operation. Also restarts a
+/// crash-looping pod so that it remounts its expanded volume.
 pub(super) fn ask(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    // A restore may be failing because its volume is too small.
+    // Expand during a restore too, because it may be failing for lack of disk space.
     if !facts.observed.record.is_bootstrapped() && restore::pending(facts).is_none() {
         return Decision::Pass;
     }
@@ -225,7 +225,7 @@ pub(super) fn resume(
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return waiting(format!("The pods could not be read: {why}.")),
     };
-    // Recreate the StatefulSet before anything else, because only it replaces deleted pods.
+    // Recreate the StatefulSet first, because deleted pods are not replaced without it.
     let Some(count) = slots.count else {
         let count = expand.slots.max(facts.bound().unwrap_or(0));
         return Decision::Act(Step::SetSlots { count, was: None });

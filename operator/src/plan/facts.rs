@@ -90,8 +90,8 @@ impl<'a> Facts<'a> {
         self.observed.record.cluster_uuid
     }
 
-    /// Returns whether pods may be started: the cluster's identity is recorded, or only its members
-    /// can report it.
+    /// Returns whether pods may be started: either the cluster's UUID is recorded, or volumes are
+    /// being adopted whose cluster only a running member can identify.
     pub fn may_start_pods(&self) -> bool {
         let adopts = matches!(self.desired.bootstrap, Bootstrap::Adopt(_));
         self.cluster().is_some() || (adopts && self.unstamped().next().is_some())
@@ -176,7 +176,6 @@ impl<'a> Facts<'a> {
         failed.find(|failed| failed.step == *step && self.observed.now < failed.again)
     }
 
-    /// Returns the volume of this pod ordinal, or `Err` if the volumes could not be read.
     pub fn volume(&self, slot: Slot) -> Result<Option<&'a VolumeView>, &'a str> {
         match &self.observed.volumes {
             Seen::Known(volumes) => Ok(volumes.get(&slot)),

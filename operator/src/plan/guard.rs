@@ -16,7 +16,7 @@ use crate::ids::MemberId;
 pub struct Verdict {
     pub guard: &'static str,
     pub passed: bool,
-    /// The explanation of the result, with the relevant numbers.
+    /// Why the precondition passed or failed, with the relevant numbers.
     pub why: String,
 }
 
@@ -219,7 +219,7 @@ fn quorum_while_stopped(facts: &Facts, target: MemberId) -> (bool, String) {
     }
 }
 
-/// Checks that both of two voters are healthy, or else removing one might never commit (H24).
+/// Checks that both voters of a two-voter cluster are healthy, or a removal may never commit (H24).
 fn last_two_alive(facts: &Facts, _: MemberId) -> (bool, String) {
     let alive = facts.healthy.len();
     if facts.voters.len() != 2 {

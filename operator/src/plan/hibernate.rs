@@ -7,7 +7,7 @@ use crate::ids::Slot;
 use crate::observed::Seen;
 use crate::record::{Hibernate, Operation, OperationKind};
 
-/// Begins to hibernate. This needs no quorum, because it changes neither membership nor data (H69).
+/// Starts hibernation. It needs no quorum, because it changes neither membership nor data (H69).
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let record = &facts.observed.record;
     let (Seen::Known(slots), Seen::Known(volumes)) =
@@ -46,8 +46,8 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }))
 }
 
-/// Returns whether the operation in progress may be dropped. It starts again from live facts after
-/// the cluster has woken (H11). A membership change finishes first, unless it has no quorum.
+/// Returns whether hibernation may drop the current operation, which is planned again after waking
+/// (H11). A membership change must finish first, unless the cluster has no quorum.
 fn may_interrupt(facts: &Facts) -> bool {
     match facts.operation().map(|operation| &operation.kind) {
         None | Some(OperationKind::Update(_)) => true,

@@ -94,7 +94,7 @@ fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> O
     if stamp.slot == slot || gone {
         return None;
     }
-    // If the member still has its own volume, this one is a copy, which counts as a lost volume.
+    // If the member still has its volume at its own ordinal, this volume is only a copy of it.
     let home = facts
         .volume(stamp.slot)
         .ok()
@@ -115,7 +115,7 @@ fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> O
     })
 }
 
-/// Returns the conflict, if any, for data of cluster `theirs` while no cluster is recorded.
+/// Returns the conflict, if any, for data of cluster `theirs` while the status has no cluster UUID.
 fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict> {
     if facts.own_lost_cluster() == Some(theirs) {
         return None;

@@ -40,8 +40,8 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     above_bound(facts).map_or(Decision::Pass, Decision::Act)
 }
 
-/// Returns whether a learner in one of our pods has no operation and cannot be promoted. A learner
-/// with a foreign address was added outside the operator, and is only reported.
+/// Returns whether no operation is adding this learner and it cannot be promoted. A learner whose
+/// address matches none of our pods was added outside the operator, and is only reported.
 fn is_abandoned(facts: &Facts, id: MemberId, slot: Option<Slot>) -> bool {
     let Some(slot) = slot else { return false };
     let spoken_of = facts.operation().and_then(|operation| operation.newcomer());

@@ -68,9 +68,9 @@ use decision::{Decision, end, note, unread};
 /// The planner's result for one reconcile pass: at most one step, and the reasons.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// The name, as in `RULES`, of the rule that decided, or else of the first that added a note.
+    /// The name of the rule in `RULES` that decided, or else of the first that added a note.
     pub rule: &'static str,
-    /// The one effect of this pass; `None` when there is nothing to do or something to wait for.
+    /// The step to apply in this pass, or `None` if the planner is idle or waiting.
     pub step: Option<Step>,
     /// The reasons for waiting or refusing, most important first.
     pub notes: Vec<Note>,
@@ -84,11 +84,11 @@ pub struct Plan {
 pub enum Requeue {
     /// A step was applied, so run again immediately.
     Now,
-    /// A rule is waiting (Kubernetes 2-5 s, local 100 ms).
+    /// A rule is waiting, so poll again shortly.
     Soon,
-    /// A rejected change blocks progress (retry after 15 s on Kubernetes, 1 s locally).
+    /// A rejected change blocks progress, so retry after 15 s on Kubernetes, or 1 s locally.
     Refused,
-    /// Nothing to do (Kubernetes 60 s, local 1 s).
+    /// There is nothing to do, so check again after 60 s on Kubernetes, or 1 s locally.
     Idle,
 }
 
@@ -227,9 +227,9 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
 
 /// Decides whether later rules may run while a failed step waits for its retry (H65).
 ///
-/// Once the cluster exists, they may, unless the failed rule is `RunWhen::Idle`. Before that, they
-/// wait, so that the cluster starts with everything in its spec. During deletion or recovery, no
-/// other rule runs.
+/// They may run once the cluster is bootstrapped, unless the failed rule is `RunWhen::Idle`. Before
+/// bootstrap they wait, so that the cluster starts with everything in its spec. During deletion or
+/// quorum recovery, no other rule runs.
 fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
     let record = &facts.observed.record;
     let why = failed.why.trim_end_matches('.');

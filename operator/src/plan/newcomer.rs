@@ -35,7 +35,7 @@ pub(super) fn resume(facts: &Facts, arrival: &Arrival, verdicts: &mut Vec<Verdic
     let newcomer = arrival.newcomer;
     let member = facts.member(newcomer.member);
     if member.is_some_and(|member| member.role == Role::Voter) {
-        // A promotion is final, even if the spec has changed since. A scale-down may follow.
+        // The member is already a voter, so finish even if the spec no longer wants it.
         return label(facts, newcomer.slot, Role::Voter)
             .unwrap_or_else(|| end(arrival.operation, Outcome::Done));
     }
@@ -79,7 +79,6 @@ pub(super) fn begin(facts: &Facts, slot: Slot) -> Newcomer {
     }
 }
 
-/// Promotes a learner if the preconditions in `PROMOTE` hold.
 pub(super) fn promote(facts: &Facts, member: MemberId, verdicts: &mut Vec<Verdict>) -> Decision {
     let expected = facts.config_index();
     match pass(PROMOTE, facts, member, verdicts) {
@@ -101,7 +100,7 @@ pub(super) fn label(facts: &Facts, slot: Slot, role: Role) -> Option<Decision> {
     }))
 }
 
-/// Returns the node's report, once it runs on the new member's volume.
+/// Returns the state that the new member's node reports, once it runs on the new volume.
 fn node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeView, Note> {
     let wait = |message: String| Err(note(reason, message));
     let volume = facts.volume(slot).ok().flatten().map(|volume| &volume.uid);
@@ -118,7 +117,7 @@ fn node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeVie
     }
 }
 
-/// Returns why to abort, if at all. The caller records the reason before undoing anything.
+/// Returns why to abort adding the member, if at all. The reason is recorded before any rollback.
 fn reason_to_abort(facts: &Facts, arrival: &Arrival) -> Option<Abort> {
     let newcomer = arrival.newcomer;
     let slot = newcomer.slot;
@@ -180,17 +179,17 @@ fn with_directory(operation: &Operation, directory: Option<DirectoryId>) -> Oper
     operation
 }
 
-/// Records the data directory, and then adds the learner.
+/// Records the ID of the new member's data directory, and then adds the member as a learner.
 fn add(facts: &Facts, arrival: &Arrival, node: &NodeView, verdicts: &mut Vec<Verdict>) -> Decision {
     let newcomer = arrival.newcomer;
     let slot = newcomer.slot;
     let ready = match &node.state {
         NodeState::Unjoined => true,
-        // A retained volume holds the directory of a removed member, which the join moves aside.
+        // A retained volume may hold a removed member's data, which `Join` moves aside.
         NodeState::Removed { member, .. } | NodeState::Joined { member, .. } => {
             facts.member(*member).is_none()
         }
-        // The join also moves aside data from before a quorum recovery.
+        // `Join` also moves aside a former member's data from before a quorum recovery.
         NodeState::Refusing {
             why: Refusing::Fenced,
             member: Some(member),

@@ -19,8 +19,8 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// Returns the step that applies the first outdated Kubernetes object. One that is waiting for a
-/// retry is skipped, so that it does not block the others.
+/// Returns the step that applies the first outdated Kubernetes object. Objects that are waiting for
+/// a retry go last, so that they do not block the others.
 fn next(facts: &Facts, due: &[String]) -> Option<Step> {
     let mut steps = due
         .iter()

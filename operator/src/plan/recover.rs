@@ -18,7 +18,6 @@ use crate::ids::{MemberId, Slot};
 use crate::observed::{LifeState, LogEnd, MembershipView, NodeState, NodeView, Refusing, Seen};
 use crate::record::Recovery;
 
-/// Resumes a recorded recovery. If there is none, evaluates a request to start one.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     match (
         &facts.observed.record.recovery,
@@ -34,9 +33,9 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// Restarts pods that a canceled recovery has left waiting for an epoch that never started. Their
-/// data is from the current epoch, so they would remain fenced. The template is updated first, or
-/// they would restart with the same epoch.
+/// Restarts pods that were started with the new epoch of a canceled quorum recovery. Their data is
+/// from an earlier epoch, so they would stay fenced and never serve. The pod template is updated
+/// first, or they would restart with the same epoch.
 fn called_off(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let due = facts.observed.record.epoch_due();
     let lives = facts.observed.slots.known().map(|slots| &slots.lives);
@@ -69,7 +68,7 @@ fn refuse(message: impl Into<String>) -> Decision {
     Decision::Mention(note(Reason::RecoveryRefused, message))
 }
 
-/// Validates a recovery request, and either rejects it or records the survivor.
+/// Validates a quorum recovery request, and rejects it or records the member to recover from.
 fn begin(facts: &Facts, asked: &Result<RecoverRequest, String>) -> Decision {
     let record = &facts.observed.record;
     let request = match asked {
@@ -213,7 +212,7 @@ fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> De
     if facts.desired.asks_to_abort(&recovery.token) && !begun {
         return cancel(facts, recovery);
     }
-    // A recovery may take long, so certificates must still be renewed.
+    // A quorum recovery may take a long time, so keep renewing certificates.
     if let Decision::Act(step) = certificates::decide(facts, verdicts) {
         return Decision::Act(step);
     }
@@ -285,7 +284,7 @@ fn take_off(facts: &Facts, text: &str) -> Option<Decision> {
     })
 }
 
-/// Completes the recovery once the survivor responds as the only member of the new epoch.
+/// Completes a quorum recovery once the surviving member responds as the new epoch's only member.
 fn finish(facts: &Facts, recovery: &Recovery, view: &MembershipView) -> Decision {
     let alone = view.members.len() == 1 && view.members.contains_key(&recovery.member);
     if !alone {
@@ -302,7 +301,7 @@ fn finish(facts: &Facts, recovery: &Recovery, view: &MembershipView) -> Decision
     }))
 }
 
-/// Restarts the pods of the old epoch. The survivor stops last, after all others have terminated.
+/// Restarts the pods that predate the recovery. The surviving member stops after all the others.
 fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
     let Seen::Known(slots) = &facts.observed.slots else {
         return Some(wait(
@@ -333,7 +332,7 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
             }));
         }
     }
-    // The survivor is not stopped while other old pods remain, so report those first.
+    // The surviving member stops last, so report the other pods that have yet to terminate first.
     let (own, others): (Vec<_>, Vec<_>) = old_lives
         .into_iter()
         .partition(|(slot, _)| **slot == recovery.slot);

@@ -165,7 +165,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
             continue;
         }
         if facts.voters.len() == 1 {
-            // Only a scale-up can resolve this, so report it without blocking later rules.
+            // The only voter cannot be replaced before a scale-up, so let later rules run.
             let message = format!(
                 "{place} must be replaced, but it is the only voter: {what}. Raise spec.replicas \
                  to 3; it will be replaced once other members hold the data."
@@ -181,7 +181,6 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     reported.map_or(Decision::Pass, Decision::Wait)
 }
 
-/// Records the intent to replace a member.
 pub(super) fn begin(facts: &Facts, slot: Slot, member: MemberId, evidence: String) -> Decision {
     let volume = facts.volume(slot).ok().flatten();
     Decision::Act(Step::WriteIntent(Operation {

@@ -34,7 +34,6 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     Decision::Pass
 }
 
-/// Executes a pending request to transfer leadership.
 pub(super) fn lead(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let open = |request: &&Once| !is_recorded(facts, request);
     let wanted = facts.desired.once.iter().filter(open).find_map(|request| {

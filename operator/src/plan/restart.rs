@@ -9,7 +9,7 @@ use crate::observed::{Death, InstanceView, LifeState, Seen};
 
 /// The restart delay after two consecutive failures, in milliseconds. It doubles with each failure.
 const PAUSE_MS: i64 = 1_000;
-/// The maximum delay, in milliseconds. It also applies after a rejected data directory.
+/// The longest delay before a restart, in milliseconds. A rejected data directory always gets it.
 const PAUSE_MS_MAX: i64 = 30_000;
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {

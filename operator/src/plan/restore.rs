@@ -113,8 +113,8 @@ pub(super) fn pending<'a>(facts: &Facts<'a>) -> Option<&'a BootstrapRecord> {
     latch.filter(|it| it.from_backup && it.state == BootstrapState::Pending)
 }
 
-/// Handles hibernation and a lost volume. A standby can be pending for months and must survive
-/// both. Neither can lose a write, because none has been acknowledged (H79).
+/// Handles hibernation and a lost volume while a restore is pending, which for a standby can be
+/// months. Neither can lose a write, because the cluster has acknowledged none yet (H79).
 pub(super) fn upkeep(facts: &Facts) -> Decision {
     match pending(facts) {
         Some(_) if facts.desired.hibernate => hibernate(facts),
@@ -144,7 +144,7 @@ fn hibernate(facts: &Facts) -> Decision {
     })
 }
 
-/// Releases a volume that is being deleted, and adopts the empty one that replaces it.
+/// Stops the restoring pod if its volume is being deleted, and adopts the empty replacement volume.
 fn start_over(facts: &Facts, latch: &BootstrapRecord) -> Decision {
     let (Some(cluster), Ok(Some(volume))) = (facts.cluster(), facts.volume(FIRST)) else {
         return Decision::Pass;
@@ -154,7 +154,7 @@ fn start_over(facts: &Facts, latch: &BootstrapRecord) -> Decision {
         || facts
             .node(FIRST)
             .is_some_and(|it| *it != NodeState::Unjoined);
-    // Leave these cases to `bootstrap`, which handles foreign data and a wrong StorageClass.
+    // Leave foreign data and a wrong StorageClass to the `bootstrap` rule.
     if is_foreign || (volume.never_provided && volume.other_class.is_some()) {
         return Decision::Pass;
     }

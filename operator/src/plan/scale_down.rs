@@ -8,7 +8,6 @@ use crate::ids::{MemberId, Slot};
 use crate::observed::Role;
 use crate::record::{Operation, OperationKind, ScaleDown};
 
-/// Starts a scale-down if there are more voters than the spec wants.
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let wanted = usize::try_from(facts.desired.replicas).unwrap_or(usize::MAX);
     if facts.voters.len() > wanted {
@@ -85,7 +84,7 @@ pub(super) fn resume(
     if facts.member(down.victim).is_some() {
         return remove(facts, operation, down, verdicts);
     }
-    // The member is absent from a linearizable membership, so the removal cannot be undone.
+    // A linearizable read shows that the member is removed, so clean up its pod and volume.
     match vacate(facts, down.slot, down.victim, Reason::ScalingDown) {
         Decision::Pass => end(operation, Outcome::Done),
         other => other,
@@ -102,7 +101,7 @@ fn remove(
     let requested = facts.desired.asks_to_abort(&operation.id);
     let reverted = down.slot.0 < facts.desired.replicas;
     if reverted || requested {
-        // Nothing has changed yet, so the operation can simply be dropped.
+        // The member has not been removed yet, so the scale-down can simply be dropped.
         return end(operation, Outcome::Aborted);
     }
     if let Some(decision) = transfer(facts, operation, down) {
@@ -118,8 +117,8 @@ fn remove(
     }
 }
 
-/// Handles a failed precondition. Aborts the scale-down if another voter could be removed instead,
-/// or if a lost member must be replaced. This is safe, because nothing has changed yet.
+/// Handles a voter that cannot be removed safely. Aborts the scale-down if another voter could be
+/// removed instead, or if a lost member must be replaced first. Otherwise waits.
 fn give_way(facts: &Facts, operation: &Operation, down: &ScaleDown, note: Note) -> Decision {
     let other = choose(facts).filter(|(_, id)| *id != down.victim);
     let better =
@@ -130,7 +129,6 @@ fn give_way(facts: &Facts, operation: &Operation, down: &ScaleDown, note: Note) 
     Decision::Wait(note)
 }
 
-/// Moves leadership to a voter that stays.
 fn transfer(facts: &Facts, operation: &Operation, down: &ScaleDown) -> Option<Decision> {
     let leader = facts.membership?.leader?;
     let is_surplus = |id: MemberId| {

@@ -54,7 +54,7 @@ pub enum Step {
     },
     /// Apply the named object. This never creates or scales the StatefulSet.
     EnsureObject {
-        /// As named by [`Observed::objects_due`](crate::observed::Observed::objects_due).
+        /// The object's name in [`Observed::objects_due`](crate::observed::Observed::objects_due).
         name: String,
     },
     /// Apply one step for the operator-managed certificates. It writes a Secret, conditional on the
@@ -131,7 +131,7 @@ pub enum Step {
         slot: Slot,
         cluster_uuid: ClusterUuid,
         member: MemberId,
-        /// Identifies the restored data. The node rejects the bootstrap if it has any other data.
+        /// Identifies the restored data, if any. A node with other data rejects the bootstrap.
         restored: Option<String>,
     },
     /// Tell the surviving node of a lost quorum to start a new epoch as the only member.
@@ -154,7 +154,7 @@ pub enum Step {
         member: MemberId,
         /// The pod ordinals of the voters that the joining node can contact.
         seeds: Vec<Slot>,
-        /// The removed member whose retained directory is moved aside.
+        /// The removed member whose data is still on the volume. The node moves that data aside.
         displaces: Option<MemberId>,
     },
     Promote {
@@ -163,7 +163,7 @@ pub enum Step {
     },
     TransferLeader {
         from: MemberId,
-        /// A voter that has caught up.
+        /// The new leader, which must be a voter that has caught up.
         to: MemberId,
     },
     /// Remove a member. Succeeds if the member has already been removed.
@@ -173,17 +173,17 @@ pub enum Step {
     },
     /// Have a member apply the users and roles that this pass compared with the cluster.
     DeclareAuth {
-        /// The differences, for messages.
+        /// Descriptions of the changes to users and roles, for status messages.
         changes: Vec<String>,
     },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestoreMode {
-    /// Restore up to the target or the end of the archive. This also promotes a standby.
+    /// Restore up to the requested point or the end of the archive. This also promotes a standby.
     Finish,
     Follow,
-    /// Finish with the data that a standby has, without contacting the bucket.
+    /// Promote a standby with the data that it already has, without contacting the bucket.
     Force,
 }
 
@@ -193,7 +193,7 @@ pub enum Latch {
     /// The IDs of a cluster that is about to be created.
     Identity {
         cluster_uuid: ClusterUuid,
-        /// The first member, in state `Pending`.
+        /// The bootstrap record of the first member, in state `Pending`.
         bootstrap: BootstrapRecord,
     },
     /// The cluster is being adopted from its volumes. It already exists, but its members must be
@@ -204,7 +204,7 @@ pub enum Latch {
     Done {
         /// The cluster's UUID. It differs from the recorded one only if a cluster is adopted.
         cluster_uuid: ClusterUuid,
-        /// The first member, in state `Done`.
+        /// The bootstrap record of the first member, in state `Done`.
         bootstrap: BootstrapRecord,
         cluster_id: ClusterId,
         /// The epoch: 1, or the one that an adopted cluster reports.
@@ -268,9 +268,7 @@ impl Step {
         }
     }
 
-    /// The record after this step, if it is one that writes the record; otherwise `None`.
-    ///
-    /// Both platforms use this, so that a step means the same on both.
+    /// Returns the operator's record after this step, or `None` if the step does not change it.
     pub fn recorded(&self, record: &Record) -> Option<Record> {
         let mut next = record.clone();
         match self {

@@ -17,10 +17,9 @@ pub fn is_move(replace: &Replace) -> bool {
     replace.evidence.starts_with(MOVE)
 }
 
-/// Deletes a StatefulSet with another class, and keeps its pods. `raise_slots` recreates it.
-///
-/// This also runs during a replacement, so that the user can correct a class that provides no
-/// volume.
+/// Deletes a StatefulSet whose PVC template has the wrong StorageClass, and keeps its pods.
+/// `raise_slots` recreates it. This also runs during a member replacement, so that the user can
+/// correct a StorageClass that provisions no volume.
 pub(super) fn template(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let is_due = facts
         .observed
@@ -41,7 +40,7 @@ fn other_class<'a>(facts: &Facts<'a>, member: &MemberView) -> Option<(Slot, &'a 
     Some((slot, facts.volume(slot).ok()??.other_class.as_ref()?))
 }
 
-/// Returns whether a member still needs another class, and no other voter is down.
+/// Returns whether a member's volume can move to the spec's StorageClass, with all voters healthy.
 pub(super) fn may_move(facts: &Facts, member: MemberId) -> bool {
     let class = facts.member(member).and_then(|it| other_class(facts, it));
     class.is_some_and(|(_, class)| class.obstacle.is_none()) && facts.healthy == facts.voters
@@ -77,7 +76,7 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     }
 }
 
-/// Names a member that has not been ready for `minReadySeconds`, or that no StatefulSet owns.
+/// Names a member that has not been ready for `minReadySeconds`, or whose pod is orphaned.
 fn unsettled(facts: &Facts) -> Option<String> {
     let mut members = facts.membership?.members.iter();
     let (id, member) = members.find(|(id, member)| {

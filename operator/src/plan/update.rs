@@ -17,11 +17,11 @@ const TRANSFER_MS: i64 = 5_000;
 /// After this many failed transfers, the leader is stopped anyway. It hands over during shutdown.
 const TRANSFERS_MAX: u32 = 3;
 
-/// Restarts an outdated pod that is not serving, starting with those that cannot run.
+/// Restarts an outdated pod that is not serving, starting with crash-looping and pending pods.
 ///
-/// A pod that runs may only lack a quorum. It is not restarted while the latest template fails to
-/// run elsewhere, because a bad template would take down the last members. It also waits while
-/// another member restarts, because the quorum can return at any moment.
+/// A running pod may only lack a quorum, so it is not restarted while the latest template fails in
+/// another pod: a bad template would take down the last members. Nor is it restarted while another
+/// member restarts, because the quorum can return at any moment.
 pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let Some(slots) = facts.observed.slots.known() else {
         return Decision::Pass;
@@ -128,7 +128,6 @@ fn revision<'a>(facts: &Facts<'a>) -> Option<&'a String> {
     facts.observed.slots.known()?.revision.as_ref()
 }
 
-/// Starts an update if a voter's pod has an outdated template.
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
     let (true, Some(revision)) = (free && !facts.desired.manual_update, revision(facts)) else {
@@ -190,7 +189,7 @@ pub(super) fn resume(
     let voters = voters(facts);
     let due = |life: &Option<&InstanceView>| life.is_some_and(|life| life.outdated);
     for (slot, id, life) in &voters {
-        // Without its label a pod counts neither for clients nor for the disruption budget.
+        // Without its role label, a pod gets no clients and the disruption budget ignores it.
         let begun = life.is_some_and(|life| !life.outdated && life.state == LifeState::Running);
         if begun && let Some(decision) = label(facts, *slot, Role::Voter) {
             return decision;
@@ -218,8 +217,8 @@ pub(super) fn resume(
     stop(facts, operation, update, *slot, *id, life, verdicts)
 }
 
-/// Returns whether the update skips a lost or overdue voter beyond `spec.replicas`. It would never
-/// be replaced, and the scale-down that removes it waits for the update.
+/// Returns whether a rolling update skips this voter because it is beyond `spec.replicas` and lost
+/// or overdue. Waiting for it would deadlock, as the scale-down waits for the update.
 fn is_given_up(facts: &Facts, update: &Update, slot: Slot) -> bool {
     let is_lost = || replace::evidence(facts).iter().any(|it| it.slot == slot);
     slot.0 >= facts.desired.replicas && (is_late(facts, update) || is_lost())

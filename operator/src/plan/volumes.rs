@@ -91,7 +91,7 @@ fn restart(slot: Slot, life: &InstanceView) -> Step {
     }
 }
 
-/// Deletes, adopts or reports an existing volume that is in the place of the new member's.
+/// Deletes, adopts or reports a volume that already exists at a new member's pod ordinal.
 fn displace(
     facts: &Facts,
     wanted: Stamp,

@@ -43,7 +43,6 @@ pub(super) fn who_can_say(
         node.is_some_and(|node| matches!(node.state, NodeState::Joined { .. }))
     };
     let mut members: Vec<Slot> = nodes.keys().filter(joined).copied().collect();
-    // Put the leader first (`false` sorts before `true`).
     members.sort_by_key(|slot| Some(*slot) != leader);
     Ok(members)
 }

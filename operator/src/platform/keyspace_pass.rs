@@ -15,7 +15,7 @@ use crate::plan::Requeue;
 
 /// The reads and writes that a keyspace's reconcile pass needs from its platform.
 pub trait Host {
-    /// Reads the clusters and the objects. A platform that stores no status rebuilds it.
+    /// Reads the keyspace's clusters, Services and Secrets, and rebuilds an unstored status.
     async fn observe(&mut self, keyspace: &mut KvKeyspace) -> Result<Observed, Error>;
 
     /// Applies a step that was planned from the last observation.
@@ -77,7 +77,7 @@ impl Pass {
     }
 }
 
-/// Returns `None` if the pass has completed the deletion of the resource.
+/// Runs one reconcile pass over a keyspace. Returns `None` if the pass completed its deletion.
 pub async fn reconcile(
     host: &mut impl Host,
     mut keyspace: KvKeyspace,
@@ -105,7 +105,7 @@ pub async fn reconcile(
     Ok(Some(pass))
 }
 
-/// Reads, plans and applies. Returns whether a partition has moved.
+/// Observes the keyspace, plans, and applies the steps. Returns whether a partition has moved.
 async fn round(
     host: &mut impl Host,
     keyspace: &mut KvKeyspace,
@@ -127,7 +127,7 @@ async fn round(
             .steps
             .retain(|step| matches!(step, Step::EnsureObject(_)));
     }
-    // Run at most one move, because a reconcile pass has no time for more.
+    // Run at most one partition move, because a reconcile pass has no time for more.
     let has_moved = pass.steps.iter().any(|(step, _)| step.is_move());
     planned.steps.retain(|step| !(has_moved && step.is_move()));
     let mut is_moved = false;
@@ -147,7 +147,7 @@ fn problem(outcome: &Result<Applied, Error>) -> Option<Problem> {
             Reason::Moving,
             "The move waits until earlier moves have ended.".to_owned(),
         ),
-        // After a conflict, the next pass reads what has changed.
+        // A conflict is not reported, because the next pass reads the changed state.
         Ok(_) | Err(Error::Conflict(_)) => return None,
         Err(Error::NotYet(why)) => (Reason::Moving, format!("{why}.")),
         Err(error) => (

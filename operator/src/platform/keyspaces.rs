@@ -50,7 +50,7 @@ impl<A: Addresses> Contact<A> {
         })
     }
 
-    /// Reads a keyspace for the planner.
+    /// Looks up the keyspace with this name in the member's cluster.
     pub async fn read(&mut self, name: &str) -> Result<pb::ListResponse, Error> {
         let name = name.to_owned();
         let list = async |mut client: Client| {
@@ -95,7 +95,7 @@ impl<A: Addresses> Side for Contact<A> {
     }
 }
 
-/// Makes a call that the planner has decided. `contacts` has the clusters by name.
+/// Makes an admin RPC that the keyspace planner has chosen. `contacts` is keyed by cluster name.
 pub(super) async fn apply<A: Addresses>(
     contacts: &mut BTreeMap<String, Contact<A>>,
     call: &Call,

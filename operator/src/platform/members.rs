@@ -94,13 +94,13 @@ pub(super) struct Members<A> {
     /// Connections by URL, so that a node whose address changes gets a new connection.
     channels: BTreeMap<String, Connection>,
     security: Security,
-    /// The declaration that the users and roles were last compared with.
+    /// The users and roles from the spec, as last compared with those of the cluster.
     pub declaration: Option<Declaration>,
-    /// The restore request as it was last read.
+    /// The restore request, as last built from the spec and its Secrets.
     pub restore: Option<Source>,
 }
 
-/// The identity that a node reports, including its process.
+/// A node's response to an identity query, including its process ID.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
     /// The planner's view of the node. The platform fills in `ready`.
@@ -189,7 +189,6 @@ impl<A: Addresses> Members<A> {
         answer.map_err(|status| failed(slot, &status, &self.security))
     }
 
-    /// Queries the identities of the nodes with these ordinals concurrently.
     pub async fn identities(&mut self, slots: &[Slot]) -> BTreeMap<Slot, Seen<Answer>> {
         let mut asked = Vec::new();
         for slot in slots {

@@ -46,7 +46,7 @@ impl<S: Side> Mover<'_, S> {
         let mut may_be_frozen = false;
         let outcome = self.take_steps(&mut may_be_frozen, go_on).await;
         if may_be_frozen && !matches!(outcome, Ok(Outcome::Moved | Outcome::Canceled)) {
-            // Best effort: if this fails too, the source's leader unfreezes the keyspace itself.
+            // Unfreeze the source's writes. If this call fails, its leader does so after a timeout.
             let _ = self.thaw().await;
         }
         outcome
@@ -150,7 +150,7 @@ impl<S: Side> Mover<'_, S> {
         if theirs.unreadable {
             return Ok(None);
         }
-        // The import fails if another mover has changed the target, so a mismatch is real.
+        // The import fails if another process has changed the target, so no mismatch is spurious.
         progress.verified = theirs == ours;
         self.import(to, None, progress).await?;
         Ok(Some(theirs == ours))

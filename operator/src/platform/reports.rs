@@ -15,7 +15,7 @@ const TEXT_LENGTH_MAX: usize = 1_000;
 /// Progress is rounded down to a multiple of this, so that a restore writes the status rarely.
 const PERCENT_STEP: u8 = 5;
 
-/// Returns `None` unless the member uploads and has read the archive.
+/// Converts a member's backup report. Returns `None` unless it uploads and has read the archive.
 pub(super) fn backup(state: &State) -> Option<BackupStatus> {
     let health = match state.health() {
         _ if !state.uploads => return None,
@@ -27,7 +27,7 @@ pub(super) fn backup(state: &State) -> Option<BackupStatus> {
         Health::Unreachable => BackupHealth::Unreachable,
         Health::Misconfigured => BackupHealth::Misconfigured,
     };
-    // The start is rounded up and the end down, so that both can be used in `restore.at`.
+    // Round the restorable period inward, so that both of its ends are valid as `restore.at`.
     let first_time = time(state.first_unix_ms.next_multiple_of(1_000));
     Some(BackupStatus {
         url: Some(state.url.clone()),

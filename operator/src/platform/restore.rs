@@ -20,7 +20,7 @@ use crate::record::Record;
 #[derive(Clone)]
 pub(super) struct Source {
     request: pb::RestoreRequest,
-    /// Changes whenever the request does.
+    /// A digest of the restore request, which changes whenever the request does.
     pub digest: String,
 }
 
@@ -30,7 +30,7 @@ impl std::fmt::Debug for Source {
     }
 }
 
-/// Returns the restore of the spec, until the cluster exists. After that its Secrets are not read.
+/// Returns `spec.bootstrap.restore`, or `None` once the cluster has been bootstrapped.
 pub(super) fn wanted<'a>(cluster: &'a KvCluster, record: &Record) -> Option<&'a RestoreSpec> {
     cluster.spec.restore().filter(|_| !record.is_bootstrapped())
 }

@@ -34,7 +34,6 @@ pub struct Shared {
 /// State shared by the main loop and the HTTP handlers. The lock is never held across an `await`.
 pub type Board = Arc<Mutex<Shared>>;
 
-/// Runs `act` on the shared state while holding its lock.
 pub fn on<T>(board: &Board, act: impl FnOnce(&mut Shared) -> T) -> T {
     act(&mut board.lock().unwrap_or_else(PoisonError::into_inner))
 }

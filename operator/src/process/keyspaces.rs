@@ -29,7 +29,7 @@ use crate::platform::kubernetes::keyspace::{Keyspaces, Turns};
 /// The prefix of a queue key that names a cluster to check for tenants revived by a restore.
 const CLUSTER: &str = "kvcluster/";
 
-/// Runs until it is dropped, which is safe at any point.
+/// Reconciles all keyspaces until the future is dropped, which is safe at any point.
 pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
     let selector = settings.selector.as_deref();
     let mut triggers = watch::keyspace_triggers(&tools.client, &settings.namespaces, selector);
@@ -68,7 +68,7 @@ pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
                 Trigger::Owned(key) if queue.contains(&key) => queue.touch(key, Instant::now()),
                 Trigger::Owned(_) => {}
                 Trigger::Listed => last_failure.clear(),
-                // An installation without the CRD or its permissions still manages its clusters.
+                // Only warn: clusters are still managed without the KvKeyspace CRD or its RBAC.
                 Trigger::Failed(why) if why != last_failure => {
                     tracing::warn!(error = why, "cannot watch keyspaces; retrying");
                     last_failure = why;

@@ -19,7 +19,6 @@ const DURATION: Duration = Duration::from_secs(15);
 const RENEW: Duration = Duration::from_secs(4);
 /// A holder that cannot renew for this long stops, well before another can acquire the Lease.
 const GIVE_UP: Duration = Duration::from_secs(10);
-/// The delay between attempts.
 const RETRY: Duration = Duration::from_secs(2);
 const ATTEMPT: Duration = Duration::from_secs(5);
 

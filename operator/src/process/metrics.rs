@@ -19,7 +19,6 @@ use crate::ids::{MemberId, UnixMs};
 use crate::plan::Plan;
 use crate::record::Operation;
 
-/// The histogram buckets for the duration of a pass, in seconds.
 const BUCKETS: [f64; 9] = [0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 15.0];
 
 pub struct Metrics {
@@ -39,7 +38,7 @@ pub struct Metrics {
     /// The series last exported for each cluster, so that stale ones can be removed.
     shown: BTreeMap<Key, Shown>,
     keyspace_status: GaugeVec,
-    /// The reason that each keyspace has a series for.
+    /// The `reason` label that is currently exported for each keyspace.
     keyspaces: BTreeMap<Key, &'static str>,
 }
 
@@ -121,7 +120,7 @@ const PLAIN: [Family; 5] = [
         "Voting members that do not run the desired version with the latest template.",
     ),
 ];
-/// The only family about a cluster whose name lacks `cluster_`.
+/// The only per-cluster metric whose name lacks the prefix `cluster_`.
 const BACKUP_VERIFIED: &str = "backup_verified_timestamp_seconds";
 /// Families whose series exist only while their value is known. A state that could not be observed
 /// has no series, so that it appears neither healthy nor unhealthy (H66).
@@ -288,7 +287,6 @@ impl Metrics {
         }
     }
 
-    /// Updates the series of a cluster from its status.
     pub fn cluster(&mut self, key: &Key, desired: i32, status: &KvClusterStatus, now: UnixMs) {
         for ((name, _, _), value) in PLAIN.iter().zip(plain_values(desired, status)) {
             self.set(name, key, &[], value);

@@ -64,16 +64,16 @@ pub struct Settings {
     pub concurrency: usize,
     /// The DNS domain for clusters that name none.
     pub cluster_domain: Option<String>,
-    /// The function that validates settings as the members' binary does.
+    /// The function that validates a member's settings in the same way as `quorate node`.
     pub check: SettingsCheck,
 }
 
 /// The location of the leader election Lease.
 #[derive(Clone, Debug)]
 pub struct LeaseName {
-    /// Its namespace.
+    /// The namespace of the Lease.
     pub namespace: String,
-    /// Its name.
+    /// The name of the Lease.
     pub name: String,
 }
 
@@ -239,7 +239,7 @@ fn take_in(
         // Objects of a cluster that this operator does not manage trigger no pass.
         Trigger::Part(key) if queue.contains(&key) => queue.touch(key, now),
         Trigger::Part(_) | Trigger::Owned(_) | Trigger::Cluster(_) => {}
-        // The cluster may still exist and only no longer match the selector, so run no more passes.
+        // The cluster was deleted or stopped matching the selector, so stop reconciling it.
         Trigger::Left(key) if settings.selector.is_some() => {
             queue.drop_key(&key);
             idle.remove(&key);

@@ -18,9 +18,9 @@ const SETTLE: Duration = Duration::from_millis(50);
 /// The first delay after a pass that has to wait. It doubles with each consecutive such pass.
 const SOON: Duration = Duration::from_millis(250);
 const SOON_MAX: Duration = Duration::from_secs(5);
-/// The delay while a change is being rejected.
+/// The requeue delay while the planner rejects a change.
 const REFUSED: Duration = Duration::from_secs(15);
-/// The delay when there is nothing to do.
+/// The requeue delay when a cluster needs no work.
 const IDLE: Duration = Duration::from_secs(60);
 /// The first delay after a failed pass. It doubles with each consecutive failure.
 const FAILED: Duration = Duration::from_secs(1);
@@ -91,7 +91,7 @@ impl Queue {
         if entry.running {
             entry.touched = true;
         } else if entry.last != Some(Ended::Failed) {
-            // Events do not shorten the backoff, because the failed pass may have caused them.
+            // Watch events never shorten the failure backoff, as the failed pass may cause them.
             entry.due = entry.due.min(due);
         }
     }
@@ -257,7 +257,7 @@ mod tests {
         assert_eq!(queue.next(), Some(now + SETTLE));
         assert!(queue.take(now + SETTLE).is_some());
         queue.touch(key("a"), now);
-        // The cluster was recreated while the pass found it missing.
+        // A pass that found the cluster deleted must be repeated if an event arrived during it.
         queue.end(&key("a"), Ended::Gone, 0, now);
         assert!(queue.next().is_some());
     }

@@ -51,7 +51,7 @@ pub type Objects = BTreeMap<String, Value>;
 pub struct Store {
     /// The current objects, keyed by URL path. Direct edits do not update `resourceVersion`.
     pub objects: Objects,
-    /// Older states, the newest last.
+    /// Earlier states of all objects, the newest last, from which stale reads are served.
     history: Vec<Objects>,
     /// If set, earlier states are not kept, so reads are never stale.
     pub keeps_no_history: bool,
@@ -64,13 +64,13 @@ pub struct Store {
     pub writes: usize,
     /// The index of a write request, and the fault to inject into it.
     pub fault: Option<(usize, Fault)>,
-    /// Reads of this resource fail.
+    /// The resource type, such as `pods`, whose reads fail.
     pub blind: Option<&'static str>,
-    /// Writes of this resource are refused, as by a policy or a quota.
+    /// The resource type whose writes are rejected, as if by an admission policy or a quota.
     pub refused: Option<&'static str>,
     /// Verb and resource of every call.
     pub calls: BTreeSet<(String, String)>,
-    /// The time of day, in seconds.
+    /// The API server's current time, in seconds since 1970.
     pub clock: i64,
     /// Whether the test edits objects directly, so that a size may briefly be too small.
     pub edited: bool,
@@ -101,7 +101,7 @@ struct Target {
 
 fn target(path: &str) -> Target {
     let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
-    // api/v1/…, apis/group/version/…
+    // The prefix has two segments (`api/v1`) or three (`apis/GROUP/VERSION`).
     let mut at = if parts[0] == "api" { 2 } else { 3 };
     if parts.get(at) == Some(&"namespaces") && parts.len() > at + 2 {
         at += 2;

@@ -35,10 +35,10 @@ fn uploads(inputs: &Inputs, url: &str, previous: BackupStatus) -> BackupStatus {
     let Some(report) = report(inputs, url) else {
         return previous;
     };
-    // Only the process that started a timeline knows about the gap before it.
+    // Only the leader that began a new backup timeline reports the gap before it, so keep the gap.
     let same_timeline = report.timeline.is_none() || report.timeline == previous.timeline;
     let known_gap = previous.gap.clone().filter(|_| same_timeline);
-    // A leader that cannot read the bucket knows no timeline, but the archive is still there.
+    // A leader that cannot read the bucket reports no timeline, so keep the last restorable period.
     let window = report.timeline.as_ref().map_or(&previous, |_| report);
     let current = BackupStatus {
         url: previous.url.clone(),
@@ -147,8 +147,8 @@ pub(super) fn condition(inputs: &Inputs) -> Finding {
     finding(TYPE, Truth::False, reason, message)
 }
 
-/// Returns why `Ready` waits for the archive. It waits only for the first base at each URL, so a
-/// later outage of the bucket does not make the cluster unready (H80).
+/// Returns why `Ready` waits for the backup. It waits only for the first full backup at each URL,
+/// so a later outage of the bucket does not make the cluster unready (H80).
 pub(super) fn awaited(inputs: &Inputs) -> Option<String> {
     let status = status(inputs).filter(|it| it.url.is_some())?;
     status.last_base_time.is_none().then(|| {
@@ -157,7 +157,7 @@ pub(super) fn awaited(inputs: &Inputs) -> Option<String> {
     })
 }
 
-/// Returns a message while the CronJob is wanted and has not been created.
+/// Returns a message while the CronJob that verifies the backup has yet to be created.
 pub(super) fn unscheduled(inputs: &Inputs) -> Option<String> {
     let is_missing = status(inputs)?.verification? == VerificationStatus::default();
     (is_missing && !inputs.observed.object.deleting)

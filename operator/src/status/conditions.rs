@@ -188,7 +188,6 @@ pub(super) fn quorum_message(facts: &Facts) -> String {
     }
 }
 
-/// Formats a member's ID with its pod.
 fn place(facts: &Facts, id: MemberId) -> String {
     let slot = facts.member(id).and_then(|member| member.slot);
     match slot.map(|slot| (slot, facts.life(slot))) {
@@ -449,7 +448,7 @@ fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
                 format!("The volume of {pod} is empty."),
             ));
         }
-        // Missing ownership annotations are restored as soon as the member responds.
+        // Report only a wrong owner, because missing ownership annotations are restored.
         (volume.stamp.as_ref()?.member != id).then(|| {
             (
                 Reason::StaleVolume,

@@ -22,7 +22,6 @@ pub(super) const TYPES: [Type; 9] = [
     Type::VersionUpToDate,
 ];
 
-/// The status, the reason and the message of a condition.
 type Verdict = (Truth, Reason, String);
 
 pub(super) fn findings(facts: &Facts, inputs: &Inputs) -> impl Iterator<Item = Finding> + use<> {
@@ -147,7 +146,7 @@ fn degraded(facts: &Facts, inputs: &Inputs) -> Verdict {
     .unwrap_or_else(|| tolerance(facts.voters.len(), inputs.desired.replicas as usize))
 }
 
-/// Judges the size of a cluster whose voters are all healthy.
+/// Reports whether the number of voters, all of them healthy, reduces fault tolerance.
 fn tolerance(voters: usize, wanted: usize) -> Verdict {
     let message = format!("{voters} of the {wanted} requested voters are healthy.");
     if voters == 2 && wanted <= 2 {

@@ -56,7 +56,7 @@ pub(super) fn needs_user(facts: &Facts, inputs: &Inputs) -> bool {
     let voters = || inputs.record.last_voters().map(|(slot, _)| slot);
     let able =
         voters().filter(|slot| !has_lost_its_data(facts, *slot) && !is_out_of_memory(facts, *slot));
-    // During a recovery or the wait for `minOutage`, the user has already acted.
+    // No user action is needed if a quorum recovery is already running or waiting for `minOutage`.
     let recovers =
         inputs.record.recovery.is_some() || noted(inputs, &[Reason::Recovering]).is_some();
     !recovers && able.count() < quorum(voters().count()) && lost_quorum(facts, inputs).is_some()

@@ -61,12 +61,10 @@ fn is_fresh(inputs: &Inputs, updated: Option<UnixMs>) -> bool {
 pub struct Inputs<'a> {
     /// The resource, with the last valid spec and its stored status.
     pub resource: &'a KvCluster,
-    /// The desired state of the last valid spec.
     pub desired: &'a Desired,
     pub observed: &'a Observed,
     pub record: &'a Record,
     pub plan: &'a Plan,
-    /// The steps that failed in earlier reconcile passes.
     pub failed: &'a [Failed],
     /// Why the latest spec is invalid, if it is.
     pub invalid: Option<&'a str>,

@@ -15,13 +15,12 @@ use crate::observed::{AuthView, Seen};
 use crate::plan::{Facts, Note, is_move};
 use crate::record::OperationKind;
 
-/// The reason and the message of a condition.
 type Explanation = (Reason, String);
 
 /// Derives `Ready`, which is `True` when all desired members are ready and no work remains.
 pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
     let type_ = Type::Ready;
-    // The spec asks for this state, so `kubectl wait` must not block until a wake or promotion.
+    // A hibernated cluster or a standby counts as ready, so that `kubectl wait` does not block.
     let standby = noted(inputs, &[Reason::Standby]).filter(|_| refusal(facts, inputs).is_none());
     if let Some(note) = noted(inputs, &[Reason::Hibernated]).or(standby) {
         return match (inputs.invalid, &inputs.plan.step) {
@@ -231,7 +230,7 @@ fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     Some((Reason::ForeignChange, foreign_member(facts)?))
 }
 
-/// Describes the first member that the operator has not added.
+/// Describes the first member that was added outside the operator.
 pub(super) fn foreign_member(facts: &Facts) -> Option<String> {
     let members = &facts.membership?.members;
     let (id, _) = members.iter().find(|(_, member)| member.slot.is_none())?;

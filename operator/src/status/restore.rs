@@ -61,7 +61,7 @@ fn reported(inputs: &Inputs, slot: Slot, previous: &RestoreStatus) -> RestoreSta
     }
 }
 
-/// Returns whether the first pod has data and follows the archive, or tries to.
+/// Returns whether the cluster is a standby whose pod is following a backup archive.
 pub(super) fn is_standby(inputs: &Inputs) -> bool {
     let follows = inputs.resource.spec.restore().is_some_and(|it| it.follow);
     follows && status(inputs).is_some_and(|it| it.state == RestoreState::Following)

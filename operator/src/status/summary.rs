@@ -20,7 +20,7 @@ impl KvClusterStatus {
 
 fn window(backup: &BackupStatus) -> Option<String> {
     let first = backup.first_time?;
-    // The status is refreshed only once a minute, and not at all during hibernation.
+    // Say "at least", because `last_time` is refreshed once a minute, and never during hibernation.
     let last = backup.last_time.map(|time| format!(" to at least {time}"));
     let verified = backup.verification.as_ref();
     let verified = verified.and_then(|it| it.last_success_time);

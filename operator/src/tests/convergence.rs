@@ -128,7 +128,7 @@ fn run(seed: u64) {
         "members"
     );
     assert_eq!(world.count, Some(world.desired.replicas), "slots");
-    // A volume without a recorded owner is left to the user, unless a new member needs its place.
+    // Count only volumes with a recorded owner, because the operator leaves the others to the user.
     let stamped = world
         .volumes
         .values()
@@ -174,7 +174,7 @@ fn cluster_scales_between_any_two_replica_counts() {
         let mut world = World::new(from);
         world.converge(1_000).expect("the first size");
         for to in 1..=7 {
-            // `check` asserts after every step that the pods and the membership are consistent.
+            // `converge` asserts after every step that the pods and the membership are consistent.
             world.desired.replicas = to;
             world.converge(1_000).expect("the next size");
             assert_eq!(world.voters().len(), usize::try_from(to).expect("small"));

@@ -96,7 +96,7 @@ impl World {
     }
 }
 
-/// Makes a write. If it is the last one, its response never arrives.
+/// Applies one write of the operator. If that uses up `writes_left`, it hangs to simulate a crash.
 async fn write(world: &RefCell<World>, change: impl FnOnce(&mut World)) {
     let has_crashed = {
         let world = &mut *world.borrow_mut();

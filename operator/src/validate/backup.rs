@@ -42,7 +42,7 @@ pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut F
     if matches(KEPT_SNAPSHOT, archive.url) {
         found.refuse("spec.backup.url", NOT_KEPT);
     }
-    // Also run the members' own check, since a location they reject would keep them from starting.
+    // Also run the node's own check, because members do not start with a location that it rejects.
     if found.errors.len() == errors
         && let Err(why) = settings(&location(archive))
     {
@@ -97,7 +97,7 @@ fn check_settings(backup: &BackupSpec, found: &mut Findings) {
     let schedule = backup.verify_schedule.as_deref();
     check_syntax("spec.backup.verifySchedule", schedule, &CRON, found);
     for (field, (name, range)) in schedule.unwrap_or_default().split(' ').zip(CRON_FIELDS) {
-        // A number after a slash is a step, which has no upper bound.
+        // In a cron field, the number after a slash is a step, so its range is not checked.
         let bounds = field.split(',').filter_map(|item| item.split('/').next());
         let mut numbers = bounds
             .flat_map(|it| it.split('-'))

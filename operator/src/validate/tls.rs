@@ -97,7 +97,7 @@ pub(super) fn check_security(spec: &KvClusterSpec, found: &mut Findings) {
             }
             TlsMode::Secret | TlsMode::CertManager => {}
             TlsMode::Disabled => found.warn(format!("{path}.mode: traffic is not encrypted")),
-            // A user who names certificates must not silently get operator-managed ones instead.
+            // Reject references to external certificates, which this mode would silently ignore.
             TlsMode::OperatorManaged => {
                 for (field, _) in TLS_REFERENCES.into_iter().zip(has).filter(|(_, has)| *has) {
                     let problem = "has no effect with mode OperatorManaged; set mode to Secret \

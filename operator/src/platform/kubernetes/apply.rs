@@ -155,7 +155,7 @@ impl Kubernetes {
         }
     }
 
-    /// Returns the member client of this pass. Without one, a call fails instead of being skipped.
+    /// Returns the client for the members' admin service. Fails if no member has been queried yet.
     fn members(&mut self) -> Result<&mut Members<PodAddresses>, Error> {
         self.members
             .as_mut()

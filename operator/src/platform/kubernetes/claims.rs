@@ -228,7 +228,7 @@ mod tests {
             let (_, mut claim) = stamped();
             claim.status = Some(serde_json::from_value(status).unwrap());
             assert_eq!(view(&claim).growth, expected, "{type_} {stage}");
-            // 8Gi is the default size. Only a bound PVC can be resized, so only it reports one.
+            // The PVC requests the default size of 8Gi, which is reported only once it is bound.
             assert_eq!(view(&claim).requested_bytes, Some(8 << 30));
         }
         let (_, unbound) = stamped();

@@ -65,7 +65,7 @@ fn corrected(ahead_ms: i64, dated: UnixMs, asked: UnixMs, answered: UnixMs) -> i
 pub(super) struct ReadySince(BTreeMap<(SlotUid, Option<UnixMs>), UnixMs>);
 
 impl ReadySince {
-    /// Replaces each ready time that a node reported with the time at which it was first observed.
+    /// Replaces each pod's reported ready time with the time at which the operator first saw it.
     pub(super) fn correct(&mut self, lives: &mut BTreeMap<Slot, InstanceView>, now: UnixMs) {
         let before = std::mem::take(&mut self.0);
         for life in lives.values_mut().filter(|life| life.ready) {

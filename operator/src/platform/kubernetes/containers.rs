@@ -40,7 +40,7 @@ pub(super) fn state(pod: &Pod) -> (LifeState, Option<String>) {
     }
 }
 
-/// Describes why a container from the spec does not run.
+/// Describes why an init container or a sidecar is not running.
 fn failure(kind: &str, field: &str, container: &ContainerStatus) -> Option<String> {
     let state = container.state.as_ref()?;
     let last = last_exit(container).filter(|last| last.exit_code != 0);

@@ -106,7 +106,7 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Notice> {
             "ClusterDeleted",
             "The operator no longer manages the cluster.",
         ),
-        // Another event or a condition already covers these steps.
+        // These steps emit no event, because another event or a condition already reports them.
         Step::AddFinalizer
         | Step::NoteRequest { .. }
         | Step::DropRequest { .. }
@@ -246,7 +246,7 @@ fn of_end(outcome: Outcome, before: &KvClusterStatus) -> Option<Notice> {
     Some(Notice::normal(reason, note))
 }
 
-/// Reports a pod restart. It is a warning if an update makes one or two voters unavailable.
+/// Reports a pod restart. It is a warning if an update interrupts a cluster of one or two voters.
 fn of_stop(slot: Slot, is_asked: bool, before: &KvClusterStatus) -> Notice {
     let operation = before.operation.as_ref();
     let kind = operation.map(|status| &status.operation.kind);

@@ -71,7 +71,7 @@ pub(super) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|(holds, _)| holds)
 }
 
-/// Returns whether a controller owns the pod. A terminating StatefulSet does until it orphans it.
+/// Returns whether a controller owns the pod, even one that is terminating.
 fn is_owned(pod: &Pod) -> bool {
     let owners = pod.metadata.owner_references.iter().flatten();
     owners
@@ -271,7 +271,7 @@ mod tests {
             (LifeState::Running, true, false)
         );
         assert_eq!(seen.volume, Some(VolumeUid::from("c1")));
-        // This is the start of the pod, not its container, because only a new pod remounts its
+        // `began` is the pod's start time, not its container's, as only a new pod remounts a
         // volume.
         assert_eq!(seen.began, Some(UnixMs(1_767_225_620_000)));
         assert_eq!(seen.role_label, Some(Role::Voter));

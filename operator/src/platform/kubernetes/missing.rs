@@ -35,7 +35,7 @@ impl Kubernetes {
         });
         let (_, reason, message) = said.max()?;
         let (_, why) = message.split_once("failed error: ")?;
-        // The controller creates the pod as soon as the old PVC or pod has been deleted.
+        // These errors are transient: the pod is created once the old PVC or pod is deleted.
         if why.contains("is being deleted") || why.contains("already exists") {
             return None;
         }

@@ -34,11 +34,11 @@ impl Kubernetes {
         let terms = volume.spec?.node_affinity?.required?.node_selector_terms;
         let nodes: Api<Node> = Api::all(self.client.clone());
         let doing = "the Nodes cannot be read";
-        // Terms are alternatives, so each of them must name nodes that no longer exist.
+        // Node selector terms are ORed, so the volume is lost only if no term matches a Node.
         for term in &terms {
             let NodeSelectorRequirement { key, values, .. } = single_nodes(term)?;
             for value in values.as_ref().filter(|values| !values.is_empty())? {
-                // A driver adds its label some time after the Node has registered.
+                // Look up by name too, because a CSI driver labels a new Node only after a delay.
                 if call(doing, nodes.get_opt(value)).await.ok()?.is_some() {
                     return Some(true);
                 }

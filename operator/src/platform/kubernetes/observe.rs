@@ -320,7 +320,7 @@ impl Kubernetes {
         }
         let wanted = cluster.spec.tls.peer.mode != TlsMode::Disabled;
         if wanted != tls::peers_are_secure(cluster, record) {
-            // During the rollout, members with TLS could not communicate with those without it.
+            // Peer TLS cannot be toggled, because members with and without it cannot communicate.
             return Seen::Unknown(
                 "spec.tls.peer.mode cannot be switched on or off once the cluster exists; set it \
                  back"
@@ -375,9 +375,8 @@ impl Kubernetes {
             Err(error) => return Seen::Unknown(error.to_string()),
         };
         let mut due = self.due(live, &rendered);
-        // Update the template only after all other objects, so that new pods find the objects that
-        // it refers to. The pods must be known, because they determine which certificates it may
-        // use.
+        // Update the pod template last, so that new pods find the objects that it refers to. The
+        // pods must have been read, because they determine which certificates the template may use.
         if let (Some(Some(there)), Seen::Known(_)) = (live.set.known(), pods)
             && due.is_empty()
             && (is_left(there, &live.names)
@@ -534,7 +533,7 @@ fn object_view(object: &KvCluster, left: bool, keyspaces: Seen<Vec<String>>) -> 
         name: object.name_any(),
         generation: object.metadata.generation.unwrap_or_default(),
         deleting,
-        // The garbage collector removes its finalizer once it has orphaned all dependents.
+        // The `orphan` finalizer disappears once all dependents are orphaned, so check `left` too.
         orphans: deleting && (orphans || left),
         finalizer: object.finalizers().iter().any(|name| name == FINALIZER),
         keyspaces,

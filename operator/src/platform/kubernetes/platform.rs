@@ -68,7 +68,7 @@ pub struct LiveObjects {
 }
 
 impl LiveObjects {
-    /// Leaves `rendered`, `rendered_set` and `around` empty until the objects are compared.
+    /// Creates the state of a pass. `rendered`, `rendered_set` and `around` are filled in later.
     pub(super) fn new(
         names: Names,
         set: Seen<Option<Value>>,

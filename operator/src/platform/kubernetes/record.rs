@@ -80,7 +80,6 @@ impl Kubernetes {
     ) -> Result<KvCluster, Error> {
         let mut cluster = cluster.clone();
         cluster.status = Some(status);
-        // Do not send the managed fields back.
         cluster.metadata.managed_fields = None;
         let params = post();
         let objects = self.objects();

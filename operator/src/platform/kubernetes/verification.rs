@@ -22,8 +22,8 @@ use crate::platform::reports;
 use crate::record::Record;
 
 impl Kubernetes {
-    /// Adds the objects of the verification to `live`, and appends those that differ to `due`. They
-    /// come last, so that a rejected CronJob does not delay the members' template.
+    /// Adds the backup verification CronJob and its NetworkPolicy to `live`, and to `due` if they
+    /// differ. They come last, so that a rejected CronJob does not delay the members' pod template.
     pub(super) async fn read_verification(
         &self,
         cluster: &KvCluster,

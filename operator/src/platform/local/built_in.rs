@@ -21,8 +21,8 @@ spec:
     client: {mode: Disabled}
 ";
 
-/// Returns the path of the manifest in a data directory, and creates the file if it is missing. A
-/// directory that already has a cluster gets that cluster's last manifest, so its size stays.
+/// Returns the path of the manifest in a data directory, and creates the file if it is missing. If
+/// the directory already has a cluster, the file gets that cluster's last accepted manifest.
 ///
 /// # Errors
 /// The directory cannot be read or written.

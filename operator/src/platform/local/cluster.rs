@@ -47,7 +47,7 @@ pub struct Options {
     pub base_port: Option<u16>,
     /// The binary whose `node` subcommand runs a member.
     pub executable: PathBuf,
-    /// The function that validates settings as that binary does.
+    /// The function that validates a member's settings in the same way as `executable`.
     pub settings: SettingsCheck,
 }
 
@@ -104,7 +104,7 @@ impl Local {
         if let Some(base_port) = options.base_port
             && !state.status.record().is_bootstrapped()
         {
-            // The port can still change, because no membership refers to it yet.
+            // The base port can change until bootstrap stores the members' addresses.
             state.base_port = base_port;
         }
         let ports = ports(&state, options.base_port, &dir)?;
@@ -148,7 +148,7 @@ impl Local {
         Ok(local)
     }
 
-    /// Fails if another program uses a member's port. Adopted members listen on their own ports.
+    /// Fails if another program uses a member's port. Skipped while any member is running.
     fn check_ports(&self) -> Result<(), Error> {
         if self
             .keepers
@@ -168,7 +168,7 @@ impl Local {
         )))
     }
 
-    /// The directory in use.
+    /// The cluster's data directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -183,7 +183,6 @@ impl Local {
         &self.state.name
     }
 
-    /// Returns why the current manifest was rejected, if it was.
     pub(super) fn unreadable(&self) -> Option<&str> {
         self.unreadable.as_deref()
     }
@@ -210,7 +209,7 @@ impl Local {
                 keeper.stop(&uid, now())?;
                 all_ended = false;
             } else {
-                // Drop the record of a requested stop, so the next run starts the process afresh.
+                // Forget a process that was stopped on request, so the next run starts it again.
                 let asked = keeper
                     .life()
                     .is_some_and(|life| life.stopping_since.is_some());
@@ -240,7 +239,6 @@ impl Local {
         self.dir.join(format!("slot-{slot}"))
     }
 
-    /// Returns the path of the settings that members reload at runtime.
     fn settings_file(&self) -> PathBuf {
         self.dir.join("settings")
     }
@@ -306,8 +304,7 @@ impl Local {
         }
     }
 
-    /// Writes the backup Secrets. Read errors are ignored here, because `usable` reports them, and
-    /// members then report the missing files.
+    /// Writes the backup Secrets to files. A Secret that cannot be read is reported by `usable`.
     fn push_secrets(&self) -> Result<(), Error> {
         let found = secrets::read(&self.state.manifest, &self.cluster).unwrap_or_default();
         secrets::write(&self.secrets_dir(), &self.cluster, &found)
@@ -391,7 +388,7 @@ impl Local {
         self.keeper(slot)?.start(&program, now)
     }
 
-    /// Returns the epoch for newly started processes.
+    /// Returns the quorum recovery epoch that new member processes are started with.
     pub(super) fn epoch_due(&self) -> u64 {
         self.state.status.record().epoch_due()
     }
@@ -439,7 +436,6 @@ fn name_of(cluster: &KvCluster) -> String {
     cluster.metadata.name.clone().unwrap_or_default()
 }
 
-/// Returns the initial state for a new directory.
 fn begin(
     manifest: &Manifest,
     base_port: Option<u16>,

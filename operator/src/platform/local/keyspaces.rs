@@ -142,7 +142,7 @@ pub(super) async fn run(
     }
 }
 
-/// Returns what the keyspace waits for, if anything.
+/// Reconciles a keyspace once, and returns what it is still waiting for, if anything.
 async fn pass(
     keyspace: &KvKeyspace,
     clusters: &BTreeMap<String, ClusterReport>,

@@ -59,7 +59,7 @@ pub(super) struct Life {
     /// The epoch that the process was started with, or 0 for none.
     #[serde(default)]
     pub epoch: u64,
-    /// The digest of its startup configuration, or empty if that is unknown.
+    /// The digest of the process's startup configuration, or empty if that is unknown.
     #[serde(default)]
     pub revision: String,
     /// The number of consecutive earlier runs that failed within `STAYED_UP_MS`.
@@ -130,7 +130,7 @@ impl Keeper {
         if keeper.life.as_ref().is_some_and(|life| life.process.runs()) {
             return Ok(keeper);
         }
-        // The last operator may have been killed after it started a process but before it saved it.
+        // The previous operator may have been killed between starting a process and recording it.
         if let (Some(process), Some(volume)) = (of_data_dir(data_dir), volume) {
             let failures_before = keeper.life.as_ref().map_or(0, |life| life.failures_before);
             // Use epoch 0, because the one that the process was started with is unknown.

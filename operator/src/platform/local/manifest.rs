@@ -13,7 +13,6 @@ use crate::crd::KvCluster;
 
 use super::files;
 
-/// The maximum size of a manifest. A larger file cannot be one.
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Debug)]

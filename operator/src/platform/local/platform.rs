@@ -373,8 +373,8 @@ impl Platform for Local {
         status: &KvClusterStatus,
     ) -> Result<(), Error> {
         let mut status = status.clone();
-        // Only steps write the records. This status comes from an earlier observation, so it must
-        // not undo what a step of the same pass has written.
+        // Keep the stored operator records, because `status` was built from an earlier observation
+        // and must not undo what a step of this pass has written.
         status.set_record(&self.state.status.record());
         if status == self.state.status {
             return Ok(());

@@ -36,7 +36,7 @@ impl Pool {
     pub fn open(options: &Options) -> Result<Option<Pool>, Error> {
         let manifest = Manifest::read(&options.manifest, None);
         let file = options.manifest.display().to_string();
-        // `Local` reports a file that cannot be read.
+        // Leave an unreadable manifest to `Local::open`, which reports the error.
         let Ok(names) = manifest::cluster_names(&file, &manifest.text) else {
             return Ok(None);
         };
@@ -52,7 +52,7 @@ impl Pool {
         }
         let mut places = Vec::new();
         for name in &names {
-            // The name becomes a path, so it is validated first.
+            // Validate the cluster first, because its name becomes part of a path.
             let cluster = super::manifest::parse(&options.manifest, &manifest.text, Some(name));
             cluster.map_err(Error::Manifest)?;
             let dir = dir_of(options.data_dir.as_deref(), name, names.len())?;
@@ -124,7 +124,7 @@ impl Pool {
     }
 }
 
-/// The only cluster of a manifest uses `--data-dir` itself, as it does without keyspaces.
+/// Returns a cluster's data directory: `--data-dir` itself for a sole cluster, else a subdirectory.
 fn dir_of(data_dir: Option<&Path>, name: &str, clusters: usize) -> Result<PathBuf, Error> {
     let Some(dir) = data_dir else {
         return Ok(Path::new(".quorate").join(name));

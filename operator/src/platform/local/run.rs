@@ -145,7 +145,7 @@ async fn passes(local: &mut Local, until: Until, report: &mut impl Report) -> En
             return Ended::TimedOut { waiting_for };
         }
         if let Err(error) = rest(local, pause).await {
-            // Keep the members running. If the disk is full, clients need them to free space.
+            // Report the error but keep the members running, so clients can free a full disk.
             report.trouble(&error.to_string());
             sleep(FAILED).await;
         }

@@ -31,7 +31,6 @@ pub(super) struct State {
     pub manifest: String,
     /// The number of member processes that should run. `None` is like a missing StatefulSet.
     pub slots: Option<u32>,
-    /// The status, with the operator's records in it.
     pub status: KvClusterStatus,
 }
 

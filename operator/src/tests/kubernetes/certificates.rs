@@ -163,7 +163,7 @@ async fn client_secrets_track_credentials_and_are_deleted_when_unlisted() {
     are_copies();
     operator.rests(3).await;
 
-    // This copy would overwrite the peer CA with the client CA.
+    // A client Secret with this name would overwrite the peer CA, so the spec is rejected.
     let clash = json!([{"name": "orders-peer-ca", "format": "Kamaji"}]);
     edit(&around, &json!({"spec": {"clientSecrets": clash}}));
     operator.pass().await;

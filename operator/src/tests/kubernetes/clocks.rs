@@ -53,7 +53,7 @@ async fn outage_is_measured_by_the_clock_of_the_api_server() {
     let mut operator = serving(&around, 3).await;
     lose(&around, &[0, 2]);
     operator.passes(10).await;
-    // The outage has just started by the API server's clock, which lags the next operator's.
+    // The API server's clock is behind the local one, and by that clock the outage starts now.
     let since = time(now_s() - APART_S).to_string();
     edit(&around, &json!({"status": {"quorum": {"since": since}}}));
     let request = json!({"quorate.dev/recover-quorum": "from=auto,epoch=1"});
@@ -63,7 +63,7 @@ async fn outage_is_measured_by_the_clock_of_the_api_server() {
     next.passes(10).await;
     let begun = || status(&around).recovery.is_some() || around.group().recoveries > 0;
     assert!(!begun(), "the outage is seconds old");
-    // An operator that uses its own clock does start the recovery.
+    // An operator that uses the local clock sees a long outage, and starts the recovery.
     let mut hasty = Operator::new(&around);
     hasty.pass().await;
     assert!(begun());

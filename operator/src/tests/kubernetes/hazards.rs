@@ -86,8 +86,8 @@ async fn lost_cluster_status_is_rebuilt_from_pvc_annotations() {
             let kept = around.group().voters();
             assert!(before.1.iter().all(|id| kept.contains(id)), "{why}");
         }
-        // If the status is lost during the bootstrap, the operator cannot rule out that the first
-        // member had a cluster and lost it, so it may stop.
+        // If the status is lost during bootstrap, the operator may stop with `BootstrapLost`,
+        // because it cannot rule out that the first member has already acknowledged writes.
         let is_stopped = !is_bootstrapped && has_reason(&around, "BootstrapLost");
         assert!(is_stopped || around.group().voters().len() == 2, "{why}");
     }
@@ -231,7 +231,7 @@ async fn deleted_pods_leave_the_membership_unchanged() {
         {
             let mut store = around.api.store();
             let path = format!("{}/{pod}", collection("pods"));
-            // Remove the pod immediately, as after a drain, so that a pass sees an empty slot.
+            // Remove the pod immediately, as after a drain, so that a pass finds it missing.
             store.objects.remove(&path);
         }
         let (_, decided) = decide(&mut late(&around)).await.expect("there");
@@ -389,7 +389,7 @@ async fn unresponsive_nodes_delay_a_reconcile_only_briefly() {
     around.group().deaf.extend([0, 1, 2]);
     let mut operator = Operator::new(&around);
     for _ in 0..3 {
-        // This limit is longer than the identity timeout, and shorter than the pass timeout.
+        // 10 s is longer than the timeout of an identity call, and shorter than that of a pass.
         let pass = tokio::time::timeout(std::time::Duration::from_secs(10), operator.pass());
         assert!(pass.await.is_ok(), "H54: a pass of more than 10 s");
     }

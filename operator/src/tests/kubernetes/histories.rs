@@ -84,7 +84,8 @@ impl History {
         }
     }
 
-    /// Deletes a random pod. With its PVC, it does so only if the others keep a quorum with data.
+    /// Deletes a random pod. `with_claim` also deletes its PVC, and does nothing if that would
+    /// leave too few voters with data for a quorum.
     fn delete(&mut self, pass: usize, with_claim: bool) {
         let slot = self.slot();
         if with_claim && !self.around.group().can_lose(slot) {

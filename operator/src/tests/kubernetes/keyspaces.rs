@@ -182,7 +182,7 @@ async fn retained_keyspace_is_inaccessible_until_a_new_resource_adopts_it() {
     assert_eq!(settle(&around).await, None);
     assert_eq!(clients(&around), Some(Vec::new()));
 
-    // A resource that has not adopted the keys must not delete them.
+    // A new KvKeyspace that has not adopted the retained keys must not delete them.
     apply(&around, json!({"whenDeleted": "Delete"}));
     assert_eq!(settle(&around).await, Some(Reason::AdoptionRequired));
     delete(&around, "kvkeyspaces", "shop");
@@ -348,7 +348,7 @@ async fn h86_a_rotation_keeps_the_old_ca_while_a_tenant_depends_on_it() {
     settle(&around).await;
     let annotations = json!({"quorate.dev/rotate-certificates": "ca,token=1,grace=0s"});
     edit(&around, &json!({"metadata": {"annotations": annotations}}));
-    // The keyspace is reconciled once for each phase.
+    // Each of two CA rotation phases waits until the keyspace has been reconciled.
     for _ in 0..2 {
         operator.passes(80).await;
         assert!(message(&around, "TLSReady").contains("such as shop"));

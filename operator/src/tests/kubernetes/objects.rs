@@ -159,7 +159,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
     ] {
         assert_eq!(template(&same, 7), before, "{same} rolls the cluster");
     }
-    // Earlier operators hashed only `onDelete` of these fields, so the rest must not matter.
+    // The first release stored these backup defaults. Only `onDelete` may affect the digest.
     let stored = json!({"onDelete": false, "retention": {"count": 7}, "suspend": false});
     let stored = template(&json!({"backup": stored}), 1);
     assert_eq!(stored, template(&json!({"backup": {"onDelete": false}}), 1));

@@ -374,7 +374,7 @@ async fn h03_two_lost_disks_of_three_are_reported_and_nothing_is_done() {
     ] {
         assert!(message.contains(evidence), "no `{evidence}` in: {message}");
     }
-    // A new operator reaches the same conclusion and writes nothing.
+    // A newly started operator also sees the lost quorum, and writes nothing.
     let writes = around.api.store().writes;
     let mut operator = Operator::new(&around);
     operator.passes(20).await;
@@ -533,7 +533,7 @@ async fn volumes_that_cannot_grow_are_reported_and_block_nothing() {
     let failed = ("False".to_owned(), "ResizeFailed".to_owned());
     assert_eq!(condition(&around, "StorageReady"), failed);
     assert_eq!(condition(&around, "Available").0, "True");
-    // Other work continues, and the excessive size can be reverted.
+    // The failed resize does not block scaling, and the size can be set back.
     edit(&around, &replicas(2));
     operator.passes(60).await;
     assert_eq!(around.group().voters().len(), 2);

@@ -189,7 +189,7 @@ async fn returning_quorum_cancels_the_recovery() {
         "it waits for the pods that may still serve"
     );
     assert_eq!(around.group().recoveries, 0);
-    // The machines return before their pods have terminated.
+    // The unreachable machines come back before their pods have terminated.
     around.group().mute.clear();
     around.group().parted.clear();
     operator.pass().await;

@@ -764,7 +764,7 @@ impl Around {
                     network: (second, third),
                     servers,
                 };
-                // Start the simulated clock early enough that it stays in the past.
+                // Start the simulated clock 10,000 s early, so it never passes the real time.
                 let now = k8s_openapi::jiff::Timestamp::now().as_second();
                 around.api.store().clock = now - 10_000;
                 return around;

@@ -28,7 +28,7 @@ pub struct Proof {
 pub enum Test {
     /// A script under `operator/tests/scripts`.
     Script(&'static str),
-    /// A file from the root of the repository, and a function in it (or a script).
+    /// A file's path from the repository root, and the name of a test function or script in it.
     In(&'static str, &'static str),
 }
 

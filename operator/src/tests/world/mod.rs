@@ -751,7 +751,8 @@ impl World {
         Ok(())
     }
 
-    /// Starts a new epoch on a fenced node. Asserts that the old one has stopped, unless forced.
+    /// Starts a new epoch on the surviving node. Asserts that all pods of the old epoch have
+    /// stopped, unless the recovery is forced.
     fn recover(&mut self, slot: Slot, uuid: ClusterUuid, epoch: u64) -> Result<(), String> {
         let told = self.lives.get(&slot).map_or(0, |life| life.epoch);
         let forced = self.record.recovery.as_ref().is_some_and(|it| it.force);

@@ -25,7 +25,7 @@ pub(super) struct Connected {
     pub selector: BTreeMap<String, String>,
     pub tls: TlsSpec,
     pub authorities: Secrets,
-    /// The member that has responded.
+    /// The connection to the member that responded.
     pub contact: Contact<PodAddresses>,
 }
 
@@ -156,7 +156,7 @@ impl Connected {
         name: &str,
         record: &Record,
     ) -> Result<pb::ListResponse, Error> {
-        // The pod's address may have passed to a member of another cluster.
+        // Check the node's identity first, because another cluster's pod may now have this IP.
         let slot = self.contact.slot;
         let state = match self.contact.members.identities(&[slot]).await.remove(&slot) {
             Some(Seen::Known(answer)) => answer.node.state,

@@ -34,7 +34,6 @@ use crate::platform::keyspace_pass::{self, Applied, Host, Pass};
 use crate::platform::keyspaces::{self, Contact};
 use crate::validate::SettingsCheck;
 
-/// The keyspaces of one namespace.
 pub struct Keyspaces {
     pub client: Client,
     pub namespace: String,
@@ -45,7 +44,7 @@ pub struct Keyspaces {
     pub turns: Turns,
 }
 
-/// The state that a pass has read, which its steps use.
+/// The state that a keyspace's reconcile pass has read, and that its steps need.
 struct Reading<'a> {
     keyspaces: &'a Keyspaces,
     contacts: BTreeMap<String, Contact<PodAddresses>>,
@@ -121,7 +120,7 @@ impl Host for Reading<'_> {
 
 impl Reading<'_> {
     async fn call(&mut self, keyspace: &KvKeyspace, call: &Call) -> Result<Applied, Error> {
-        // Moving a partition that is down, or canceling, bypasses the concurrency limit.
+        // Limit concurrent moves, unless the move is canceled or its source is not serving.
         if let Call::Move { from, order, .. } = call
             && order.is_wanted
             && matches!(self.observed.stored(from), Ok(Some(it)) if it.stage() == Stage::Active)

@@ -24,11 +24,11 @@ use crate::keyspace::{Home, Observed, client_name, credentials_name, placed, val
 #[derive(Default)]
 pub(super) struct Objects {
     rendered: Vec<Object>,
-    /// The objects that exist, by ID.
+    /// The keyspace's Services and Secrets that exist, by object ID.
     live: BTreeMap<String, Value>,
     credentials: Option<CredentialsStatus>,
     lacks_signer: bool,
-    /// Whether the garbage collector has released the objects of a deleted keyspace.
+    /// Whether the garbage collector has orphaned the objects of a deleted keyspace.
     are_orphaned: bool,
 }
 
@@ -96,7 +96,7 @@ impl Keyspaces {
             .flat_map(|it| [&it.cluster].into_iter().chain(&it.moving_to));
         let pool = used.clone().filter_map(pooled);
         let pool = Vec::from_iter(pool.map(|it| (&it.authorities, &it.tls)));
-        // The bundle must not lose the CA of a cluster that could not be read.
+        // Skip the credentials while a cluster is unreadable, so that they keep its CA.
         let is_unreadable = |name| matches!(observed.homes.get(name), Some(Home::Unreadable(_)));
         if !pool.is_empty() && !{ used }.any(is_unreadable) {
             let stored = stored.filter(|it| render::owns(keyspace, &it.metadata));
@@ -114,7 +114,7 @@ impl Keyspaces {
         Ok(objects)
     }
 
-    /// Renders the credentials Secret, and its copies once the stored Secret lists their names.
+    /// Renders the credentials Secret. Its copies follow once the stored Secret lists their names.
     async fn secrets(
         &self,
         keyspace: &KvKeyspace,

@@ -16,8 +16,8 @@ use crate::plan::Requeue;
 use crate::platform::mover::Side as _;
 
 impl Keyspaces {
-    /// Returns the keyspaces that were changed, and when to check again. Returns `None` unless the
-    /// cluster is in a pool.
+    /// Revokes obsolete tenant certificates in a cluster. Returns the changed keyspaces and when to
+    /// check again, or `None` if the cluster has no shared client CA.
     pub async fn revoke_strays(
         &self,
         cluster: &str,
@@ -36,7 +36,7 @@ impl Keyspaces {
         };
         let (api, params, mut changed) = (self.api(), ListParams::default(), Vec::new());
         let resources = call("the KvKeyspaces cannot be listed", api.list(&params)).await?;
-        // A keyspace that is frozen for a move cannot be changed, but thaws within seconds.
+        // A keyspace cannot be changed during the few seconds that a move freezes its writes.
         let mut is_done = listed
             .keyspaces
             .iter()

@@ -63,7 +63,7 @@ impl Turns {
     /// Reserves a start time for an admitted move, and returns how long it must wait.
     pub(super) fn delay(&self, now: UnixMs) -> Duration {
         let mut line = self.line();
-        // The upper limit applies if the clock has been set back.
+        // Cap the delay, in case the clock has been set back.
         let latest = now.plus(MOVES_MAX as i64 * SPACING_MS);
         let start = line.next_start.unwrap_or(now).clamp(now, latest);
         line.next_start = Some(start.plus(SPACING_MS));

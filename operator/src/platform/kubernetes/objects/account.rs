@@ -4,7 +4,6 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 
 use super::{Inputs, Object, present};
 
-/// Renders the ServiceAccount, which is used unless the spec names another.
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
     let account = ServiceAccount {

@@ -19,11 +19,11 @@ const HTTP: u16 = 80;
 const HTTPS: u16 = 443;
 /// The services on a node that issue tokens for a workload identity.
 const TOKEN_SERVICES: [(&str, u16); 4] = [
-    // The instance metadata of AWS, Azure and Google Cloud.
+    // The instance metadata service of AWS, Azure and Google Cloud.
     ("169.254.169.254/32", HTTP),
     // The GKE metadata server, after the node has redirected the connection.
     ("169.254.169.252/32", 988),
-    // EKS Pod Identity.
+    // The EKS Pod Identity agent.
     ("169.254.170.23/32", HTTP),
     ("fd00:ec2::23/128", HTTP),
 ];

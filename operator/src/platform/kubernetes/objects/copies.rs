@@ -10,8 +10,8 @@ use super::{Object, absent, present};
 use crate::crd::{ClientSecretFormat, ClientSecretSpec, NO_KAMAJI};
 use crate::platform::kubernetes::names::Names;
 
-/// Annotation of the original Secret: the names of its copies. Secrets are never listed, so this is
-/// the only way to find a copy that was removed from the spec.
+/// Annotation of the client credentials Secret: the names of its copies. The operator never lists
+/// Secrets, so this is the only way to find a copy that was removed from the spec.
 pub const COPIES: &str = "quorate.dev/copies";
 const CLUSTER_API_LABEL: &str = "cluster.x-k8s.io/cluster-name";
 
@@ -20,7 +20,7 @@ pub struct Credentials<'a> {
     pub bundle: &'a [u8],
     pub leaf: &'a [u8],
     pub key: &'a [u8],
-    /// The CA bundle with the signing CA first, and that CA's key. It is `None` for a tenant.
+    /// The CA bundle with the signing CA first, and that CA's key. `None` for a keyspace.
     pub signer: Option<(&'a [u8], &'a [u8])>,
 }
 
@@ -63,8 +63,8 @@ pub fn copies(
         .collect()
 }
 
-/// Renders the `COPIES` annotation of the original, which must be written before the copies, and
-/// marks the `surplus` copies as absent.
+/// Renders the `COPIES` annotation of the credentials Secret, which must be written before its
+/// copies. Also marks the `surplus` copies for deletion.
 pub fn ledger(
     names: &Names,
     original: String,

@@ -56,7 +56,7 @@ pub(in super::super) fn owns(keyspace: &KvKeyspace, object: &ObjectMeta) -> bool
         || is_orphaned(keyspace, object)
 }
 
-/// `selector` selects the pods of the partition's cluster.
+/// Renders a partition's Service. `selector` selects the pods of the cluster that serves it.
 pub(in super::super) fn service(
     keyspace: &KvKeyspace,
     partition: &PartitionSpec,

@@ -196,7 +196,7 @@ fn container(inputs: &Inputs) -> Container {
             port("metrics", PORT_METRICS),
         ]),
         volume_mounts: Some(mounts(inputs)),
-        // The port opens when the log has been replayed, which may take a while.
+        // The probed port opens only after the WAL has been replayed, which can take minutes.
         startup_probe: Some(probe("/livez", 1, 5, 900)),
         // Liveness checks only the process, because a lost quorum must not restart a member (H40).
         liveness_probe: Some(probe("/livez", 10, 5, 6)),
@@ -273,8 +273,8 @@ fn probe(path: &str, period_s: i32, timeout_s: i32, failures: i32) -> Probe {
 
 /// Returns the security context of the restricted profile, overridden by the spec's fields.
 fn pod_security(spec: &KvClusterSpec) -> PodSecurityContext {
-    // A platform can assign another user ID with the same group, and the new user can only open the
-    // existing files after the kubelet has made them group-accessible.
+    // A platform may later assign another user ID in the same group. That user can open the
+    // existing files only if the kubelet makes them group-accessible at every mount.
     let (id, policy) = match spec.platform_user_ids {
         true => (None, "Always"),
         false => (Some(USER), "OnRootMismatch"),

@@ -25,7 +25,6 @@ pub struct Set {
     /// The complete StatefulSet, except for its replica count.
     pub body: Value,
     pub digest: String,
-    /// The digest of the template's inputs.
     pub inputs: String,
 }
 

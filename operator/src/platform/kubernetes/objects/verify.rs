@@ -19,9 +19,9 @@ use crate::platform::backup::access_flags;
 /// The deadline of a verification Job. A hung Job would otherwise block the next daily one.
 const DEADLINE_S: i64 = 12 * 3_600;
 
-/// Renders the objects in the order in which they are applied, or marks them as absent. `timeline`
-/// is the cluster's own, so that another cluster's is never verified in its place. It is `None`
-/// until the first base is complete, and the CronJob is suspended until then.
+/// Renders the NetworkPolicy and the CronJob that verify the backup, or marks them as absent.
+/// `timeline` names this cluster's history in the archive, so that no other cluster's is verified.
+/// It is `None`, and the CronJob is suspended, until the first full backup is complete.
 pub fn render(inputs: &Inputs, timeline: Option<&str>) -> Result<[Object; 2], String> {
     let (name, spec) = (inputs.names.verify(), inputs.spec);
     let Some((archive, schedule)) = spec.archive().zip(spec.verify_schedule()) else {
@@ -110,7 +110,7 @@ fn pod_spec(inputs: &Inputs, archive: Archive, timeline: Option<&str>) -> PodSpe
         .iter()
         .filter(|it| it.mount_path.is_some());
     let volumes = backup::volumes(spec).chain(extra.map(|it| it.volume.clone()));
-    // The rules that spread the members could leave no node for this pod.
+    // Keep only the node affinity, because the members' anti-affinity could exclude every node.
     let affinity = spec.scheduling.affinity.as_ref().map(|it| Affinity {
         node_affinity: it.node_affinity.clone(),
         ..Affinity::default()
@@ -127,7 +127,7 @@ fn pod_spec(inputs: &Inputs, archive: Archive, timeline: Option<&str>) -> PodSpe
 fn container(inputs: &Inputs, archive: Archive, scratch: &str) -> Container {
     let spec = inputs.spec;
     let command = ["backup", "verify", archive.url].map(str::to_owned);
-    // The members' data path is free for scratch space, because no extra volume can use it.
+    // Mount the scratch volume at the members' data path, which no extra volume can use.
     let scratch = VolumeMount {
         name: scratch.to_owned(),
         mount_path: pod::MOUNT.to_owned(),

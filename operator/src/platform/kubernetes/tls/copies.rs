@@ -16,7 +16,7 @@ use crate::certificates::{Use, sec1_pem};
 use crate::crd::{ClientSecretFormat, ClientSecretSpec};
 
 impl Kubernetes {
-    /// Renders the copies. Returns none until the credentials exist and this cluster owns them.
+    /// Renders the Secrets of `spec.clientSecrets`, once this cluster owns the credentials to copy.
     pub(in super::super) async fn client_secrets(
         &self,
         names: &Names,

@@ -256,7 +256,7 @@ pub(super) fn life_s(spec: &TlsSpec, of: Use) -> i64 {
     duration_ms(duration).unwrap_or(0) / 1000
 }
 
-/// Records the time at which a new CA replaces a lost one that members have used.
+/// Annotates the CA Secret with the current time if its new CA replaces one that members have used.
 fn in_place_of_another(change: Change, cluster: &KvCluster, of: Use, now_s: i64) -> Change {
     let status = cluster.status.as_ref();
     let used = status.and_then(|status| status.certificates.as_ref());

@@ -39,8 +39,8 @@ impl Shared {
     }
 }
 
-/// Returns the additional names of the client port's certificate. In a pool, they cover every
-/// Service of the namespace, so that a new keyspace needs no new certificate.
+/// Returns the additional names of the client port's certificate. With a shared client CA, they
+/// cover every Service of the namespace, so that a new keyspace needs no new certificate.
 pub(super) fn extra_names(names: &Names, spec: &TlsSpec) -> Vec<String> {
     let mut extra = spec.client.extra_names.clone();
     if spec.client.authority_secret_name.is_some() {
@@ -52,7 +52,7 @@ pub(super) fn extra_names(names: &Names, spec: &TlsSpec) -> Vec<String> {
 }
 
 impl Kubernetes {
-    /// Returns whether the cluster trusts the client CA of a pool.
+    /// Returns whether the cluster trusts a client CA that is shared with other clusters.
     pub(in super::super) async fn has_shared_ca(&self, names: &Names) -> Result<bool, Error> {
         let secret = self
             .read_secret(&authority_name(names, Use::Client))
@@ -67,7 +67,7 @@ impl Kubernetes {
         Ok(false)
     }
 
-    /// Returns the name of the shared Secret that a CA comes from, which is part of the CA's name.
+    /// Returns the name of the shared Secret that a CA came from, as its common name records it.
     pub(super) async fn pool_of(
         &self,
         names: &Names,
@@ -87,7 +87,7 @@ impl Kubernetes {
         Ok((is_other || shared.holds(Some(authority))).then_some(shared.name))
     }
 
-    /// Returns the shared CA. If it is missing or equals `current`, it is generated first.
+    /// Returns the shared CA, after generating a new one if it is missing or equals `current`.
     pub(super) async fn take_shared(
         &self,
         names: &Names,
@@ -118,7 +118,7 @@ impl Kubernetes {
         Ok(made.kept().clone())
     }
 
-    /// Fails with a conflict if another cluster has written the Secret since it was read.
+    /// Writes the shared CA. It is a conflict if the Secret has changed since it was read.
     async fn write_shared(&self, shared: &Shared, authority: &Issued) -> Result<(), Error> {
         let entries = [
             (CURRENT.0, &authority.certificate_pem),

@@ -157,7 +157,7 @@ impl Kubernetes {
             .filter_map(|(slot, pod)| Some((*slot, pod.spec.as_ref()?)));
         sources.extend(specs.filter_map(|(slot, pod)| Some((slot, Source::of_pod(pod, "peer")?))));
         let have_it = sources.values().filter(|source| **source == wanted).count();
-        // If most members have the wanted Secret, the rest follow, so a bad change can be reverted.
+        // If most members use the wanted Secret, switch the rest, so a bad change can be reverted.
         if have_it * 2 > sources.len() {
             return None;
         }
@@ -165,7 +165,7 @@ impl Kubernetes {
         let (_, old) = others.clone().next()?;
         let why = match self.difference(names, spec, old, &wanted, now_s).await {
             Err(why) => why,
-            // The switch has already started, and restarting members must not reverse it.
+            // The pod template already has the new Secret, and a member restart must not undo that.
             Ok(_) if template.as_ref() == Some(&wanted) => return None,
             Ok(bundle) => {
                 // A pod that is not running loads the latest files when it starts.

@@ -45,7 +45,7 @@ pub(in super::super) struct Secrets {
 
 #[derive(Debug, Default)]
 pub(super) struct Managed {
-    /// The live Secrets are kept because a write needs their resourceVersions.
+    /// The live Secret of the CA, kept because a write needs its resourceVersion.
     pub(super) authority_secret: Option<Secret>,
     pub(super) leaf_secret: Option<Secret>,
     /// The credentials for applications. Only `Use::Client` has them.
@@ -53,7 +53,7 @@ pub(super) struct Managed {
     pub(super) current: Option<Authority>,
     pub(super) next: Option<Authority>,
     pub(super) phase: Phase,
-    /// The CA of the cluster's pool, which `current` is or will become a copy of.
+    /// The client CA that several clusters share. `current` is, or will become, a copy of it.
     pub(super) shared: Option<Shared>,
     /// The keyspaces whose clients are not ready for the next phase of the CA rotation.
     pub(super) held_for: Vec<String>,
@@ -192,7 +192,6 @@ impl Kubernetes {
     }
 }
 
-/// Parses the CA under these keys of a Secret.
 pub(super) fn read_authority(
     secret: Option<&Secret>,
     (certificate, key): (&str, &str),

@@ -37,7 +37,7 @@ impl TenantCredentials {
         parse(secret)?.common_name
     }
 
-    /// Returns the CAs that a Secret names.
+    /// Returns the issuer and the trusted CAs of a keyspace's credentials Secret.
     pub fn authorities(secret: Option<&Secret>) -> Option<CredentialsStatus> {
         let bundle = files::certificates(BUNDLE, entry(secret, BUNDLE)?).ok()?;
         let subjects = bundle
@@ -113,7 +113,7 @@ impl Secrets {
             .map_or(0, |kept| grace_s(kept, Use::Client))
     }
 
-    /// Returns whether the members of a pool's cluster trust two client CAs.
+    /// Returns whether the cluster is rotating a shared client CA, and trusts both old and new.
     pub(in super::super) fn is_rotating_in_pool(&self) -> bool {
         let kept = self.managed.get(&Use::Client);
         kept.is_some_and(|managed| {

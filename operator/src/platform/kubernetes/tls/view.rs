@@ -68,7 +68,7 @@ pub(in super::super) fn view(secrets: &Secrets, around: &Around) -> BTreeMap<Use
         let port = of.label();
         let in_the_clear = |slot: &&Slot| match around.nodes.get(slot).and_then(Seen::known) {
             Some(node) => !node.certificates.contains_key(port),
-            // A node that does not respond may still serve others, so rely on its pod's spec.
+            // The node did not respond, so check whether its pod mounts certificates.
             None => {
                 let pod = around.pods.get(slot).and_then(|pod| pod.spec.as_ref());
                 pod.is_some_and(|pod| Source::of_pod(pod, port).is_none())
@@ -106,7 +106,7 @@ fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
     let mut bundle = entry(secret, BUNDLE).map(digest).unwrap_or_default();
     let mut leaf = leaf(kept, holder(of), around);
     if of == Use::Client {
-        // If the applications' Secret has another CA bundle, report none, so both are rewritten.
+        // If the applications' and the members' CA bundles differ, report none to rewrite both.
         let credentials = kept.credentials_secret.as_ref();
         if entry(credentials, BUNDLE).map(digest).unwrap_or_default() != bundle {
             bundle = String::new();
@@ -154,7 +154,7 @@ pub(super) fn grace_s(kept: &Managed, of: Use) -> i64 {
     }
 }
 
-/// Returns the pending rotation. A cluster whose CA differs from its pool's rotates to that one.
+/// Returns the pending rotation. A cluster also rotates if its CA differs from the shared CA.
 fn request(kept: &Managed, asked: Option<&Asked>) -> Option<Request> {
     let shared = kept.shared.as_ref();
     if shared.is_some_and(|it| !it.holds(kept.current.as_ref())) {
@@ -228,7 +228,7 @@ fn reports(ports: &[&str], of: Use, bundle: &str, around: &Around) -> Vec<Member
             .iter()
             .filter_map(|port| node.certificates.get(*port))
             .collect();
-        // The value is empty if a port is plaintext or two ports differ, so it confirms nothing.
+        // A serial or digest counts only if all these ports use TLS and report the same value.
         let one = |of: fn(&PortCertificate) -> &String| {
             let first = seen
                 .first()

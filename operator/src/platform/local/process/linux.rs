@@ -14,7 +14,7 @@ pub fn start_time(pid: u32) -> Option<u64> {
 }
 
 fn parse_stat(stat: &str) -> Option<u64> {
-    // The name is in parentheses, and may itself contain spaces and parentheses.
+    // The process name is in parentheses, and may itself contain spaces and parentheses.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace();
     if matches!(fields.next()?, "Z" | "X" | "x") {
@@ -29,7 +29,6 @@ pub fn boot_id() -> String {
     id.trim().to_owned()
 }
 
-/// Returns the PID and the arguments of every process.
 pub fn command_lines() -> Vec<(u32, Vec<OsString>)> {
     let read = |entry: fs::DirEntry| {
         let pid = entry.file_name().to_str()?.parse().ok()?;

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Process {
     pub pid: u32,
-    /// Its start time: clock ticks since the boot on Linux, and seconds since 1970 elsewhere.
+    /// The process's start time: clock ticks since boot on Linux, and seconds since 1970 elsewhere.
     pub start_ticks: u64,
     pub boot_id: String,
 }

@@ -19,7 +19,6 @@ pub fn boot_id() -> String {
     String::new()
 }
 
-/// Returns the PID and the arguments of every process.
 pub fn command_lines() -> Vec<(u32, Vec<OsString>)> {
     let Ok(mut system) = System::new() else {
         return Vec::new();
