@@ -22,12 +22,10 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Returns a general failure (exit code 1).
     pub fn refused(message: impl Into<String>) -> Failure {
         Failure::Refused(message.into())
     }
 
-    /// Returns a failure for invalid arguments or input (exit code 2).
     pub fn usage(message: impl Into<String>) -> Failure {
         Failure::Usage(message.into())
     }

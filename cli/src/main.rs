@@ -1,6 +1,6 @@
 //! The `quorate` binary.
 
-/// mimalloc lets a member release the memory of a million deleted and compacted keys.
+/// mimalloc returns freed memory to the OS, for example after a million keys are deleted.
 #[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -173,7 +173,7 @@ impl Terminal {
         wait_for("the program to end", || {
             let ended = self.shell.try_wait().expect("it is our child");
             code = ended.and_then(|status| status.code());
-            // The reading thread drops its reference after the last output.
+            // Also wait for the output thread, which drops its `pty` reference after the last read.
             ended.is_some() && Arc::strong_count(&self.pty) == 1
         });
         code
@@ -211,7 +211,7 @@ fn in_a_terminal_one_table_is_redrawn_in_place_and_in_colour() {
     let drawn = count(&terminal.written(), "ORDINAL");
     assert!(drawn > 1, "the table was drawn {drawn} times");
 
-    // The display grows and then shrinks. The extra lines of the longer one must be erased.
+    // An error makes the display longer. Once it is fixed, the extra lines must be erased.
     up.write_text("kind: KvCluster\nspec: [\n");
     let broken = terminal.wait_screen("the mistake", |screen| screen.contains("problem:"));
     assert_eq!(count(&broken, "ORDINAL"), 1, "{broken}");

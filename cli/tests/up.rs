@@ -498,7 +498,7 @@ fn up_without_a_manifest_writes_one_and_keeps_the_changes_to_it() {
     fs::write(&manifest, &edited).expect("it can be edited");
     assert_eq!(once().0, Some(1));
 
-    // A deleted manifest is restored with its edits, and not with the default of three members.
+    // `up` recreates a deleted manifest as it was last edited, not with the default of 3 replicas.
     fs::remove_file(&manifest).expect("it can be deleted");
     assert_eq!(once().0, Some(1));
     assert_eq!(fs::read_to_string(&manifest).expect("it is back"), edited);

@@ -16,7 +16,7 @@ static KEYS: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// Returns the fields that name the archive.
+/// Returns the manifest fields with the backup archive's URL and encryption Secret.
 fn source(archive: &Path) -> String {
     let url = format!("file://{}/orders", archive.display());
     format!("url: '{url}', encryption: {{secretName: keys}}")

@@ -26,7 +26,7 @@ fn derived_quota_leaves_enough_free_space_on_any_volume_size() {
         let total = volume - volume / FILE_SYSTEM;
         let quota = history_bytes(volume);
         let segment = |most: u64| segment_bytes_max(total).min(most);
-        // Besides its catch-up entries, the WAL needs four reserve segments and two partly used.
+        // The WAL holds the entries for lagging followers, 4 spare segments and 2 partly used ones.
         let log = catchup_bytes_max(total) + 6 * segment(u64::from(SEGMENT_BYTES));
         let segment = segment(Options::default().segment_bytes);
         // The revision log has live data, up to half as much garbage, and two uncollected segments.

@@ -98,9 +98,8 @@ pub(crate) fn guard(disk: &dyn Disk) {
     }
 }
 
-/// Removes the access of the group and of others, which a kubelet adds for `fsGroup` at each mount.
-///
-/// A directory that holds other files too is left as it is, because other users may need them.
+/// Removes the group and other permissions that a kubelet adds for `fsGroup` at each mount. A
+/// directory that also holds unrelated files is left unchanged, because other users may need them.
 pub(crate) fn restrict(dir: &Path) {
     let mode = fs::metadata(dir).map_or(0, |it| it.permissions().mode() & 0o7777);
     if mode & 0o077 == 0 {
@@ -131,7 +130,7 @@ pub(crate) fn migrate(
     disk: &Arc<dyn Disk>,
     rng: &mut SystemRng,
 ) -> Result<(), RunError> {
-    // The migration renames the new log into place, which does not work across file systems.
+    // Migrating format 1 renames the new WAL into place, which fails across file systems.
     if config.wal_dir.is_some() && format::detect(&**disk) == Some(1) {
         return Err(RunError::WalDir(std::io::Error::other(
             "the data directory has on-disk format 1. Start the member once without --wal-dir, with \

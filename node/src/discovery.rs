@@ -19,7 +19,6 @@ use std::time::Duration;
 const RESOLVERS: &str = "/etc/resolv.conf";
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The settings of the system's resolver.
 struct Resolver {
     servers: Vec<SocketAddr>,
     search: Vec<String>,
@@ -71,7 +70,7 @@ impl Resolver {
     }
 }
 
-/// Replaces the initial member list of a static start with the members in the SRV records.
+/// Replaces the `--initial-cluster` list with the members in the DNS SRV records, if configured.
 pub fn resolve(
     config: &mut NodeConfig,
     network: &dyn Network,
@@ -92,7 +91,7 @@ pub fn resolve(
     };
     match found {
         Ok(members) => {
-            // IDs are derived from URLs, so all members must spell them alike.
+            // Advertise the SRV record's URLs: member IDs are hashes of URLs, so spelling matters.
             let own = members.iter().filter(|it| it.name == config.name);
             config.advertise_peer_urls = own.map(|it| it.peer_url.clone()).collect();
             *initial_cluster = members;
@@ -102,7 +101,7 @@ pub fn resolve(
                 why,
                 "SRV discovery failed; continuing with the membership in the data directory"
             );
-            // The member list has only this member, so prevent it from bootstrapping a new cluster.
+            // Without SRV records the list has only this member, which must not bootstrap alone.
             *state = InitialState::Existing;
         }
         Err(why) => return Err(why),

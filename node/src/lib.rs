@@ -265,7 +265,7 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     // A removed member exits, unless it has an admin port through which it can join again.
     let ends_when_removed = options.config.listen_admin.is_none();
     let (disk_timeout_ms, data_dir) = (options.disk_timeout_ms, options.config.data_dir.clone());
-    // This order drops the node before the watchdog, because dropping the node can block on disk.
+    // Declared first, so the watchdog outlives the node, whose drop can block on a hung disk.
     let (_watchdog, mut node);
     node = Node::start_with(options)?;
     if ends_when_removed && node.member.was_removed_before() {

@@ -30,7 +30,7 @@ pub struct NodeOptions {
     pub disk_timeout_ms: u64,
     /// The format of a snapshot for a client that does not choose one, such as `etcdctl`.
     pub snapshot_format: Format,
-    /// Further addresses at which a member with peer TLS accepts peers without it.
+    /// Extra addresses at which a member that uses peer TLS also accepts plaintext peers.
     pub listen_peer_plaintext: Vec<SocketAddr>,
     /// The certificate with which a member without peer TLS connects to `https://` peer URLs.
     pub peer_dial_tls: Option<PortTls>,

@@ -9,8 +9,8 @@ use quorate_member::transport::{Dialer, PeerPort};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Loads the certificate of a member that listens in plaintext only. Many installations name files
-/// that they never use, so unusable ones do not stop the member.
+/// Loads the certificate with which a plaintext member dials `https://` peers. Unusable files only
+/// cause a warning, because many installations configure files that they never use.
 pub(crate) fn dialing_tls(
     peer: Option<PortTls>,
     clock: &Arc<dyn Clock>,

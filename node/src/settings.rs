@@ -153,8 +153,7 @@ impl Settings {
         match self.load(path, read) {
             Ok(new) => self.take(new),
             Err(error) => {
-                // A read error such as a lack of file descriptors can pass while the file is
-                // unchanged.
+                // Retry after a read error, such as EMFILE, even if the file does not change.
                 last_read.again = error.unread;
                 self.keep(&error, changed);
             }

@@ -72,7 +72,7 @@ async fn guarded() -> Lone {
     lone.restarted().await
 }
 
-/// CVE-2023-32082, CVE-2026-33343, CVE-2026-44283 and CVE-2026-73499 of etcd.
+/// Covers etcd's CVE-2023-32082, CVE-2026-33343, CVE-2026-44283 and CVE-2026-73499.
 #[tokio::test]
 async fn request_needs_permission_for_every_key_it_reads_or_changes() {
     let lone = guarded().await;
@@ -149,7 +149,7 @@ async fn admitted_write_is_denied_if_its_permission_is_revoked_first() {
     let revoke = root
         .call(Terms::default())
         .change_auth(AuthOp::DeleteRole { role: "r".into() });
-    // The put is proposed before the deletion of its role is durable.
+    // Propose the put while the deletion of the user's role is still in flight.
     let (revoked, late) = futures_util::future::join(revoke, put()).await;
     revoked.unwrap();
     assert_eq!(late.unwrap_err().message, "etcdserver: permission denied");

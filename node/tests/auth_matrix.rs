@@ -19,7 +19,7 @@ use std::io::{BufRead, BufReader};
 use tempfile::TempDir;
 use tower::ServiceExt;
 
-/// The bounds of Ada's permissions, each followed by the next possible key.
+/// The keys that bound the test user's permissions, each followed by the next possible key.
 const KEYS: [&str; 8] = ["a", "a\0", "b", "b\0", "c", "c\0", "x", "x\0"];
 const NOBODY: &str = "user name is empty";
 const INVALID: &str = "invalid auth token";
@@ -316,7 +316,7 @@ async fn authorization_of_every_call_matches_the_reference_model() {
     let mut judged = 0;
     // Include an alarm, because etcd had a bug that skipped permission checks during one.
     for (member, alarm) in [(0, "NONE"), (1, "NONE"), (0, "NOSPACE")] {
-        // This request is a write, so it also makes the member catch up with the leader.
+        // Raising an alarm is a write, so it also makes the member catch up with the leader.
         let raise = json!({"action": "ACTIVATE", "alarm": alarm});
         assert_eq!(
             post(&members[member], &root, "maintenance/alarm", &raise)["error"],

@@ -45,7 +45,7 @@ async fn write(node: &Node) -> i64 {
     written.expect("a lone member leads").0.0
 }
 
-/// Writes, and waits until nothing older than that can be read.
+/// Writes a key, and waits until all earlier revisions are compacted.
 async fn write_until_compacted(node: &Node) {
     let revision = write(node).await;
     let compacted = async || !can_read(node, revision - 1).await;

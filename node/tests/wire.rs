@@ -59,7 +59,7 @@ async fn client_that_ignores_pings_is_disconnected() {
     let preface_and_settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     mute.write_all(preface_and_settings).await.unwrap();
     let connections = || lone.metric("quorate_server_connections");
-    // The count includes the connection of `lone`, which answers pings, and the metrics request.
+    // The metric also counts two other connections: the fixture's client and the metrics request.
     until("it is there", async || connections() == 3).await;
     until("it is gone", async || connections() == 2).await;
 }

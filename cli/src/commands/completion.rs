@@ -216,8 +216,8 @@ async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String
         let keys = page.children.into_iter().map(|child| child.key);
         names.extend(keys.flat_map(|key| String::from_utf8(key.into())));
         if !page.next.is_empty() {
-            // The list is truncated. Add the typed word, so that the shell does not insert a prefix
-            // that only the listed keys share.
+            // More keys match than were listed. Add the typed word as a candidate, so that the
+            // shell does not insert a longer prefix that only the listed keys share.
             names.insert(word.to_owned());
         }
     }

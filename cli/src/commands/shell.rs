@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::input::words;
 use crate::options::Common;
 
-/// Linux does not pass a longer argument to a program.
+/// The longest command line accepted, which is Linux's limit for one program argument.
 const LINE_BYTES_MAX: usize = 128 << 10;
 
 /// Options of `shell`.
@@ -35,7 +35,7 @@ commands, and Ctrl-D exits. The command history is not saved to disk.
 {}", words::SUMMARY))]
 pub struct ShellArgs {}
 
-/// Returns a command that runs this binary as the same user. [`flags`] selects the same cluster.
+/// Returns a command that runs this binary with the same login. Add [`flags`] for the same cluster.
 pub fn again(common: &Common) -> Result<Command, Failure> {
     let program = std::env::current_exe()
         .map_err(|why| Failure::refused(format!("cannot find the quorate binary: {why}")))?;

@@ -6,7 +6,6 @@ use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::Printer;
 
-/// Quorate's own version.
 pub const QUORATE: &str = env!("CARGO_PKG_VERSION");
 
 /// The etcd version whose client API Quorate implements.

@@ -122,7 +122,6 @@ impl ValueSource {
     }
 }
 
-/// Reads a value from a file.
 pub fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
     read(Some(path), VALUE_MIB_MAX)
 }
@@ -152,7 +151,7 @@ fn read_bounded(
     Err(Failure::usage(format!("{name} {why}")))
 }
 
-/// Reads a number that must not be negative, as revisions and limits are.
+/// Parses a non-negative number, such as a revision or a limit.
 pub fn parse_count(text: &str) -> Result<i64, String> {
     match text.parse::<i64>() {
         Ok(number) if number >= 0 => Ok(number),

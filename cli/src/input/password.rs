@@ -7,11 +7,11 @@ use std::io::IsTerminal as _;
 use crate::failure::Failure;
 use crate::input;
 
-/// bcrypt hashes no more than this.
+/// The maximum password length. bcrypt would ignore further bytes.
 const BYTES_MAX: usize = 72;
 const CTRL_C: u8 = 3;
 
-/// Reads the first line of standard input. A terminal does not show it, and prompts twice.
+/// Reads a password from standard input. On a terminal, it prompts twice and hides the input.
 pub fn read() -> Result<String, Failure> {
     let rejected = |why: &str| Failure::usage(format!("{why}. Nothing was changed."));
     let input = if std::io::stdin().is_terminal() {

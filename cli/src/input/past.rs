@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::described;
 
-/// A time that a member has printed can be this far ahead of this machine's clock.
+/// How far in the future a time may be, because a member's clock can be ahead of the local one.
 const LEEWAY_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +76,7 @@ impl When {
         let (unix_ms, ago_ms) = match self {
             Self::Revision(revision) => return Ok(revision),
             Self::Moment(Moment::At(unix_ms)) => (unix_ms, 0),
-            // An `ago_ms` of 0 would make the member use `unix_ms` instead.
+            // Send at least 1 ms, because the server treats an `ago_ms` of 0 as unset.
             Self::Moment(Moment::Ago(ago_ms)) => (0, ago_ms.max(1)),
         };
         let request = RevisionAtRequest { unix_ms, ago_ms };
@@ -84,7 +84,7 @@ impl When {
         let found = client
             .read("finding the revision for that time", call)
             .await?;
-        // Older members return no time. Revision 1 is not printed, since it can mean "compacted".
+        // Older servers return no time. Omit revision 1, which can also stand for a compacted one.
         match (found.unix_ms.max(unix_ms), found.revision) {
             (0, _) => {}
             (unix_ms, ..=1) => eprintln!("Reading the state at {}.", shown(unix_ms)),
@@ -107,7 +107,7 @@ pub struct At {
 }
 
 impl At {
-    /// Returns the value of `--at`. The default is revision 0, which means the latest one.
+    /// Returns the value of `--at`, or revision 0 (the latest) if it is not given.
     pub fn when(&self) -> When {
         self.at.unwrap_or(When::NOW)
     }

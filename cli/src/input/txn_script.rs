@@ -14,7 +14,7 @@ use crate::input::words::{self, Word};
 use crate::input::{parse_count, parse_lease};
 use quorate_api::client::KeyRange;
 
-/// The language in a few lines, for `--help` and for error messages.
+/// A summary of the transaction syntax, for `--help` and for error messages.
 pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND
         TARGET is value, version, create, mod or lease. OP is =, !=, < or >.
   and   another condition; all conditions must be true
@@ -27,7 +27,6 @@ pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND
 /// The most statements in a script. No member accepts a larger transaction.
 const STATEMENTS_MAX: usize = 1 << 16;
 
-/// The syntax that a transaction was written in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Syntax {
     Quorate,
@@ -41,7 +40,7 @@ pub fn syntax(script: &[u8]) -> Syntax {
     }
 }
 
-/// Reads a transaction in either syntax.
+/// Parses a transaction script in Quorate's or etcdctl's syntax.
 pub fn parse(script: &[u8]) -> Result<TxnRequest, String> {
     let text = quorate_api::text::decode(script).map_err(|why| format!("it {why}"))?;
     let syntax = syntax(script);
@@ -187,7 +186,6 @@ impl Flags {
         self.seen.contains(&flag)
     }
 
-    /// Rejects any flag that is not in `allowed`.
     fn only(&self, operation: &str, allowed: &[&str]) -> Result<(), String> {
         match self.seen.iter().find(|flag| !allowed.contains(flag)) {
             None => Ok(()),

@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 pub enum Kind {
     /// The user has to act.
     Problem,
-    /// The operator waits for something else, which may need the user if it lasts.
+    /// The operator is waiting for an external event. The user must act only if this lasts.
     Pending,
-    /// The operator is working.
+    /// The operator is making progress, and the user need not act.
     Progress,
-    /// The spec requests this state.
+    /// The state is intentional, because the spec requests it.
     Requested,
     Healthy,
 }
@@ -32,7 +32,7 @@ pub struct Remedy {
 }
 
 impl Remedy {
-    /// Returns the text and the indented commands, with placeholders.
+    /// Returns the remedy's text and indented commands, with their placeholders not yet filled in.
     pub fn template(&self) -> String {
         let commands = self.commands.iter().map(|it| format!("\n  {it}"));
         self.text.clone() + &String::from_iter(commands)
@@ -85,7 +85,7 @@ pub(super) mod tests {
 
     const MARKER: &str = "<!-- The rest is generated from cli/src/kubectl/advice.yaml. -->\n";
 
-    /// Every reason that needs a remedy, with each phrase that selects one.
+    /// Returns each condition reason in the remedy table, paired with each of its message phrases.
     pub fn cases() -> Vec<(&'static str, &'static str)> {
         let mut cases = Vec::new();
         for entry in entries() {

@@ -116,7 +116,6 @@ impl Cluster {
         })
     }
 
-    /// Returns the clusters of all namespaces.
     pub async fn all(kubectl: &Kubectl) -> Result<Vec<Self>, Failure> {
         let list = kubectl.get(&[RESOURCE, "--all-namespaces"]).await?;
         let objects = list["items"].as_array().into_iter().flatten();
@@ -125,7 +124,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Without a name, returns the only cluster of the namespace.
+    /// Returns the named KvCluster, or the only one in the namespace if no name is given.
     pub async fn find(kubectl: Kubectl, name: Option<String>) -> Result<Self, Failure> {
         if let Some(name) = name.or(kubectl.options.kvcluster.clone()) {
             let object = kubectl.get(&[&format!("{RESOURCE}/{name}")]).await?;
@@ -173,7 +172,7 @@ impl Cluster {
         }
     }
 
-    /// Returns a condition if it is true.
+    /// Returns the status condition of this type, if its status is `True`.
     pub fn condition(&self, type_: Type) -> Option<&ConditionStatus> {
         self.status
             .condition(type_)
@@ -257,8 +256,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the operator has started on a request, so that a `kubectl wait` for `Ready` that
-    /// follows does not return early. An annotation does not change the generation.
+    /// Waits until `Ready` is false, which shows that the operator is acting on an annotation. A
+    /// later `kubectl wait` would otherwise return early, because the generation is unchanged.
     pub async fn wait_until_started(&self) {
         let wait = [
             "wait",

@@ -109,9 +109,8 @@ fn is_expected(cluster: &Cluster, condition: &ConditionStatus) -> bool {
         || awaits_adoption && has(Reason::WaitingForIssuer)
 }
 
-/// Fills in the placeholders, so that commands can be pasted.
-///
-/// A pod that the message names is preferred, because a removed learner is not in the status.
+/// Fills the placeholders of a remedy, so that its commands can be pasted. It prefers a pod that
+/// `message` names, because a removed learner is no longer in the status.
 pub fn filled(cluster: &Cluster, template: &str, message: &str) -> String {
     let (members, stem) = (&cluster.status.members, format!("{}-", cluster.name));
     let named = message.split(&stem).skip(1).filter_map(|rest| {

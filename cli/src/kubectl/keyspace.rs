@@ -11,7 +11,7 @@ use crate::output::{Table, wrapped};
 
 const RESOURCE: &str = "kvkeyspaces.quorate.dev";
 
-/// The condition `Ready` of a KvKeyspace.
+/// The health of one KvKeyspace, taken from its `Ready` condition.
 #[derive(Debug, Serialize)]
 pub struct Tenant {
     namespace: String,
@@ -47,7 +47,6 @@ impl Tenant {
         }
     }
 
-    /// Returns the keyspace that `--keyspace` selects, if any.
     pub async fn selected(kubectl: &Kubectl) -> Result<Option<Self>, Failure> {
         let Some(name) = kubectl
             .options
@@ -115,7 +114,7 @@ impl Tenant {
     }
 }
 
-/// Sets the options that `--keyspace` stands for. Only client commands act as the tenant.
+/// Resolves `--keyspace` to a KvCluster, and for client commands also to the tenant's Secret.
 pub async fn select(mut kubectl: Kubectl, is_client: bool) -> Result<Kubectl, Failure> {
     let Some(selected) = kubectl.options.keyspace.clone() else {
         return Ok(kubectl);
@@ -138,7 +137,7 @@ pub async fn select(mut kubectl: Kubectl, is_client: bool) -> Result<Kubectl, Fa
 
 /// Returns the cluster of the named or the only partition. An error lists the partitions.
 fn cluster_of(keyspace: &Value, partition: Option<&str>) -> Result<String, String> {
-    // Prefer the status to the spec, because it names the serving cluster even during a move.
+    // Prefer the status to the spec: during a keyspace move, only it names the serving cluster.
     let all = keyspace["status"]["partitions"].as_array();
     let all = all.or(keyspace["spec"]["partitions"].as_array());
     let all = all.map_or(&[][..], Vec::as_slice);

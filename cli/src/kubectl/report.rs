@@ -63,8 +63,8 @@ pub async fn run(cluster: &Cluster, file: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Removes the values of environment variables, and all annotations that are not Quorate's. One of
-/// those annotations contains a copy of the spec.
+/// Removes the values of environment variables, and all annotations that are not Quorate's, because
+/// kubectl's last-applied annotation contains a copy of the spec.
 fn redact(value: &mut Value) {
     let Some(fields) = value.as_object_mut() else {
         return value.as_array_mut().into_iter().flatten().for_each(redact);

@@ -103,8 +103,7 @@ pub struct Promotion {
     yes: bool,
 }
 
-/// Promotes a standby. It can also add or withdraw `--force` for a promotion that is waiting for
-/// its bucket.
+/// Promotes a standby, or changes `--force` for a promotion that still waits for the backup bucket.
 pub async fn promote(cluster: &Cluster, promotion: &Promotion) -> Result<(), Failure> {
     cluster.check_awake()?;
     let Some(data) = cluster.status.standby_summary() else {

@@ -272,7 +272,6 @@ fn members(cluster: &Cluster, is_shown: fn(&&MemberStatus) -> bool) -> String {
     }
 }
 
-/// Counts the rows that a text occupies on a terminal.
 fn rows(text: &str) -> usize {
     text.trim_end()
         .lines()

@@ -9,7 +9,6 @@ pub struct Colours {
 }
 
 impl Colours {
-    /// Detects whether standard output should be colored.
     pub fn of_stdout() -> Colours {
         let declined = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         Colours {
@@ -32,7 +31,6 @@ impl Colours {
         self.paint("31", text)
     }
 
-    /// Highlights a heading or a name.
     pub fn bold(self, text: &str) -> String {
         self.paint("1", text)
     }

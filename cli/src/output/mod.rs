@@ -108,7 +108,6 @@ impl Printer {
         }
     }
 
-    /// Prints a list of names.
     pub fn names(&self, field: &str, names: &[String]) -> Result<(), Failure> {
         let rows = names.iter().map(|name| vec![name.clone()]).collect();
         self.records(&[&field.to_uppercase()], rows, &json!({ field: names }))
@@ -150,7 +149,7 @@ pub fn terminal_columns() -> usize {
     }
 }
 
-/// Returns whether hints are printed. Scripts get none, even if they inherit a terminal for errors.
+/// Returns whether hints are printed, which requires both stdout and stderr to be terminals.
 pub fn shows_hints() -> bool {
     std::io::stdout().is_terminal() && std::io::stderr().is_terminal()
 }
@@ -162,8 +161,8 @@ pub fn hint(text: &str) {
     }
 }
 
-/// Serializes JSON on one line that is safe to print to a terminal. JSON itself escapes only the
-/// first 32 control characters, so this escapes the others.
+/// Serializes JSON on one line that is safe to print to a terminal. It also escapes the control
+/// characters above U+001F, which JSON encoders leave as they are.
 pub fn json_text(value: &Value) -> String {
     let text = value.to_string();
     if !text.contains(is_hidden) {
@@ -211,7 +210,6 @@ pub fn hex(id: u64) -> String {
     format!("{id:x}")
 }
 
-/// Converts a response header to JSON.
 pub fn header(header: Option<&quorate_api::etcdserverpb::ResponseHeader>) -> Value {
     header.map_or(Value::Null, |header| {
         json!({
@@ -288,8 +286,7 @@ mod tests {
         assert_eq!(escaped(b"a\xff\x00\\"), "a\\xff\\u{0}\\\\");
     }
 
-    /// Has a sequence that sets the window title, a one-character CSI, and a right-to-left
-    /// override.
+    /// Terminal injection: a window title sequence, an 8-bit CSI, and a right-to-left override.
     const HOSTILE: &str = "http://\u{1b}]0;owned\u{7}\u{9b}31m\u{202e}:1";
 
     #[test]

@@ -34,7 +34,6 @@ pub fn output_delay() -> Option<Duration> {
     }
 }
 
-/// Starts a bar that counts keys.
 pub fn keys(action: &str, total: u64) -> ProgressBar {
     items(action, "keys", total)
 }
@@ -48,7 +47,6 @@ pub fn items(action: &str, unit: &str, total: u64) -> ProgressBar {
     )
 }
 
-/// Starts a bar that counts bytes.
 pub fn bytes(action: &str, total: u64) -> ProgressBar {
     let counts = "{bytes}/{total_bytes}, {bytes_per_sec}";
     start(

@@ -15,10 +15,9 @@ use crate::output::text::printable;
 
 const GAP: usize = 3;
 const NARROW_GAP: usize = 2;
-/// A wrapped column that is narrower than this is harder to read than blocks.
+/// The minimum width of a wrapped column. Below it, each row is printed as a block of lines.
 const WRAPPED_WIDTH_MIN: usize = 24;
 
-/// Rows under a heading, aligned by the widest cell.
 #[derive(Clone, Debug)]
 pub struct Table {
     /// The first row is the heading.

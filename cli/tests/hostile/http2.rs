@@ -45,7 +45,7 @@ impl Http2 {
         );
         this.frame(WINDOW_UPDATE, 0, 0, &OPEN_WINDOW.to_be_bytes());
         this.flush().expect("the member reads the preface");
-        // The server's windows apply once its settings are acknowledged.
+        // Acknowledge the server's SETTINGS, so that its flow-control windows take effect.
         while this.read().expect("the server's settings").kind != WINDOW_UPDATE {}
         this.frame(SETTINGS, 1, 0, &[]);
         this

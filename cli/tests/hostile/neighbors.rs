@@ -93,7 +93,7 @@ fn send(member: &Member, bytes: &[u8]) -> TcpStream {
     stream
 }
 
-/// Deletes `abuse/` once its watchers exist.
+/// Waits until `watchers` watches are registered, then deletes all keys below `abuse/`.
 fn delete_watched(member: &Member, watchers: usize) {
     wait_for("the watchers", || {
         member.metric("etcd_debugging_mvcc_watcher_total") > watchers
@@ -125,7 +125,7 @@ async fn hand_over_lock(channel: &Channel, [first, second]: [i64; 2]) -> Result<
     release(next).await.map(drop)
 }
 
-/// Writes, watches and reads a value of 10 kB, renews a lease and locks, until `ends` is set.
+/// Runs the well-behaved client until `ends` is set. It uses KV calls, a watch, leases and a lock.
 async fn behave(channel: Channel, done: &AtomicUsize, ends: &AtomicBool) -> Result<(), Status> {
     let (mut kv, mut lease) = (client::kv(channel.clone()), client::lease(channel.clone()));
     for id in [1, 2] {
@@ -173,7 +173,7 @@ async fn behave(channel: Channel, done: &AtomicUsize, ends: &AtomicBool) -> Resu
     Ok(())
 }
 
-/// Runs `abuse`, and keeps what it returns while the well-behaved client continues.
+/// Runs `abuse` next to the well-behaved client, and keeps its result (such as sockets) alive.
 fn survives<T>(member: &Member, abuse: impl FnOnce() -> T) {
     let (done, ends, before) = (
         AtomicUsize::new(0),

@@ -87,7 +87,7 @@ impl Editor {
     }
 }
 
-/// Asserts that each variant reads as text that contains `expected`, and that all read alike.
+/// Asserts that `read` gives the same output, containing `expected`, for every variant of a file.
 fn check(expected: &str, write: impl Fn(&mut Editor) -> String, read: impl Fn(&[u8]) -> String) {
     let mut first = None;
     for seed in 0..8 * rounds() {

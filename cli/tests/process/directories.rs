@@ -63,7 +63,7 @@ fn member_started_from_a_stale_copy_of_its_data_directory_cannot_vote() {
         let log = cluster.log(2);
         log.contains("this data directory is stale")
     });
-    // The other two members have a quorum. The stale copy must not form a quorum with one of them.
+    // Members 0 and 1 have a quorum. After one is killed, the stale member must not restore it.
     let before = writers.acknowledged();
     wait_for("writes to go on", || writers.acknowledged() > before + 20);
     cluster.kill(1);

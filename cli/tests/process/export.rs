@@ -146,7 +146,7 @@ fn member_exits_if_etcds_member_directory_was_deleted_or_created() {
     };
     rejects("rm m0/member", "To wipe this member, delete everything");
     rejects("mkdir -p m0/member/snap", "To serve etcd's data");
-    // Simulate an earlier version's directory, which has neither `member` nor `member.txt`.
+    // Simulate a data directory of an older Quorate, which has no `member` or `member.txt` file.
     run(&cluster, "rm -r m0/member*");
     cluster.spawn(0);
     cluster.wait_ready(&[0]);

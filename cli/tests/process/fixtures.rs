@@ -186,7 +186,7 @@ fn a_data_directory_is_exported_for_etcd_and_restored_in_full() {
     restores_in_full(&fixture, "etcd.db");
 }
 
-/// The file was written by `quorate snapshot export` from the snapshot in the format 5 fixture.
+/// `quorate snapshot export` wrote this etcd snapshot from the fixture of on-disk format 5.
 #[test]
 fn etcd_snapshot_with_version_1_of_quorate_metadata_restores_fully() {
     let fixture = Fixture::unpack("format-5", &["expected.json"]);

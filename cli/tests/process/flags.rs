@@ -20,7 +20,7 @@ fn wal_can_move_to_wal_dir_but_a_wiped_member_cannot_reuse_it() {
     assert_eq!(cluster.wait_exit(0), Some(1));
     assert!(cluster.log(0).contains("move that directory into"));
     run(&cluster, "mkdir fast; mv m0/wal fast");
-    // The member also finds its log if the flag is omitted later.
+    // The member must also find its moved WAL when it is restarted without `--wal-dir`.
     for flags in [&[&*flag][..], &[]] {
         restart(&mut cluster, 0, flags);
         cluster.wait_ready(&[0]);

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 pub const SHOP: &str = "--user=shop:shop";
 
-/// Runs commands as root in the context `a`, unless they name another user or context.
+/// Runs CLI commands, by default as root and against the first cluster (the context `a`).
 pub struct Shell(pub TempDir);
 
 impl Shell {
@@ -218,7 +218,7 @@ fn keyspace_move_preserves_concurrent_writes_large_values_and_locks() {
         "keyspace move shop --context=b --to=a",
         "an earlier move has left",
     );
-    // The target's backup must stay restorable although the move made its revision jump.
+    // The target cluster's backup must stay restorable although the move raised its revision.
     sh.ok("backup wait --context=b");
     sh.ok(&format!("backup verify {url}"));
     let archived = sh.ok(&format!("export keyspaces/shop/w/ --archive {url}"));

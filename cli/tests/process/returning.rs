@@ -11,11 +11,11 @@ use std::thread::JoinHandle;
 
 /// The number of initial writes, which fills the members' in-memory log to its limit.
 const WRITES_BEFORE: u64 = 6_000;
-/// The number of writes per round while the member is down. After two rounds, it catches up from
-/// the log. After many, it needs a snapshot.
+/// The number of writes per test round while the member is down. With two rounds, the member
+/// catches up from the Raft log. With many, it needs a snapshot.
 const WRITES_AWAY: u64 = 1_500;
-/// The allowed growth of a member's peak memory, in KiB. It covers the data in flight to a peer,
-/// held at worst as entries, frames and records, and the log that is read at startup.
+/// The allowed growth of a member's peak memory, in KiB. It covers three copies of the data in
+/// flight to a peer (entries, frames and WAL records), and the log that is read at startup.
 const GROWTH_KIB_MAX: u64 = 96 << 10;
 /// The number of writers, and also of readers. Each read causes a round of heartbeats.
 const CLIENTS: usize = 8;
@@ -108,13 +108,13 @@ async fn read(port: u16, counts: Arc<Counts>) {
     }
 }
 
-/// A field of `/status`.
+/// Returns a string field of a member's `/status` response.
 fn status(cluster: &Cluster, slot: usize, field: &str) -> String {
     let (_, status) = json(cluster.port(slot), "GET", "/status", "").expect("the member serves");
     status[field].as_str().expect("text").to_owned()
 }
 
-/// Bytes that the others have sent to `member` since they were started.
+/// Returns the total bytes that the members `others` have sent to `member` since their start.
 fn sent_bytes(cluster: &Cluster, others: [usize; 2], member: &str) -> u64 {
     let series = format!("etcd_network_peer_sent_bytes_total{{To=\"{member}\"}} ");
     let sent = |slot: usize| {

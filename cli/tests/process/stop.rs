@@ -109,7 +109,7 @@ fn remove(cluster: &Cluster, slot: usize, through: usize) {
     });
 }
 
-/// Clients treat the learner error as their own mistake, and would not retry on another member.
+/// Clients treat "rpc not supported for learner" as permanent, and would not try another member.
 #[test]
 fn member_being_removed_never_returns_the_learner_error() {
     let cluster = Cluster::start();

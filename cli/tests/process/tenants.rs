@@ -24,7 +24,7 @@ fn restore(cluster: &mut Cluster, sh: &Shell, file: &str) {
     cluster.wait_ready(&[0, 1, 2]);
 }
 
-/// Moves the empty keyspace until the source stops serving it, and leaves the target inactive.
+/// Moves the empty keyspace up to the cutover, so that neither cluster serves it.
 fn seal(clusters: &[Cluster; 2]) {
     let [source, target] =
         [0, 1].map(|at| Admin::logged_in(clusters[at].endpoint(0), "root").expect("it serves"));
@@ -80,7 +80,7 @@ fn keyspace_restore_works_after_moves_and_rejects_a_reused_name() {
     ));
     assert_eq!(sh.words(&format!("list {SHOP} --context=b")), "a b");
 
-    // After the keyspace moves back, the archive of cluster b still counts as the same tenant's.
+    // After the keyspace moves back to cluster a, it can still be restored from b's backup.
     sh.ok("backup wait --context=b");
     sh.ok("keyspace remove shop --delete-keys");
     sh.ok("keyspace move shop --context=b --to=a");

@@ -34,7 +34,7 @@ impl Lease {
             let kept = keep_alive(&client, id, asked, Duration::from_secs(ttl));
             ended.run_until_cancelled(kept).await;
             ended.cancel();
-            // If the revocation fails, the lease expires.
+            // Ignore a failed revocation, because the lease expires anyway.
             let _ = client.call(Terms::default()).revoke(id).await;
         });
         Ok(lease)
@@ -125,7 +125,7 @@ impl Lock {
         }
     }
 
-    /// Returns when its lease is lost or its key is deleted, for example by etcd's `Unlock`.
+    /// Returns when the lock's lease is lost or its key is deleted, for example by etcd's `Unlock`.
     pub async fn lost(&self) {
         let deleted = async {
             let call = self.lease.client.call(Terms::default());

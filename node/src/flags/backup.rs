@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 const INTERVAL_MS: RangeInclusive<u64> = 1000..=3_600_000;
-/// The minimum retention, in ms. A shorter one is probably given in the wrong unit.
+/// The minimum backup retention, in ms. A shorter one was probably given in the wrong unit.
 const RETENTION_MS_MIN: u64 = 3_600_000;
 
 /// Validates the settings. It opens no files, so that a missing file cannot stop a member.

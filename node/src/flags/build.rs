@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 /// Longest election timeout, ms (as in etcd).
 const ELECTION_MS_MAX: u64 = 50_000;
-/// The maximum number of learners. They and the voters must fit into one log record.
+/// The maximum number of learners, so that the whole membership fits into one log record.
 pub(super) const LEARNERS_MAX: u64 = 256;
 pub(super) const NAME_BYTES_MAX: usize = 253;
 
@@ -365,7 +365,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     config.history_authors = raw.bool("history-authors")?;
     config.tokens = tokens::tokens(raw.text("auth-token"))?;
     config.quota_alarm = match raw.text("quota-alarm") {
-        // The alarm is off by default under the operator, so that no `alarm disarm` is needed.
+        // The operator's members raise no NOSPACE alarm by default, so none has to be disarmed.
         "" => config.start != Start::Managed,
         _ => raw.bool("quota-alarm")?,
     };

@@ -32,7 +32,7 @@ pub(super) fn read(called_as: CalledAs, path: &str) -> Result<Raw, UsageError> {
 fn parse(called_as: CalledAs, text: &str) -> Result<Raw, String> {
     let (mut raw, mut ignored, mut common) = (Raw::default(), Vec::new(), BTreeMap::new());
     for (key, name, value) in flatten(document(text, &mut raw.warnings)?) {
-        // YAML does not treat a no-break space as indentation, so the setting would be ignored.
+        // YAML does not treat a no-break space as indentation, so the key would go unrecognized.
         if key.contains(|c: char| c.is_whitespace() && !c.is_ascii()) {
             return Err(format!(
                 "has a no-break space in the key {:?}; replace it with an ordinary space",
@@ -141,7 +141,7 @@ fn nested_flag(section: &str, field: &str) -> Option<String> {
 }
 
 fn flag_value(flag: &Flag, value: &Value) -> String {
-    // Duration flags have a default like `5s`. In the file, a plain number means nanoseconds.
+    // A duration flag is recognized by a default like `5s`. A plain YAML number is in nanoseconds.
     let is_duration = flag.kind == Kind::Text && flag.default.ends_with('s');
     match (flag.name, value) {
         // YAML reads `on` and `off` as booleans.

@@ -32,7 +32,7 @@ const GATES: &[(&str, Gate)] = &[
 /// Turns gates into flags and warnings.
 pub(super) fn resolve(raw: &mut Raw) -> Result<(), UsageError> {
     let mut pairs = raw.list("feature-gates");
-    // An individually named gate overrides `AllAlpha` and `AllBeta`, so these are applied first.
+    // Apply `AllAlpha` and `AllBeta` first, so that an individually named gate overrides them.
     pairs.sort_by_key(|pair| !pair.starts_with("All"));
     for pair in pairs {
         let refuse = |why| Err(UsageError::invalid(format!("--feature-gates {pair} {why}")));

@@ -30,7 +30,7 @@ pub fn hot_over(
     if !raw.is_set("quota-backend-bytes") {
         settings.quota_backend_bytes = base.quota_backend_bytes;
     }
-    // The retention depends on the mode, so both must come from the same source.
+    // Override the compaction mode and retention together, because the mode sets the unit.
     if !raw.is_set("auto-compaction-mode") && !raw.is_set("auto-compaction-retention") {
         settings.auto_compaction = base.auto_compaction;
     }
@@ -52,7 +52,7 @@ pub(super) fn log_level(raw: &Raw) -> Result<&'static str, UsageError> {
         "debug" => Ok("debug"),
         "info" => Ok("info"),
         "warn" | "warning" => Ok("warn"),
-        // The two levels above error exist in etcd's logger only.
+        // Map etcd's levels above `error`, which this logger lacks, to `error`.
         "error" | "dpanic" | "panic" | "fatal" => Ok("error"),
         other => Err(UsageError::invalid(format!(
             "--log-level \"{other}\" must be one of debug, info, warn, error"

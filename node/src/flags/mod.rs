@@ -137,7 +137,7 @@ pub fn parse(
                 memory_limit,
                 disk_timeout_ms,
                 listen_peer_plaintext,
-                // Ignoring these two options is safe: their defaults match a plain `NodeConfig`.
+                // `has_format` checks the format. `peer_dial_tls` is dropped without an error.
                 snapshot_format: _,
                 peer_dial_tls: _,
             } = options;

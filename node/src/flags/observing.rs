@@ -97,7 +97,7 @@ pub(super) fn log(called_as: CalledAs, mut raw: Raw) -> Result<LogConfig, UsageE
     let mut outputs = Vec::new();
     for name in raw.text("log-outputs").split(',') {
         let output = match name.trim() {
-            // systemd puts stderr into its journal.
+            // `systemd/journal` maps to stderr, because systemd forwards stderr to the journal.
             "" | "default" | "stderr" | "systemd/journal" => LogOutput::Stderr,
             "stdout" => LogOutput::Stdout,
             path => LogOutput::File(PathBuf::from(path)),

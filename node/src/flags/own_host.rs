@@ -6,7 +6,6 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
 /// The network queries that are needed to derive this node's host name.
 pub(super) trait Machine {
-    /// Returns whether the host resolves to an address of this machine.
     fn is_local(&self, host: &str) -> bool;
     /// Returns the address from which this machine reaches `peer`.
     fn source_address(&self, peer: IpAddr) -> Option<IpAddr>;

@@ -17,7 +17,7 @@ const IGNORED_BY_ETCD: &str = "cluster-active-size cluster-remove-delay cluster-
     config force max-result-buffer max-retry-attempts peer-heartbeat-interval \
     peer-election-timeout retry-interval snapshot v vv test.coverprofile test.outputdir";
 
-/// For these flags, an empty argument is a value.
+/// The flags for which an empty argument is a real value, and does not select the default.
 const MAY_BE_EMPTY: [&str; 2] = ["auth-token", "initial-cluster-token"];
 
 /// The unparsed flag values, by flag name.
@@ -59,7 +59,7 @@ impl Raw {
         self.values.remove(name);
     }
 
-    /// The given value or the default.
+    /// Returns the flag's value, or its default if it is not set.
     pub(super) fn text(&self, name: &str) -> &str {
         self.values
             .get(name)
@@ -181,7 +181,7 @@ fn read_argument<'a>(
                     UsageError::unknown(format!("--{name} needs a value: --{name}=…"))
                 })?,
             };
-            // In etcd, an empty list of URLs leaves the flag as it was.
+            // As in etcd, an empty URL list does not overwrite the flag's previous value.
             match (flag.name, value.as_str()) {
                 (name @ "advertise-client-urls", "") if !raw.is_set(name) => {
                     raw.set(name, default("listen-client-urls"));

@@ -35,7 +35,7 @@ pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>
     }
     match parse(CalledAs::QuorateNode, &args, &BTreeMap::new())? {
         Request::Run(_, log) => Ok(log.warnings),
-        // `RESERVED_FLAGS` does not list every spelling of the help flag.
+        // Reached if a setting spells `--help` or `--version` in a way that is not reserved.
         Request::Print(_) => Err(UsageError::invalid(
             "a setting would print the help or the version instead of starting the node; remove it"
                 .to_owned(),

@@ -109,7 +109,7 @@ const FLAGS: &[Flag] = &[
     flag("cors", "", Text, Served,
         "comma-separated origins allowed to make cross-origin requests; * allows all (default: \
          none)"),
-    // TLS of clients.
+    // TLS on the client port.
     flag("cert-file", "", Text, Served,
         "PEM certificate for the client port; requires https:// listen URLs"),
     flag("key-file", "", Text, Served, "private key for --cert-file"),
@@ -156,7 +156,7 @@ const FLAGS: &[Flag] = &[
         "like --auto-tls, for the peer port; peers are not authenticated"),
     flag("self-signed-cert-validity", "1", Number, Served,
         "validity of self-signed certificates, in years"),
-    // TLS of all ports.
+    // TLS options that apply to all ports.
     flag("tls-min-version", "TLS1.2", Text, Served, "minimum TLS version: TLS1.2 or TLS1.3"),
     flag("tls-max-version", "", Text, Served, "maximum TLS version: TLS1.2 or TLS1.3"),
     flag("cipher-suites", "", Text, Served,
@@ -268,7 +268,7 @@ const FLAGS: &[Flag] = &[
     flag("distributed-tracing-sampling-rate", "0", Number, Served,
         "calls to sample per million, in addition to those that the client samples"),
     flag("logger", "zap", Text, Accepted, "etcd supports only zap"),
-    // etcd's tuning of parts that do not exist here.
+    // Flags that tune etcd internals which Quorate does not have.
     flag("pre-vote", "true", Bool, Accepted, "always on"),
     flag("initial-election-tick-advance", "true", Bool, Accepted, ""),
     flag("max-snapshots", "5", Number, Accepted, ""),

@@ -114,8 +114,8 @@ pub(super) fn settings(raw: &Raw) -> Result<Settings, UsageError> {
     })
 }
 
-/// As in etcd, a member whose peer URLs all use `http://` listens without TLS, whatever files it
-/// has. Returns those files, if they are complete, for connections to `https://` peers.
+/// As in etcd, a member whose peer URLs all use `http://` listens without TLS even if peer
+/// certificate flags are set. Returns their files, if complete, for dialing `https://` peers.
 pub(super) fn take_dialing_files(raw: &mut Raw) -> Option<PortTls> {
     let mut listened = raw.text("listen-peer-urls").split(',');
     if !raw.is_set("listen-peer-urls") && raw.text("managed") == "true"
@@ -159,7 +159,7 @@ pub(super) fn drop_unserved_suites(raw: &mut Raw) -> Result<(), UsageError> {
     }
     suites.retain(|name| !is_in(TLS13_SUITES, name));
     if suites.is_empty() {
-        // An empty list would permit every suite of TLS 1.2.
+        // Require TLS 1.3, because an empty suite list would permit every TLS 1.2 suite.
         version(raw, "tls-min-version", Version::Tls12)?;
         raw.set("tls-min-version", "TLS1.3");
     }
@@ -448,7 +448,7 @@ fn schemes_agree(
     for url in all {
         match (urls::is_secure(&url), has_certificate) {
             (true, true) | (false, false) => {}
-            // A plaintext URL needs a fixed port, which distinguishes it from the TLS listeners.
+            // Next to TLS URLs, a plaintext URL needs a fixed port to identify its listener.
             (false, true) if may_mix && url.starts_with("http") && !url.ends_with(":0") => {}
             (true, false) => {
                 return refuse(format!("--{flag} \"{url}\" needs --{cert} and --{key}"));

@@ -14,7 +14,7 @@ use quorate_member::WAL_DIR;
 use std::net::ToSocketAddrs as _;
 use std::ops::RangeInclusive;
 
-/// Valid ranges of numeric flags. Zero or a lower value means the default. Higher ones are clamped.
+/// Valid ranges of numeric flags. Values below select the default, and values above are clamped.
 const RANGES: [(&str, RangeInclusive<i64>); 7] = [
     ("snapshot-catchup-entries", 1..=i64::MAX),
     ("max-request-bytes", 1024..=REQUEST_BYTES_MAX as i64),
@@ -98,7 +98,7 @@ fn retention(raw: &mut Raw) {
     {
         Some(1..RETENTION_MS_MIN) if is_periodic => replace(raw, flag, "1s"),
         Some(..=RETENTION_MS_MAX) if is_periodic => {}
-        // In revision mode, etcd reads a duration's nanoseconds as revisions, and never compacts.
+        // In revision mode, etcd reads a duration as a huge revision count, so it never compacts.
         Some(_) if text != "0" => replace(raw, flag, ""),
         None if is_negative_duration(text) => replace(raw, flag, ""),
         Some(_) | None => {}
@@ -141,7 +141,7 @@ fn initial_cluster(raw: &mut Raw) {
         raw.set(flag, &listed.join(","));
     } else if build::data_dir(raw).join(WAL_DIR).exists() {
         raw.unset("initial-cluster");
-        // If the directory turns out to be unused, this member must not bootstrap a cluster alone.
+        // If the WAL directory turns out to be empty, this member must not bootstrap a new cluster.
         raw.set("initial-cluster-state", "existing");
         let warning = "--initial-cluster is ignored, because it does not list this member as it is \
                        configured now. The membership in the data directory is used";

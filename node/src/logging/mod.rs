@@ -53,7 +53,7 @@ pub fn init(config: &LogConfig) -> io::Result<()> {
     };
     let subscriber = tracing_subscriber::registry().with(filter).with(lines);
     subscriber.try_init().map_err(io::Error::other)?;
-    // This cannot fail, because a second call has already returned an error above.
+    // This cannot fail, because `try_init` above has already rejected a second call of `init`.
     let _ = FILTER.set(handle);
     for warning in &config.warnings {
         tracing::warn!("{warning}");

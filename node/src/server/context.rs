@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The maximum number of concurrent streams per HTTP/2 connection. It caps the configured limit.
 pub const CONCURRENT_STREAMS_MAX: u32 = 8192;
-/// How often the server checks whether the member is shedding its clients.
+/// How often to check whether clients must be sent to other members because of a stalled disk.
 const SHEDDING_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug)]
@@ -125,7 +125,7 @@ impl Context {
         }
     }
 
-    /// Waits until clients must leave, because the server stops or sheds them. Returns the reason.
+    /// Waits until the server stops or its disk stalls. Returns the error for client streams.
     pub fn dismissal(&self) -> impl Future<Output = Status> + Send + use<> {
         let (shutdown, mut sheds) = (self.shutdown.clone(), self.sheds_clients.subscribe());
         async move {

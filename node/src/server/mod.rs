@@ -280,7 +280,7 @@ async fn accept(
             () = shutdown.cancelled() => return,
         };
         let stream = match accepted {
-            // Drop new connections while shedding: only then does etcd's Go client switch members.
+            // While the disk is stalled, drop new connections, so that Go clients switch members.
             Ok(_) if *context.sheds_clients.borrow() => continue,
             Ok(stream) => stream,
             Err(error) => {
@@ -304,7 +304,7 @@ async fn accept(
             continue;
         };
         let Some(worker) = turns.next() else { return };
-        // While this waits, further connections stay in the kernel's listen backlog.
+        // While the worker's queue is full, new connections stay in the kernel's listen backlog.
         if worker
             .send((
                 stream,

@@ -12,7 +12,7 @@ use prost::encoding::{self, DecodeContext, WireType};
 use quorate_kv::{Event, PLACEHOLDER};
 use std::sync::Arc;
 
-/// Encoded gRPC frames. If `lists` is not empty, it is one frame with a placeholder for each list.
+/// Encoded gRPC frames. For a large response, one frame with a placeholder for each of `lists`.
 pub struct Answer {
     pub frames: Bytes,
     pub lists: Lists,
@@ -90,7 +90,7 @@ pub async fn protobuf(client: &Client, shape: Shape, answer: Answer) -> Result<P
     Ok(send(client, parts, held))
 }
 
-/// Splits a message into parts, with the next of `lists` for each placeholder. Sums their lengths.
+/// Splits a message at its placeholders, which stand for `lists`. Also returns the full length.
 fn expand(
     shape: Shape,
     mut message: Bytes,
@@ -137,7 +137,7 @@ fn expand(
     Ok((parts, len))
 }
 
-/// Encodes the items of a piece as a repeated field with this number.
+/// Encodes a chunk of key-value pairs or events as the repeated protobuf field `number`.
 pub fn encode_items(number: u32, piece: Piece) -> Vec<u8> {
     fn repeated(number: u32, items: &[impl prost::Message]) -> Vec<u8> {
         let mut out = Vec::with_capacity(encoding::message::encoded_len_repeated(number, items));
@@ -156,7 +156,7 @@ pub fn encode_items(number: u32, piece: Piece) -> Vec<u8> {
 }
 
 /// Streams the JSON text `outline`, and replaces each placeholder with the items of its list.
-/// `array` converts a chunk of items to a JSON array, which text without brackets may surround.
+/// `array` converts a chunk of items to JSON. Only the text inside its outer `[` and `]` is used.
 pub fn json(
     client: &Client,
     mut outline: Bytes,
@@ -185,7 +185,7 @@ pub fn json(
             }]),
             false => Piece::Pairs(vec![PLACEHOLDER]),
         };
-        // The outline has no user keys or values, so only a real placeholder can match.
+        // A text search is safe: `outline` has no user data that could look like the placeholder.
         let placeholder = encoder(placeholder, true)?;
         let at = outline
             .windows(placeholder.len())

@@ -43,8 +43,7 @@ pub struct StopVerdict {
 }
 
 impl Call<'_> {
-    /// Bootstraps a new cluster with this node as its only member. Returns `true` if that was done
-    /// before.
+    /// Bootstraps a cluster with this node as its only member. Returns `true` for a repeated call.
     pub async fn bootstrap(self, bootstrap: Bootstrap) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(bootstrap.cluster_uuid, bootstrap.member_id);
@@ -53,8 +52,7 @@ impl Call<'_> {
         Ok(already)
     }
 
-    /// Joins a cluster as a member that has been added to it. Returns `true` if that was done
-    /// before.
+    /// Joins a cluster that has added this node. Returns `true` if the node had already joined.
     pub async fn join(self, join: Join) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(join.cluster_uuid, join.member_id);
@@ -63,8 +61,8 @@ impl Call<'_> {
         Ok(already)
     }
 
-    /// Starts a later epoch of the cluster with this node as its only member. Returns `true` if
-    /// that epoch had already started.
+    /// Recovers from quorum loss: starts a new cluster epoch with this node as the only member.
+    /// Returns `true` if that epoch had already started.
     pub async fn recover(self, recover: Recover) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.member().epoch == recover.epoch;
@@ -135,8 +133,8 @@ impl Call<'_> {
         })
     }
 
-    /// Makes a membership change. A rejection counts as success if `done` shows that the change is
-    /// in effect, because a caller that lost the response retries with the old index.
+    /// Changes the membership. A rejection counts as success if `done` finds the change in effect,
+    /// because a caller that lost the response retries with an outdated `expected` index.
     async fn changed(
         self,
         change: MemberChange,

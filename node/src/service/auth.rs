@@ -67,7 +67,7 @@ impl Client {
         client
     }
 
-    /// Checks the token again, for a new request on a stream that may have outlived it.
+    /// Validates the auth token again, because a long-lived stream can outlast its token.
     pub(crate) async fn revalidated(&self) -> Cow<'_, Self> {
         match &self.token {
             Some(token) => Cow::Owned(self.with_token(token).await),
@@ -75,8 +75,7 @@ impl Client {
         }
     }
 
-    /// Returns a client that keeps its user when the token expires. A call that has been accepted
-    /// continues with it, as an existing watcher does.
+    /// Returns a client that keeps its user after the token expires, for a running call.
     pub(super) fn outliving_token(self) -> Self {
         Self {
             token: None,
@@ -148,7 +147,7 @@ impl Call<'_> {
             return Err(errors::AUTHENTICATION_FAILED);
         }
         let service = &self.client.service;
-        // If the password has changed since it was read, this revision makes the token invalid.
+        // Bind the token to the auth revision read above, so a concurrent password change voids it.
         let credentials = Credentials {
             user: user.into(),
             revision: Some(auth.status.revision),

@@ -12,13 +12,13 @@ use quorate_member::{AdminError, Bootstrap, Origin, Phase, RequestError};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a waiting call checks the archive's end.
+/// How often `await_backup` checks how far the backup has progressed.
 const WAIT_POLL: Duration = Duration::from_millis(50);
-/// The number of checks after which the call triggers another upload.
+/// The number of polls after which `await_backup` triggers another upload.
 const POLLS_PER_UPLOAD: u32 = 20;
-/// How many times a status call polls for the leader's check of the backup archive.
+/// How many times `backup_status` polls for a fresh check of the archive by the leader.
 const STATUS_POLLS: u32 = 40;
-/// The maximum age in ms of an earlier archive check that is reported if no new one completes.
+/// The oldest archive check, in ms, that `backup_status` reports if no fresh one completes.
 const CHECK_AGE_MS_MAX: u64 = 6_000;
 
 impl Call<'_> {
@@ -74,7 +74,7 @@ impl Call<'_> {
         }
     }
 
-    /// Starts or polls the upload of a kept snapshot. Returns its progress and its URL.
+    /// Starts or polls the upload of a named snapshot that never expires. Returns progress and URL.
     pub async fn keep_snapshot(self, name: &str, token: u64) -> Result<(Keeping, String), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let archiver = self.client.service.archiver()?;
@@ -93,7 +93,7 @@ impl Call<'_> {
         restorer.request(request).map_err(invalid)
     }
 
-    /// Like [`Call::bootstrap`], with the restored data at `position`.
+    /// Like [`Call::bootstrap`], from restored data. `position` identifies the restored point.
     pub async fn bootstrap_restored(
         self,
         bootstrap: Bootstrap,
@@ -132,7 +132,7 @@ impl Service {
         self.restorer()?.progress()
     }
 
-    /// Deletes restored data before the node becomes a member without it.
+    /// Deletes the data of an earlier restore, before the node bootstraps or joins without it.
     pub(super) async fn discard_restore(&self) -> Result<(), AdminError> {
         let Some(restorer) = self.restorer().cloned() else {
             return Ok(());

@@ -37,8 +37,7 @@ pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
 /// of the threads, so that one client cannot starve the others.
 pub(super) const LONG_ANSWERS_MAX: usize = LONG_ANSWER_THREADS_MAX / 2;
 
-/// The maximum number of concurrent snapshot downloads. Each keeps compaction from freeing its
-/// segments.
+/// The most concurrent snapshot downloads. Each one keeps compaction from freeing disk space.
 const SNAPSHOTS_MAX: usize = 4;
 
 const WATCH_CROWD: usize = 256;
@@ -82,7 +81,7 @@ pub struct Config {
     pub takes_passwords: bool,
     /// Whether the common name of a client certificate authenticates the user of that name.
     pub certificates_are_users: bool,
-    /// Whether an empty data directory joins a cluster by the flags, without the admin service.
+    /// Whether a node without data bootstraps or joins by its flags, and not by an admin call.
     pub starts_from_flags: bool,
     /// The format of a snapshot for a client that does not choose one.
     pub snapshot_format: Format,
@@ -143,8 +142,8 @@ pub struct Service {
     pub(super) rng: Mutex<Box<dyn Rng>>,
     /// Limits concurrent password hashing, which unauthenticated clients can trigger.
     pub(super) hashing: Arc<Semaphore>,
-    /// A cache by user: a digest of the declared password and the stored hash, and the hash that
-    /// the user should have. The operator repeats its declaration often, and bcrypt is slow.
+    /// Caches bcrypt checks of the passwords that the operator repeatedly declares. It maps a user
+    /// to a digest of the password and the stored hash, and to the hash that the user should have.
     pub(super) compared: Mutex<BTreeMap<String, ([u8; 32], String)>>,
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
@@ -156,16 +155,16 @@ pub struct Service {
     /// Serializes metrics scrapes, each of which sets the gauges and then renders them.
     pub(super) rendering: Mutex<()>,
     pub(super) briefing: Mutex<Option<Briefing>>,
-    /// Whether the member has caught up since its start, or has stopped waiting for that.
+    /// Whether requests have stopped waiting for the member to catch up after its start.
     pub(super) is_awake: AtomicBool,
     /// Whether the member has applied everything that was committed before its start.
     pub(super) has_caught_up: AtomicBool,
     /// The cost of the smallest write that was rejected for lack of space and would still be
     /// rejected, or `u64::MAX` if there is none.
     pub(super) refused_bytes: AtomicU64,
-    /// One permit per byte by which writes in flight may still grow the state in memory.
+    /// Bounds how much writes in flight may grow the in-memory state, with one permit per byte.
     pub(super) growing: Semaphore,
-    /// Whether the last write found the memory full. Only a change is logged.
+    /// Whether the last write found the memory full, so that only transitions are logged.
     pub(super) was_memory_full: AtomicBool,
     /// The request counters by client API version, in the order of [`ApiVersion::LABELS`].
     pub(super) api_versions: [IntCounter; ApiVersion::LABELS.len()],
@@ -248,7 +247,7 @@ impl Service {
         self.handle.run_turns().await;
     }
 
-    /// Returns the time that the member trusts, in milliseconds since the Unix epoch.
+    /// Returns the member's time for timestamps, in milliseconds since the Unix epoch.
     pub fn unix_ms(&self) -> u64 {
         self.handle.time().unix_ms
     }
@@ -388,7 +387,7 @@ impl Client {
         }
     }
 
-    /// Runs slow work on a blocking thread. A limit per client or keyspace keeps this fair.
+    /// Runs slow work on a blocking thread, within a concurrency limit per connection or keyspace.
     pub(crate) async fn offload<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -422,7 +421,7 @@ pub struct Terms {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ApiVersion {
-    /// The protocol cannot carry a version. The call is not counted.
+    /// The protocol cannot carry an API version, so the per-version metric omits the call.
     #[default]
     Absent,
     Labelled(usize),
@@ -453,6 +452,6 @@ impl ApiVersion {
 pub struct Call<'a> {
     pub(super) client: &'a Client,
     pub(super) terms: Terms,
-    /// Receives the unread key lists of a large response. Set by [`Call::in_pieces`].
+    /// Where a large response stores the key-value lists still to be read. See [`Call::in_pieces`].
     pub(super) lists: Option<&'a OnceLock<Lists>>,
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The call fails if the member's files have not shrunk for this long, in ms.
 const STALL_MS: u64 = 60_000;
-/// The message for a defragmentation without a leader, which succeeds, as in etcd.
+/// The message that is logged when a defragmentation has no leader. As in etcd, the call succeeds.
 const WITHOUT_LEADER: &str = "defragmented without a leader, so the newest file and the files that \
     a backup needs keep their size; repeat the call when the cluster has a quorum";
 
@@ -35,10 +35,10 @@ impl Call<'_> {
         let (log, compacted) = (reader.log(), reader.compact_revision());
         let work = Arc::new(log.defragment());
         let (mut total, mut progress_ms) = (0, service.now_ms());
-        // A snapshot from the leader replaces the files, and leaves nothing to wait for.
+        // Stop waiting if a snapshot from the leader replaces this member's files.
         while service.reader()?.log().is_same(&log) {
             let (pruned, asked) = (reader.pruned_revision(), Arc::clone(&work));
-            // Reclaiming the active segment needs a newly committed entry, and so a leader.
+            // Reclaiming the active segment needs a newly committed entry, which requires a leader.
             let can_mark = service.member().leader != 0;
             let pending = move || Ok(asked.pending(pruned.0.max(0).cast_unsigned(), can_mark));
             match self.client.offload(pending).await? {

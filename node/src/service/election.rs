@@ -43,8 +43,8 @@ impl Drop for Waiting<'_> {
 }
 
 impl Call<'_> {
-    /// Waits until `lease` holds the lock, or leads the election, of this name. Locks have an empty
-    /// value. Returns the store's revision too.
+    /// Waits until `lease` holds the lock or leads the election `name`. For a lock, `value` is
+    /// empty. Returns the store revision and the caller's key.
     pub async fn campaign(
         self,
         name: &[u8],
@@ -187,8 +187,7 @@ impl Call<'_> {
                 }
             }
             watched = match self.leader(name).await? {
-                // The leader is unchanged, but its last change is compacted. Watch from the current
-                // revision.
+                // The leader is unchanged, but the watch was compacted, so resume from `revision`.
                 (revision, Some(kv)) if Some(&kv) == last => {
                     Some((Interval::Key(kv.key), revision))
                 }
@@ -209,8 +208,8 @@ impl Claim {
         })
     }
 
-    /// Returns a transaction that deletes this lock key, unless it is first in the queue: the
-    /// caller may have retried on another member, and been granted the lock there.
+    /// Returns a transaction that deletes this waiter's key unless it holds the lock. The caller
+    /// may have retried on another member, and acquired the lock there.
     fn withdrawal(&self, name: &[u8]) -> Txn {
         let leave = self.if_current(TxnOp::DeleteRange(delete(self.key.clone())));
         Txn {
@@ -224,7 +223,7 @@ impl Claim {
         }
     }
 
-    /// Returns a transaction that runs `op` if the key has our create revision, or else reads it.
+    /// Returns a transaction that runs `op` if this claim's key still exists, or else reads it.
     fn if_current(&self, op: TxnOp) -> Txn {
         let interval = Interval::Key(self.key.clone());
         Txn {

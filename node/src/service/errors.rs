@@ -231,10 +231,10 @@ pub(crate) fn is_keyspace_rejection(status: &Status) -> bool {
         || status.message.starts_with(SPANS_PARTITIONS)
 }
 
-/// Starts the error for a request with keys of several partitions.
+/// The prefix of the error message for a request whose keys are in several partitions.
 pub(super) const SPANS_PARTITIONS: &str = "quorate: the request spans the partitions";
 
-/// Clients retry on this code, so they come back when the keyspace is resumed.
+/// The caller's keyspace is suspended. Clients retry on `Unavailable` until it is resumed.
 pub const KEYSPACE_SUSPENDED: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this keyspace is suspended; ask the cluster's administrator to resume it",
@@ -246,13 +246,13 @@ pub const KEYSPACE_MOVING: Status = Status::fixed(
     "quorate: this keyspace is moving to another cluster; try again",
 );
 
-/// The key is passing to another partition. The request had no effect.
+/// The key's prefix is being reassigned to another partition. The request had no effect.
 pub const KEYSPACE_REROUTING: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this keyspace is changing the partition of this key; try again",
 );
 
-/// Ends the streams of a member that sends its clients to the others.
+/// The error that ends client streams when this member's disk stalls, so that clients switch.
 pub const DISK_STALLED: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this member's disk is stalled; use another endpoint",

@@ -125,7 +125,7 @@ impl Service {
         outcome
     }
 
-    /// Returns whether the cluster has only one voter, which no other member can stand in for.
+    /// Returns whether the cluster has exactly one voter.
     pub fn is_only_voter(&self) -> bool {
         let status = self.handle.status();
         let voters = status.members.iter().filter(|member| !member.learner);

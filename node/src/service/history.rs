@@ -9,12 +9,12 @@ use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::{Interval, KeyChange, Op, REVISION_MAX, Revision, Uncertain};
 
 impl Call<'_> {
-    /// Returns the time that this member trusts, in milliseconds since the Unix epoch.
+    /// Returns the member's time for timestamps, in milliseconds since the Unix epoch.
     pub fn unix_ms(self) -> u64 {
         self.client.service.unix_ms()
     }
 
-    /// Returns the first revision that can still be watched, or `None` while there is no state.
+    /// Returns the oldest revision that can be watched, or `None` while the store is not open.
     pub(crate) fn compact_revision(self) -> Option<Revision> {
         Some(
             self.client
@@ -73,7 +73,7 @@ impl Call<'_> {
             .client
             .fresh_reader(Request::Changes(&interval))
             .await?;
-        // Each change is read from disk.
+        // Use a blocking thread, because each change is read from disk.
         let changes = move || {
             Ok((
                 reader.history(interval.start(), limit)?,

@@ -22,8 +22,8 @@ const LEASE_KEYS_SHOWN: usize = 5;
 const LEASED_KEYS_MAX: usize = 2_000;
 /// A longer key is truncated in the list of leases, and omitted from the list of locks.
 const KEY_BYTES_MAX: usize = 1024;
-/// The memory reserved for rendering: a value of the default maximum size as both JSON and YAML,
-/// with the deepest indentation that is allowed.
+/// The memory reserved to render one value. It fits the largest default value as both JSON and
+/// YAML, at the deepest allowed indentation.
 const RENDERED_BYTES: u64 = 12 << 20;
 const BRIEFING_BYTES_MAX: usize = 256 << 10;
 
@@ -121,8 +121,8 @@ impl Call<'_> {
         let (caller, state) = (client.clone(), Arc::clone(&reader));
         let list = move || visible_leases(&caller, &state, from);
         let mut leases = self.offload(list).await?;
-        // The next ID must be a visible lease too, because any user who knows the ID of an empty
-        // lease can revoke it.
+        // The next page's start must also be a lease that this user may see, because any user who
+        // knows the ID of a lease without keys can revoke it.
         let next = leases.drain(leases.len().min(LEASES_MAX)..).next();
         let handle = &client.service.handle;
         let timed = leases.into_iter().map(async |lease| ListedLease {
@@ -182,7 +182,6 @@ impl Call<'_> {
         Ok((service.config.slow_request_ms, service.timers.slow()))
     }
 
-    /// Runs slow work for this call on a blocking thread.
     async fn offload<T: Send + 'static>(
         self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -205,7 +204,7 @@ impl Service {
     }
 }
 
-/// Returns the first leases from `from` on that the client may see, and one more if there is one.
+/// Returns one page of the leases that the client may see, plus the first lease of the next page.
 fn visible_leases(
     client: &Client,
     reader: &Reader,
@@ -247,8 +246,7 @@ fn visible_leases(
         .collect())
 }
 
-/// Returns the claim for a leased key, or `None` if it is not a lock or election key or was
-/// deleted.
+/// Returns the lock or election entry for a leased key, or `None` for any other or deleted key.
 fn claim(reader: &Reader, key: Bytes, lease: LeaseId) -> Result<Option<ListedClaim>, Status> {
     if key.len() > KEY_BYTES_MAX || !key.ends_with(format!("/{:x}", lease.0).as_bytes()) {
         return Ok(None);

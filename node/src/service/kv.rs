@@ -23,8 +23,8 @@ use std::time::Duration;
 /// How often a physical compaction is polled until it is done.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
 
-/// `etcdctl endpoint health` reads this key, and accepts no error but a denial. A partition that
-/// does not own the key therefore denies the read instead of redirecting it.
+/// `etcdctl endpoint health` reads this key, and tolerates only "permission denied". A partition
+/// that does not own the key therefore returns that error instead of a redirect.
 const HEALTH_KEY: &str = "health";
 
 impl Call<'_> {
@@ -161,7 +161,7 @@ async fn write_put(
     let admitted = scope.admit_write(service, cost).await;
     stopwatch.resume_after(scope);
     if admitted.is_err() {
-        // If the key belongs to another partition, report that instead of the limit.
+        // If the key belongs to another partition, report that instead of the quota or rate error.
         scope.check_owned(&Interval::Key(put.key.clone()))?;
     }
     let _pending = admitted?;
@@ -246,14 +246,14 @@ async fn write_txn(
     }
 }
 
-/// Charges the keyspace for the values that `op` copies, and starts timing the quorum wait.
+/// Charges the keyspace for values that `op` copies with `ignore_value`, and times the quorum wait.
 fn charged(call: Call<'_>, scope: &Scope, stopwatch: &mut Stopwatch<'_>, op: Op) -> Op {
     stopwatch.enter(Phase::Quorum);
     scope.charge_copies(&call.client.service, &op);
     op
 }
 
-/// Reads the keys and values of a write's response.
+/// Completes an applied write's response by reading its key-value pairs from disk, if it has any.
 async fn read_response(
     call: Call<'_>,
     scope: &Scope,

@@ -111,7 +111,7 @@ impl Call<'_> {
         let asked = Request::TimeToLive { id, with_keys };
         let entered = self.enter(asked).await?;
         let service = &self.client.service;
-        // Retry, because the leader may see the lease expire before we do, or may be newly elected.
+        // Retry if the leader gives no TTL: it may be newly elected, or see the expiry first.
         for _ in 0..3 {
             let reader = self.client.fresh_reader(asked).await?;
             let (revision, lease) = (reader.revision(), reader.lease(id));
@@ -133,7 +133,7 @@ impl Call<'_> {
                 Vec::new()
             };
             for key in &keys {
-                // The key may have been attached after the permission check.
+                // Authorize each key, because it may have been attached after the first check.
                 self.client
                     .authorize(&reader, Request::Changes(&Interval::Key(key.clone())))?;
             }
@@ -157,7 +157,7 @@ impl Call<'_> {
     pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
         let entered = self.enter(Request::Leases).await?;
         let reader = entered.scope.confine(self.client.service.reader()?);
-        // Wait for memory without a size check, because the state's budget already covers the list.
+        // Skip the response size limit, because the state's memory limit already bounds the leases.
         let bytes = reader.visible_lease_ids().len() * ID_BYTES;
         let reserved = self.client.unsent.wait(bytes).await;
         let _reserved = reserved.ok_or(errors::TOO_MANY_REQUESTS)?;

@@ -30,7 +30,7 @@ const STATE_METRICS: [&str; 16] = [
 impl Service {
     /// Refreshes the state gauges and returns all metrics in the Prometheus text format.
     pub fn render_metrics(&self) -> String {
-        // One scrape must not render the series that another has just removed.
+        // Serialize scrapes, so that one does not miss the series that another is resetting.
         let _rendering = self.rendering.lock();
         let standing = self.standing();
         picture(self, &standing);

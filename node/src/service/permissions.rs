@@ -34,7 +34,7 @@ pub(super) enum Request<'a> {
     RevisionAt,
     /// Lists one level of the key tree. The result contains only keys that the caller may read.
     Children,
-    /// The console's other listings, which are filtered in the same way.
+    /// The web console's other listings, which also contain only what the caller may read.
     Browse,
     SlowRequests,
     BackupStatus,
@@ -56,7 +56,7 @@ pub(super) enum Request<'a> {
     Maintenance,
     Snapshot,
     Authenticate,
-    /// Needs no token, but a token that is sent must be valid.
+    /// The `AuthStatus` call. It needs no token, but a token that is sent must be valid.
     AuthStatus {
         has_token: bool,
     },
@@ -212,7 +212,7 @@ fn is_new(reader: &Reader) -> bool {
 }
 
 impl Client {
-    /// Checks a request for stored keys. Returns the keyspace to which the caller is confined.
+    /// Authorizes a request whose keys have their keyspace prefix. Returns the caller's keyspace.
     pub(super) fn authorize(
         &self,
         reader: &Reader,
@@ -288,16 +288,16 @@ impl Client {
         };
         let keyspace = match (check(), asked) {
             (Some(Ok(keyspace)), _) => keyspace,
-            // A node without a state can still report its status.
+            // A node whose store is not open can still report its status.
             (None, Request::Status | Request::Overview) => None,
             // KV requests are authorized again when they are read or applied, so they can pass
-            // without a state. `--await-auth` and a user's keyspace must be checked now.
+            // while the store is not open. That does not cover `--await-auth` or a user's keyspace.
             (
                 None,
                 Request::Range(_) | Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_),
             ) if !self.service.settings.awaits_auth() && self.credentials.is_none() => None,
             _ => {
-                // Without a quorum, the local state decides.
+                // Ignore a failed read barrier: without a quorum, the local auth state decides.
                 let _ = self.service.handle.read_barrier().await;
                 let checked = check().unwrap_or(Err(errors::STATE_NOT_OPEN));
                 checked.inspect_err(|_| self.follow_keyspace())?
@@ -319,15 +319,15 @@ impl<'a> Call<'a> {
             return Err(errors::READ_ONLY);
         }
         let scope = self.client.permit(asked).await?;
-        // Keep-alives are exempt, or throttling could expire a lease. Watchers count on creation.
+        // Throttling keep-alives could expire a lease. Watchers are charged when they are created.
         if self.client.is_metered && !matches!(asked, Request::KeepAlive(_) | Request::Watch(_)) {
             scope.admit_request().await?;
         }
         Ok(Entered { _room, scope })
     }
 
-    /// Waits while the member starts. A call that requires a leader also waits for the first one,
-    /// and for the end of a fast failover.
+    /// Waits while the member starts. A call that requires a leader also waits briefly for an
+    /// election, both after the start and just after the leader was lost.
     pub(crate) async fn await_start(self) -> Result<(), Status> {
         let service = &self.client.service;
         service.started().await?;

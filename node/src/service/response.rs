@@ -12,13 +12,13 @@ use super::watch::types::Watch;
 use quorate_kv::{Event, Events, KeyValue, Pairs, Reads, Revision, TxnOpResult, Unread, Weight};
 use std::sync::OnceLock;
 
-/// A larger response is read on a blocking thread, so that it delays no other request.
+/// The largest response that is read inline. Larger ones use a blocking thread.
 pub(super) const SHORT: Weight = Weight {
     keys: 512,
     bytes: 256 << 10,
     ..Weight::MAX
 };
-/// A piece ends with the first pair or event that takes it beyond this size.
+/// The target size of one chunk of a large response. Its last pair or event may exceed it.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 
 /// The unread lists of pairs or events of a large response, in order, and their reserved memory.
@@ -160,7 +160,7 @@ impl<'a> Call<'a> {
         }
         let Room { held, prepaid } = match room {
             Some(room) => room,
-            // A short response needs no reservation, because it is counted after it is built.
+            // A short response needs no memory reservation, because it is charged once it is built.
             None => {
                 self.room(scope, weight, !is_short || client.unsent.is_used_up())
                     .await?
@@ -208,7 +208,7 @@ pub(super) async fn reserve(client: &Client, bytes: u64) -> Result<Option<Held>,
     hold(client, bytes.saturating_mul(2)).await.map(Some)
 }
 
-/// Waits for memory, unless this member can never have that much.
+/// Waits to reserve `bytes` for a response. Fails immediately if that exceeds the member's limit.
 pub(super) async fn hold(client: &Client, bytes: u64) -> Result<Held, Status> {
     let bytes_max = client.service.response_bytes_max();
     if bytes > bytes_max {

@@ -10,7 +10,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The number of chart points that cover five minutes.
 const POINTS_MAX: usize = 151;
 
-/// The counters at one moment.
+/// The metric counters at one moment, from which a chart point's rates are computed.
 struct Reading {
     monotonic_ms: u64,
     /// `None` while the state is not open.
@@ -78,7 +78,7 @@ impl Service {
             };
             before = now;
             let mut points = self.points.lock();
-            // After the clock was set back, the older points would be drawn in the future.
+            // If the clock was set back, drop the chart points that now lie in the future.
             points.retain(|it| it.at_ms < point.at_ms);
             if points.len() == POINTS_MAX {
                 points.pop_front();

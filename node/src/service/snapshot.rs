@@ -25,7 +25,7 @@ const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(1);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// The most time per chunk that counts as load for throttling. The rest is waiting for the client.
+/// The most time per chunk that counts as work when throttling. More is attributed to the client.
 const WORK_MAX: Duration = Duration::from_millis(20);
 
 /// A snapshot download in progress. It keeps its segments on disk until it is dropped.
@@ -51,8 +51,8 @@ impl Call<'_> {
         self.snapshot_as(None).await
     }
 
-    /// Like [`Call::snapshot`], in the given format or in the node's. A full disk has no space for
-    /// a native snapshot, so the client then gets etcd's format, which restores the same data.
+    /// Like [`Call::snapshot`], in `format` or the node's default. If the disk is too full to build
+    /// Quorate's format, the client gets etcd's format, which restores the same data.
     pub(crate) async fn snapshot_as(self, format: Option<Format>) -> Result<Download, Status> {
         let _room = self.enter(Request::Snapshot).await?;
         let service = &self.client.service;
@@ -135,7 +135,7 @@ fn failed(error: &dyn std::error::Error) -> Status {
 }
 
 impl Download {
-    /// Returns the next piece of the file with the rest of the download, or `None` at the end.
+    /// Returns the snapshot's next chunk and the remaining download, or `None` at the end.
     pub async fn next(mut self, client: &Client) -> Result<Option<(Bytes, Self)>, Status> {
         let (service, clock) = (&client.service, &client.service.clock);
         let piece;

@@ -11,8 +11,8 @@ use quorate_kv::{Alarm, AlarmKind, Op, memory, quota};
 use std::sync::atomic::Ordering;
 use tokio::sync::SemaphorePermit;
 
-/// The state may exceed its memory limit by the limit divided by this number, once for writes in
-/// flight, and once for deleted keys that only the next compaction can free.
+/// The state may exceed its memory limit by two margins, each the limit divided by this number: one
+/// for writes in flight, and one for deleted keys that only the next compaction can free.
 const SLACK_PARTS: u64 = 16;
 /// One member's writes in flight may fill at most the log buffer's size divided by this number.
 const LOG_PARTS: u64 = 6;
@@ -54,8 +54,7 @@ pub(super) fn growth_bytes_max(state_bytes: u64) -> u32 {
 }
 
 impl Service {
-    /// Rejects a write that would take the history to its quota, or that adds to a disk or a memory
-    /// that is nearly full.
+    /// Rejects a write that would reach the storage quota, or if the disk or memory is nearly full.
     pub(super) async fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
         let Some(shortage) = self.shortage_for(cost_bytes) else {
             return Ok(());
@@ -79,9 +78,9 @@ impl Service {
         Err(errors::NO_SPACE)
     }
 
-    /// Waits until `op` may be in flight. The state does not show such writes yet, so without this
-    /// bound, any number of them could pass the check for memory together. The bound also keeps a
-    /// burst of large values from filling the leader's buffers, which would reject them.
+    /// Waits until `op` fits into the limit for writes in flight. Unapplied writes are not in the
+    /// state's memory usage, so any number of them could otherwise pass the memory check together.
+    /// The limit also keeps a burst of large values from overflowing the leader's buffers.
     pub(super) async fn admit_growth(
         &self,
         op: &Op,
@@ -157,7 +156,7 @@ impl Service {
 
     fn memory_shortage(&self) -> Option<Shortage> {
         let (state, limit) = (self.handle.reader()?.memory(), self.memory_limit());
-        // Discount deleted keys that only a later compaction frees, as that needs one more write.
+        // Discount keys deleted at the compacted revision, as freeing them needs another write.
         let spared_bytes = match state.is_compacted {
             true => state.spared_bytes,
             false => state.spared_bytes.min(limit.state_bytes / SLACK_PARTS),
@@ -189,8 +188,8 @@ impl Service {
         }
     }
 
-    /// Returns the most memory that one response may hold at once. It may borrow what the state
-    /// does not use, and only one such response is made at a time.
+    /// Returns the most memory that one response may hold. It includes the state's unused memory,
+    /// which only one oversized response can borrow at a time.
     pub(super) fn response_bytes_max(&self) -> u64 {
         let limits = &self.config.limits;
         let used_bytes = self

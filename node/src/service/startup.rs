@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The number of election timeouts for which the first requests wait for a leader.
 const WAKING_ELECTIONS: u64 = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The longest wait for the state, whatever the deadline of the request.
+/// The longest time that a request waits for the store to open, regardless of its deadline.
 const STATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Service {
@@ -50,9 +50,8 @@ impl Service {
             .is_some_and(|reader| reader.awaits_leap())
     }
 
-    /// Waits until the member has caught up after its start. After a crash, its state is older than
-    /// what it has served, until a leader reports the commit index. Without a quorum, this times
-    /// out and the old state is served.
+    /// Waits until the member has caught up after its start, because a crash can roll its state
+    /// back. Without a quorum, this times out and the old state is served.
     pub(crate) async fn awake(&self) {
         if !self.is_awake.load(Ordering::Relaxed) {
             Box::pin(self.wake_up()).await;

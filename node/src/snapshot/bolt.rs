@@ -31,11 +31,11 @@ pub(super) struct Rows<'d> {
     database: &'d Database,
     /// The pages from the root down, each with the number of its elements that were visited.
     path: Vec<(Bytes, usize)>,
-    /// The bytes that may still be read. A valid tree has no page twice, so this stops a cycle.
+    /// The bytes that may still be read. It stops a cycle of pages in a corrupt file.
     budget: u64,
 }
 
-/// A meta page, which points to the root. Of the file's two, the later transaction is used.
+/// A bbolt meta page, which points to the root. A file has two, and the newer one is used.
 struct Meta {
     page_bytes: u64,
     root: u64,

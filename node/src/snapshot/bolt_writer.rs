@@ -12,7 +12,7 @@ use super::error::Error;
 pub(super) const PAGE_BYTES: usize = 4096;
 /// A leaf spans several pages, so that little of its last page stays empty.
 const LEAF_BYTES: usize = 8 * PAGE_BYTES;
-/// This many revision keys fit into one page. bbolt requires at least two children.
+/// The most children of a branch page. That many revision keys fit into one page.
 const CHILDREN_MAX: usize = 120;
 const META: u32 = 4;
 const FREELIST: u32 = 16;
@@ -36,7 +36,7 @@ impl Layout {
     /// Returns the pages that precede the output of a [`Writer`].
     pub fn first_pages(self) -> Vec<u8> {
         let mut out = Vec::new();
-        // These are the transactions of a new file. Any write by bbolt has a higher number.
+        // A new bbolt file has the transaction IDs 0 and 1. Any later write uses a higher one.
         for transaction in [0, 1] {
             page_header(&mut out, transaction, META, 0, 1);
             let start = out.len();

@@ -27,11 +27,10 @@ pub fn is_data_directory(dir: &Path) -> bool {
     parts.iter().any(|part| dir.join(part).exists())
 }
 
-/// Copies the revision log, and applies the rest of the write-ahead log to the copy. Like
-/// `--force-new-cluster`, it keeps entries that are not known to be committed.
-///
-/// A member with `--wal-dir` has a link to its log. In a copy, that link leads to the original's
-/// later writes, so the caller must give the directory as `wal_dir`.
+/// Copies the revision log, and applies the rest of the WAL to the copy. Like
+/// `--force-new-cluster`, it keeps entries that are not known to be committed. If the member used
+/// `--wal-dir`, `wal_dir` is required: in a copied data directory, the WAL symlink still points to
+/// the original's WAL.
 pub fn salvage(
     dir: &Path,
     wal_dir: Option<&Path>,

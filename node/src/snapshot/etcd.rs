@@ -18,7 +18,7 @@ const BAD_ROW: Error = Error::Damaged("a database record is malformed");
 /// The upper bound for imported numbers, which keeps every counter far from overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
-/// The name of our additional bucket, and the version of its format.
+/// The name of the bucket that Quorate adds to an etcd snapshot, and the version of its format.
 pub(super) const EXTRAS: &str = "quorate";
 const EXTRAS_FORMAT: u32 = 1;
 
@@ -81,8 +81,8 @@ struct Versions<'d> {
 impl Versions<'_> {
     fn next(&mut self) -> Result<Option<(KeyValue, u32)>, Error> {
         while let Some((name, row)) = self.rows.next()? {
-            // Skip the empty row with which etcdutl bumps the revision. The `meta` bucket has the
-            // same revision as its compaction point.
+            // Skip the empty row with which etcdutl bumps the revision. The bumped revision is also
+            // in the `meta` bucket, as the compaction revision.
             if !row.is_empty() {
                 let (kv, sub) = version(&name, row)?;
                 let before = std::mem::replace(&mut self.last, (kv.mod_revision, sub));
@@ -102,7 +102,7 @@ impl Versions<'_> {
     }
 }
 
-/// Imports the records of the `quorate` bucket. A placeholder record takes the next of `versions`.
+/// Imports the `quorate` bucket's records. Each placeholder stands for the next row of `versions`.
 fn read_extras(
     mut rows: Rows<'_>,
     mut versions: Versions<'_>,

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 const PIECE_BYTES: usize = 1 << 20;
-/// Records are stored together until they have this size, which nearly fills a page.
+/// Records of the `quorate` bucket are packed into rows of this size, which nearly fills a page.
 const EXTRAS_BYTES: usize = 3968;
 /// etcd's buckets that stay empty. `etcdutl` writes the new members, and alarms are not restored.
 const EMPTY_BUCKETS: [&str; 4] = ["alarm", "cluster", "members", "members_removed"];
@@ -77,7 +77,7 @@ fn write_pages(
     history.flush_extras()?;
     let revision = export.revision.cast_unsigned();
     if revision > history.last.main.max(1) {
-        // etcdutl takes the revision from the last row, so add an empty row, as its own bump does.
+        // etcdutl reads the revision from the last row, so add an empty row at that revision.
         let name = row_name(revision, 0, false);
         history.writer.put(&mut history.keys, &name, &[])?;
     }
@@ -158,7 +158,7 @@ impl History<'_> {
         mut kv: mvccpb::KeyValue,
         value: &[u8],
     ) -> Result<(), Error> {
-        // etcd numbers each key of a deleted range, which shifts the later writes of that revision.
+        // etcd gives each key of a range delete a sub-revision, so later writes get higher ones.
         let Revision { main, sub } = self.last;
         self.last = at.max(Revision { main, sub: sub + 1 });
         kv.value = Bytes::copy_from_slice(value);

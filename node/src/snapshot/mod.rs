@@ -182,7 +182,7 @@ impl Snapshot {
     }
 }
 
-/// Converts a snapshot file in a real data directory into a revision log.
+/// Converts the snapshot file at `path` in the data directory into a revision log.
 pub(crate) fn import(path: &str, to: &Destination) -> Result<(), String> {
     let snapshot = Snapshot::open(Path::new(&to.disk.display(path)), true);
     snapshot

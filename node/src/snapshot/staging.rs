@@ -40,7 +40,7 @@ pub(crate) fn unfinished(dir: &Path) -> Option<String> {
     })
 }
 
-/// A restored log, which is moved into `--wal-dir` when it is complete.
+/// A temporary directory for the restored WAL, which is moved into `--wal-dir` when complete.
 struct WalScratch {
     dir: PathBuf,
     scratch: tempfile::TempDir,
@@ -110,7 +110,7 @@ impl Scratch {
         self.target.join(RESTORING)
     }
 
-    /// Deletes what an earlier attempt has left, except for the copies of a standby.
+    /// Deletes the files of an earlier restore attempt, except data that a standby resumes from.
     fn clear(&self) -> io::Result<()> {
         for entry in fs::read_dir(self.path())? {
             let (name, path) = entry.map(|it| (it.file_name(), it.path()))?;
@@ -156,7 +156,7 @@ pub struct Staging {
     initial_cluster: Vec<InitialMember>,
     /// Distinguishes this restore from any other of the same data.
     life: String,
-    /// Whether the new cluster raises the revision to the time of its start.
+    /// Whether the restored cluster bumps its revision to its start time in Unix microseconds.
     pub follows_clock: bool,
     /// Called if the data is at feature level 3, which cannot honor `follows_clock`.
     pub on_fixed_bump: fn(),
@@ -232,7 +232,7 @@ impl Staging {
         })
     }
 
-    /// Returns the place for the revision log.
+    /// Returns where the restored revision log must be written.
     pub fn destination(&self) -> &Destination {
         &self.to
     }
@@ -248,8 +248,8 @@ impl Staging {
         wal.chain(own).collect()
     }
 
-    /// Creates the member. `source` identifies the data, so that members which were restored from
-    /// different data reject each other. `how` gets the revision of the data.
+    /// Creates the member. `source` identifies the data, so that members restored from different
+    /// data reject each other. `how` maps the restored revision to the settings of the new cluster.
     pub fn finish(
         mut self,
         source: &str,

@@ -120,7 +120,7 @@ async fn watch_events_over_the_rate_limit_are_delayed_and_not_lost() {
     let pool = Pool::new().await;
     pool.save("shop", json!({"requests_per_second": 1}));
     let mut events = watch(&pool, "a").await;
-    // The first event uses up sixteen seconds of the rate limit.
+    // This 1 MiB event uses up 16 seconds of the rate limit, so the next event is delayed.
     assert_eq!(
         pool.put(&pool.root, "keyspaces/shop/a", vec![0; 1 << 20]),
         ""
@@ -129,7 +129,7 @@ async fn watch_events_over_the_rate_limit_are_delayed_and_not_lost() {
     assert_eq!(pool.put(&pool.root, "keyspaces/shop/a", "later"), "");
     let early = tokio::time::timeout(Duration::from_millis(300), events.message()).await;
     assert!(early.is_err(), "{early:?}");
-    // A new watcher is confirmed although the rate is used up.
+    // Creating a watcher still succeeds while the rate limit delays events.
     drop(watch(&pool, "b").await);
     pool.save("shop", json!({}));
     assert_eq!(

@@ -96,7 +96,7 @@ fn without_waiting(name: &str, mut body: Value) -> Value {
         "Lock.Lock" | "Election.Campaign" if body["lease"] == 0 => body["lease"] = OWN_LEASE.into(),
         "Election.Observe" => body["name"] = encoded("\x01leader").into(),
         "Watch.Watch" if body["create_request"].is_null() => body = json!({"create_request": {}}),
-        // Use the tenant's own ID, because a grant reveals whether a lease ID is taken.
+        // Use the tenant's own lease ID, because a grant is known to reveal whether an ID is taken.
         "Lease.LeaseGrant" => body["ID"] = OWN_LEASE.into(),
         _ => {}
     }

@@ -147,7 +147,7 @@ async fn concurrent_large_reads_are_rate_limited_before_they_are_served() {
             ""
         );
     }
-    // All five requests fit into the burst, but one response uses up eleven seconds of the rate.
+    // The limit admits five requests, but one 3.6 MB response uses up 11 seconds of it.
     pool.save("shop", json!({"requests_per_second": 5}));
     let list = async |_| {
         let request = pb::RangeRequest {

@@ -110,7 +110,7 @@ async fn rerouting_requires_an_empty_prefix_and_serves_it_only_after_commit() {
     );
     assert!(pool.route("users/", false).is_null());
     assert!(is_transient(&pool.put(&pool.shop, "users/1", "x")));
-    // Preparing the previous routing table does not regain `users/` until it is committed.
+    // A routing change that gives `users/` back takes effect only once it is committed.
     assert!(pool.route("orders/", false).is_null());
     assert!(is_transient(&pool.put(&pool.shop, "users/1", "x")));
     assert!(pool.route("orders/", true).is_null());

@@ -74,12 +74,11 @@ impl AccessArgs {
         Ok(patient(self.location(url, false)?))
     }
 
-    /// Like [`AccessArgs::opener`], without opening the archive.
+    /// Returns the archive's location. `may_be_gone` accepts a missing directory, for a standby.
     pub fn location(&self, url: &str, may_be_gone: bool) -> Result<Location, Failure> {
         let url = match url.contains("://") {
             true => url.to_owned(),
             false => {
-                // With `may_be_gone`, accept a missing directory, so that a standby can resume.
                 let path = Path::new(url);
                 let path = path.canonicalize().or_else(|error| {
                     let path = std::path::absolute(path)
@@ -111,7 +110,7 @@ impl AccessArgs {
     }
 }
 
-/// Returns an opener whose archive retries a failed download for five minutes.
+/// Returns a function that opens the backup archive and retries failed downloads for five minutes.
 pub fn patient(location: Location) -> Opener {
     let opener = location.opener();
     Arc::new(move || {
@@ -151,12 +150,11 @@ impl ArchiveArgs {
         self.archive.as_ref().is_some_and(|url| !parent(url))
     }
 
-    /// Returns whether `--archive` is given.
     pub fn is_given(&self) -> bool {
         self.archive.is_some()
     }
 
-    /// Restores the archive and returns its keys in `interval`, or `None` without `--archive`.
+    /// Restores the backup archive and returns its keys in `range`, or `None` without `--archive`.
     pub async fn scan(
         &self,
         range: &KeyRange,
@@ -235,7 +233,7 @@ pub fn check_interrupt() -> Result<(), Error> {
         .ok_or(Error::Interrupted)
 }
 
-/// Runs a job that blocks on the bucket, and that calls [`check_interrupt`] regularly.
+/// Runs a blocking `job` on another thread. The job must call [`check_interrupt`] regularly.
 pub async fn blocking<T: Send + 'static>(
     job: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Failure> {

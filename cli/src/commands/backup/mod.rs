@@ -27,7 +27,7 @@ use quorate_api::client::Connection;
 /// The default timeout of `backup wait`. It is long because the first full backup may be pending.
 const WAIT_DEFAULT: Duration = Duration::from_mins(10);
 const POLL: Duration = Duration::from_millis(100);
-/// The most requests that `backup status` sends while the health is unknown. Each can take 2 s.
+/// How often `backup status` polls while the backup's health is unknown. A poll can take 2 s.
 const STATUS_POLLS_MAX: usize = 3;
 
 /// Options of `backup`.

@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::archive::{self, check_interrupt};
 use crate::failure::Failure;
 
-/// How often an interrupt is checked for.
+/// How often the standby checks for Ctrl-C while it waits for the next poll of the archive.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Keeps restoring the archive's new changes into `to`, until the user promotes the standby.
@@ -102,7 +102,7 @@ fn promotion_requests() -> Result<(Receiver<()>, String), Failure> {
     let mut how = format!("run `kill -USR1 {}`", std::process::id());
     let mut signals = signal(SignalKind::user_defined1())
         .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?;
-    // Enter promotes only in a foreground terminal. A background job that reads it gets SIGTTIN.
+    // Accept Enter only in the foreground: a background job that reads the terminal gets SIGTTIN.
     let foreground = rustix::termios::tcgetpgrp(std::io::stdin());
     if std::io::stdin().is_terminal() && foreground == Ok(rustix::process::getpgrp()) {
         how = format!("press Enter or {how}");

@@ -16,7 +16,7 @@ use quorate_api::client::Endpoint;
 
 use super::member;
 
-/// The key that is read; it need not exist.
+/// The key that the health check reads. It need not exist.
 const PROBE: &[u8] = b"health";
 
 /// Options of `endpoint-health`.

@@ -209,7 +209,7 @@ pub async fn list(client: &Client, linearizable: bool) -> Result<MemberListRespo
 
 /// Returns the client URLs of all members, from the member list of any endpoint.
 pub async fn client_endpoints(client: &Client) -> Result<Endpoints, Failure> {
-    // Try a serializable read first, because this is needed most when the cluster has no quorum.
+    // Try a serializable read first, because the URLs are needed most when there is no quorum.
     let answer = match list(client, false).await {
         Ok(answer) => answer,
         Err(_) => list(client, true).await?,

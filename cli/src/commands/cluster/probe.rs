@@ -16,9 +16,8 @@ use hyper_util::rt::TokioExecutor;
 use crate::failure::Failure;
 use crate::options::Common;
 
-/// The pause between a failed attempt and the next one.
 const PAUSE: Duration = Duration::from_millis(500);
-/// A larger response body is not quoted in an error.
+/// The size of the largest HTTP response body that is quoted in an error message.
 const BODY_BYTES_MAX: usize = 4096;
 
 /// Options of `probe`.

@@ -111,7 +111,6 @@ pub fn write(path: &Path, mut report: Value) -> Result<(), Failure> {
     })
 }
 
-/// Returns the current time in RFC 3339 format.
 pub fn now() -> String {
     let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     moment::shown(u64::try_from(since.as_millis()).unwrap_or_default())

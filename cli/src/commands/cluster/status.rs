@@ -84,7 +84,6 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     )))
 }
 
-/// The response of one member.
 struct Report {
     status: StatusResponse,
     /// The member's version and feature level. It is `None` for etcd and for Quorate 0.1.0.

@@ -20,9 +20,9 @@ use crate::input::described;
 use crate::input::past::When;
 use crate::output::shown;
 
-/// An archive is read from a local disk, so small pages cost little.
+/// The keys per page when a restored backup is scanned. It is local, so small pages cost little.
 const ARCHIVE_PAGE_KEYS: i64 = 32;
-/// The limits of one transaction. They are well below the members' default limits.
+/// The most keys and bytes in one transaction. Both are well below the server's default limits.
 pub const BATCH_KEYS: usize = 100;
 pub const BATCH_BYTES: usize = 512 << 10;
 
@@ -33,7 +33,7 @@ pub trait Source {
 
 enum Store {
     Cluster(Client, Box<api::Scan>),
-    /// A restored archive, which has only one revision.
+    /// A backup archive that was restored locally at a single revision.
     Archive {
         scratch: Box<Scratch>,
         page: VecDeque<KeyValue>,
@@ -46,7 +46,7 @@ enum Store {
 pub struct Scan {
     store: Store,
     range: KeyRange,
-    /// The revision that is read, or 0 for several partitions, which each have their own.
+    /// The revision that is read. It is 0 for several partitions, as each has its own revisions.
     pub revision: i64,
     pub count: i64,
 }
@@ -101,7 +101,6 @@ impl Scan {
         }
     }
 
-    /// Returns the restored archive, if the scan reads one.
     pub fn archive(&mut self) -> Option<&mut Scratch> {
         match &mut self.store {
             Store::Archive { scratch, .. } => Some(scratch),
@@ -159,7 +158,6 @@ pub struct Change {
 }
 
 impl Change {
-    /// Returns a change that sets `key` to `value`.
     pub fn put(key: Bytes, before: Option<KeyValue>, value: Bytes) -> Self {
         let after = Some(KeyValue {
             value,

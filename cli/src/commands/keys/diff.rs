@@ -80,8 +80,8 @@ fn range(key: &OsString, is_prefix: bool) -> Result<KeyRange, Failure> {
     })
 }
 
-/// Returns scans of the keys at `then` and at `now`. Without `then`, the scans are from just before
-/// and just after the key's last change.
+/// Returns scans of the keys at `then` and at `now`. Without `then`, they show the state just
+/// before and just after the key's last change.
 async fn states(
     client: &Client,
     range: &KeyRange,
@@ -164,7 +164,7 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Fails if the caller is confined to a keyspace, because an archive stores its keys with a prefix.
+/// Fails if the caller is confined to a keyspace, whose keys have an extra prefix in a backup.
 async fn reject_tenant(client: &Client) -> Result<(), Failure> {
     // The `Rights` call is denied only to clients that are confined to a keyspace.
     let call = async |channel| match api::inspect(channel).rights(RightsRequest {}).await {

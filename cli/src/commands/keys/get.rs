@@ -181,7 +181,6 @@ pub async fn suggest_prefix(client: &Client, key: &[u8], command: &str) {
     }
 }
 
-/// Converts a range response to one JSON document.
 pub fn document(answer: &RangeResponse, keys_only: bool) -> Value {
     let kvs: Vec<Value> = answer
         .kvs

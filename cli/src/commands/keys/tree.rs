@@ -95,7 +95,7 @@ pub async fn children(client: &Client, mut request: ChildrenRequest) -> Result<P
 }
 
 impl Folder {
-    /// Reads each partition that has keys with the prefix, and adds up the entries in key order.
+    /// Lists the prefix in each partition that has such keys, and merges the lists in key order.
     async fn merged(
         &self,
         common: &Common,
@@ -200,8 +200,7 @@ async fn largest(
             below.extend(page.children.into_iter().filter(|child| child.is_folder));
         }
         found.children.extend(below.iter().cloned());
-        // A prefix is never larger than its parent, so only the prefixes that are shown are
-        // expanded.
+        // Expand only the prefixes that are shown, because a child is never larger than its parent.
         found
             .children
             .sort_by_key(|child| std::cmp::Reverse(child.bytes));

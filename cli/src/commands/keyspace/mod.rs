@@ -225,7 +225,7 @@ fn change_clients(
     Ok(())
 }
 
-/// Returns a client of a context's cluster. The user is the current one unless the context has one.
+/// Returns a saved context's client and URLs. A context without a user gets the current login.
 fn client_of(context: &str, common: &Common) -> Result<(Client, Vec<String>), Failure> {
     let mut other = Contexts::read()?.get(context)?.over(common)?;
     other.login.login = other.login.login.or_else(|| common.login.login.clone());

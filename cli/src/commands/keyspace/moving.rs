@@ -45,7 +45,7 @@ pub struct MoveArgs {
     cancel: bool,
 }
 
-/// Returns the options with a default timeout that suits a call which reads a whole keyspace.
+/// Returns `common` with a default timeout long enough for a call that reads a whole keyspace.
 pub(super) fn patient(common: &Common) -> Common {
     let mut common = common.clone();
     common.timeout.get_or_insert(CALL_TIMEOUT);
@@ -61,8 +61,8 @@ pub(super) fn require_level(cluster: &pb::ListResponse, action: &str) -> Result<
     }
 }
 
-/// Returns the keyspace in the target cluster if an unfinished move from this source created it.
-/// Since then, the source may have been restored, or the keyspace removed from it.
+/// Returns the target cluster's copy of the keyspace, if an unfinished move from this source made
+/// it. The source cluster may since have been restored, or have removed the keyspace.
 fn begun_copy<'a>(from: &pb::ListResponse, to: &'a pb::ListResponse) -> Option<&'a pb::Keyspace> {
     let copy = to.keyspaces.first()?;
     let is_filling = copy.stage() == Stage::Filling;

@@ -120,7 +120,7 @@ async fn changes_to(
     Ok(all)
 }
 
-/// Rejects reverting a keyspace to a time before it existed here, or to another tenant's data.
+/// Rejects reverting a keyspace to before it was in this cluster, or to another tenant's data.
 pub async fn check_revert(
     client: &Client,
     range: &KeyRange,
@@ -164,7 +164,7 @@ fn check_same_tenant(
             "had not arrived in this cluster then. Add --archive with the archive of the cluster \
              that it came from"
         }
-        // Creating a keyspace does not advance the revision, so an equal revision may predate it.
+        // Use `<=`, because creating a keyspace does not advance the revision.
         None if !has_moved && revision <= keyspace.created_revision => {
             "had no keys yet then, and an earlier keyspace may have had its name. Choose a later \
              time, or restore that one with --archive and --force"
@@ -173,7 +173,7 @@ fn check_same_tenant(
             "was not in the archive's cluster then. Choose another time, or the archive of the \
              cluster that had it"
         }
-        // An identity of 0 matches any keyspace, because version 0.1.1 reports none.
+        // A keyspace identity of 0 matches any other, because Quorate 0.1.1 reports no identity.
         Some(Some(other)) if ![0, other].contains(&keyspace.identity) && !accepts_other => {
             "in the archive was another tenant or another partition then. To take its keys anyway, \
              use `quorate keyspace restore --force`"

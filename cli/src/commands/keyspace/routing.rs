@@ -84,7 +84,7 @@ pub async fn route(args: RouteArgs, common: &Common) -> Result<(), Failure> {
     ))
 }
 
-/// Checks that the new table has every partition that owns keys. Returns the current table.
+/// Returns the current routing table. Fails if `wanted` omits a partition that owns keys.
 async fn previous_routes(
     name: &str,
     clients: &[Client],

@@ -27,10 +27,10 @@ use crate::output::progress;
 
 /// An import runs as a keyspace move with this ID, so a retry recognizes its own unfinished copy.
 pub(super) const IMPORT_ID: u64 = u64::MAX;
-/// A page ends before it exceeds either limit, unless it has only one key.
+/// The most bytes and entries in one imported page. A single key may exceed the byte limit.
 const PAGE_BYTES_MAX: usize = 512 << 10;
 const PAGE_ITEMS_MAX: usize = 2048;
-/// The bytes of an entry besides its key and its value.
+/// The bytes that an entry adds to a page, in addition to its key and its value.
 const ENTRY_BYTES: usize = 64;
 /// The number of keys per read from the snapshot.
 const READ_KEYS: i64 = 64;
@@ -157,11 +157,10 @@ fn exact() -> Option<pb::Progress> {
     })
 }
 
-/// The keyspace that an import fills.
 struct Target<'a> {
     client: Client,
     name: &'a str,
-    /// The keyspace's generation after the last step. A concurrent import makes the next step fail.
+    /// The keyspace's generation after our last call. If another import changes it, the next fails.
     generation: u64,
 }
 

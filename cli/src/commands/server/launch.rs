@@ -18,7 +18,6 @@ use crate::options::{Common, Format};
 use crate::output::Printer;
 use crate::output::text::printable;
 
-/// The subdirectory of a data directory that holds the write-ahead log.
 const WAL_DIR: &str = "wal";
 
 /// Runs a member with the given flags until it is stopped. Invalid flags result in the same exit
@@ -52,8 +51,8 @@ pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure>
 }
 
 fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
-    // Huge pages double a member's memory under load, and zeroing them costs as much as they save.
-    // A sandbox may deny this call, which only costs that memory.
+    // Huge pages double a member's memory under load, and zeroing them cancels their speedup. If a
+    // sandbox denies this call, the member only uses more memory.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     logging::init(log)

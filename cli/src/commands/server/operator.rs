@@ -77,7 +77,7 @@ fn document(checked: &Checked) -> Value {
             .iter()
             .map(|it| json!({"name": it.name, "replicas": it.replicas, "warnings": it.warnings})),
     );
-    // With a single cluster, repeat its fields at the top level, where scripts expect them.
+    // If the manifest has one cluster, repeat its fields at the JSON's top level for scripts.
     let mut document = match &clusters[..] {
         [only] => only.clone(),
         _ => json!({}),

@@ -35,7 +35,7 @@ fn restore(sh: &mut Shell, name: &str, options: &str) -> Site {
 
 pub(super) const ARCHIVE: &str = "mount/archive";
 
-/// Writes a key, waits for the backup, and returns the timeline.
+/// Writes a key, waits for the backup, and returns the name of the backup timeline that has it.
 pub(super) fn put(sh: &Shell, pair: &str) -> String {
     sh.ok(&format!("put {pair}"));
     sh.json("backup wait")["timeline"]

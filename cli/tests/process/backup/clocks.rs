@@ -9,7 +9,7 @@ use std::os::unix::fs::symlink;
 
 const YEAR_S: i64 = 31_536_000;
 
-/// Returns a time that is clearly between the commands before and after the call.
+/// Returns the current time, with a few milliseconds of waiting before and after it is read.
 fn moment() -> String {
     let tick = || {
         let before = site::now().expect("date runs");
@@ -34,7 +34,7 @@ fn jumped_clocks(sh: &Shell) -> usize {
         .count()
 }
 
-/// Returns the arguments that read from the cluster, and from its archive.
+/// Returns two sets of CLI arguments: one reads from the cluster, the other from its backup.
 fn sources() -> [String; 2] {
     [String::new(), format!("--archive {ARCHIVE}")]
 }

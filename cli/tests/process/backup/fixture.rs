@@ -107,7 +107,7 @@ fn restore_error_names_the_damaged_missing_or_renamed_backup_object() {
             sh.fails(restore, &format!("{name} is damaged"));
         }
         fs::remove_file(path).unwrap();
-        // A missing last log object cannot be detected: the archive only ends earlier.
+        // Losing the newest log object is undetectable: the backup just seems to end earlier.
         if Some(path) != last_log {
             let is_marker = path.parent().unwrap().ends_with("base");
             sh.fails(

@@ -28,7 +28,7 @@ impl Standby {
         standby
     }
 
-    /// Forces a promotion: the first request must fail with `text`, and the second must succeed.
+    /// Promotes a standby that cannot catch up: one signal must log `text`, and a second forces it.
     pub fn force(self, text: &str) -> Value {
         shell::signal(self.0.id(), "USR1").expect("it runs");
         let log = || shell::read(&self.1).expect("it exists");

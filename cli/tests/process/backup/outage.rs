@@ -28,7 +28,7 @@ fn wait_for_problem(sh: &Shell, health: &str, text: &str) {
     });
 }
 
-/// Overwrites a large value and compacts until the member has rewritten unarchived segments.
+/// Overwrites a large value and compacts until the member discards data that is not backed up yet.
 fn overflow_the_hold(sh: &Shell, port: u16) {
     let (body, mut shrinks, mut bytes) =
         (format!("{{\"value\":\"{}\"}}", "x".repeat(1 << 20)), 0, 0.0);

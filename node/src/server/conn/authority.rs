@@ -20,7 +20,7 @@ const HEADERS: u8 = 1;
 const PADDED_OR_PRIORITY: u8 = 0x28;
 /// The index of `:authority` in HPACK's static table.
 const AUTHORITY: usize = 1;
-/// Pseudo-headers come first. There are at most five, after at most two updates of the table size.
+/// The most HPACK fields to scan for `:authority`: two table size updates and five pseudo-headers.
 const FIELDS_MAX: usize = 7;
 const MALFORMED: [&[u8]; 3] = [b"#i", b"http:/", b"https:/"];
 /// The prefixes in `MALFORMED`, in HPACK's Huffman code.
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    /// Returns a frame with `:method`, `:path` and `:authority`, whose length byte is included.
+    /// Returns a frame with `:method`, `:path` and `authority`, which starts with its length byte.
     fn frame(kind: u8, authority: &[u8]) -> Vec<u8> {
         let block = [b"\x83\x00\x05:path\x02/a\x41", authority].concat();
         [&[0, 0, block.len() as u8, kind, 4, 0, 0, 0, 1], &block[..]].concat()

@@ -26,7 +26,7 @@ const HEAD_BYTES: usize = 9;
 struct Position {
     /// The number of bytes of the current frame's header that have been seen.
     head: usize,
-    /// The remaining payload bytes. It is incomplete until the length field has been seen.
+    /// The current frame's remaining payload bytes. Valid once its length field has been read.
     rest: usize,
 }
 
@@ -61,7 +61,7 @@ pub struct LazyPongs<S> {
     /// The bytes sent since the last pong.
     sent_bytes: usize,
     holds_one: bool,
-    /// What is left of a pong that is being written.
+    /// The unwritten rest of a ping acknowledgment whose write was partial.
     unwritten: &'static [u8],
 }
 

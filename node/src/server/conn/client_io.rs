@@ -16,14 +16,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The most bytes that are joined for one write: four full frames. Larger pieces are not copied.
+/// The most bytes coalesced into one write, or four full frames. Larger buffers are not copied.
 const GATHER_BYTES_MAX: usize = 65 << 10;
 /// The HTTP/2 driver flushes after each payload of at least this size.
 const PAYLOAD_BYTES_MIN: usize = 1024;
 /// The capacity of the write buffer that an idle connection keeps.
 const KEPT_BYTES_MAX: usize = 4 << 10;
-/// The maximum bytes that are read before yielding to the connection's calls. It keeps a burst of
-/// small frames below the limits at which h2 assumes a flood.
+/// The most bytes to read before yielding, so that the connection's calls can consume them. h2
+/// would otherwise treat a burst of small frames as a flood.
 const READ_BYTES_MAX: usize = 48 << 10;
 
 pub struct ClientIo<S> {

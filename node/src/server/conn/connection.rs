@@ -132,8 +132,8 @@ impl Connection {
         client
     }
 
-    /// Marks a request of the read-only console. Every request passes through here, because a web
-    /// page can also send gRPC.
+    /// Adds the read-only header to a request from the read-only web console. gRPC requests pass
+    /// through here too, because a web page can send them.
     fn restricted(&self, mut head: request::Parts) -> request::Parts {
         if console::is_read_only(self, &head) {
             head.headers
@@ -142,7 +142,6 @@ impl Connection {
         head
     }
 
-    /// Starts a streaming call.
     pub async fn open(
         &self,
         rpc: Rpc,
@@ -250,8 +249,8 @@ fn http2_settings(streams: u32) -> h2::server::Builder {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_header_list_size(HEADER_BYTES_MAX)
         .max_concurrent_streams(streams.clamp(1, CONCURRENT_STREAMS_MAX))
-        // Clients cancel many calls at once when a deadline passes. `ClientIo` limits how many
-        // frames are read before calls are accepted.
+        // Allow many resets, because clients cancel many calls at once when a deadline passes.
+        // `ClientIo` already limits how many frames are read before calls are accepted.
         .max_pending_accept_reset_streams(CONCURRENT_STREAMS_MAX as usize)
         // Remember reset streams, because data of a rejected request may still arrive. h2 counts
         // data on an unknown stream as an error, and closes the connection after 1,024 errors.
@@ -322,8 +321,7 @@ where
     })
     .await;
     if is_evicted {
-        // A conforming client responds to this GOAWAY by retrying its incomplete requests
-        // elsewhere.
+        // After this GOAWAY, a conforming client retries its incomplete requests elsewhere.
         http.abrupt_shutdown(Reason::NO_ERROR);
         let _ = timeout(GOAWAY_TIMEOUT, poll_fn(|task| http.poll_closed(task))).await;
     }
@@ -369,7 +367,7 @@ async fn exchange(
         answer = answer => answer.into_parts(),
         _ = poll_fn(|task| respond.poll_reset(task)) => return,
     };
-    // An error means that the client has gone.
+    // Sending the headers fails only if the client has disconnected or reset the stream.
     let Ok(mut stream) = respond.send_response(Response::from_parts(head, ()), false) else {
         return;
     };
@@ -453,7 +451,7 @@ where
         let head = connection.restricted(head);
         let answer = pin!(plain(connection, &head, Either::Left(body)));
         let answer = protected(connection, permit, answer).await;
-        // A streamed or large response has yet to be sent, so the client is still waiting.
+        // Stay protected from eviction while a streamed or large response is still being sent.
         let is_endless = matches!(answer.body(), Payload::Endless(_));
         permit.set_waiting(is_endless || connection.client.unsent.is_held());
         answer
@@ -497,7 +495,7 @@ pub async fn http1_with<S, F>(
             .timer(TokioTimer::new())
             .header_read_timeout(HEAD_TIMEOUT)
             .max_headers(100)
-            // Otherwise hyper copies a response into a buffer of its own, which is not counted.
+            // Without `writev`, hyper copies responses to a buffer outside the memory budget.
             .writev(true)
             .max_buf_size(HEADER_BYTES_MAX as usize)
             .serve_connection(TokioIo::new(io), service)
@@ -522,7 +520,7 @@ mod tests {
     use super::*;
     use tokio::io::AsyncWriteExt;
 
-    /// Every request copies this future twice, so rare branches must be boxed.
+    /// The `exchange` future is copied twice per request, so its rare branches must be boxed.
     #[test]
     fn request_future_stays_below_its_size_limit() {
         fn bytes<A, B, C, F>(_: impl Fn(A, B, C) -> F) -> usize {

@@ -22,7 +22,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The memory charged for a request before its body arrives, and for each of its headers.
+/// The memory charged for an open request before its body arrives, and the overhead per header.
 const OPEN_REQUEST_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 128;
 
@@ -46,10 +46,8 @@ pub enum Unreceived {
     NoRoom,
 }
 
-/// Collects a body into one buffer. Its memory is accounted for until the `Held` is dropped.
-///
-/// `bytes_max` gets the start of the body and its length so far. It returns how long the body may
-/// become, or rejects it.
+/// Collects a body into one buffer, whose memory is reserved until the returned `Held` is dropped.
+/// `bytes_max` gets the body's start and length so far, and returns its size limit or an error.
 pub async fn receive<B, E>(
     connection: &Connection,
     headers: &HeaderMap,
@@ -147,7 +145,7 @@ where
             held.shrink(len);
             let message = buffer.split_to(len).freeze();
             if len > buffer.len() {
-                // Copy a small remainder. It would otherwise keep the uncounted allocation alive.
+                // Copy the small remainder, so that it does not keep the large buffer alive.
                 buffer = BytesMut::from(&buffer[..]);
             }
             Ok(Some((message, (pieces, buffer, held, transfer, first_len))))
@@ -186,7 +184,7 @@ impl RequestBody {
     fn poll_data(&mut self, task: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         let piece = ready!(self.stream.poll_data(task));
         if let Some(Ok(piece)) = &piece {
-            // The client stalls unless the window is released. This fails only on a closed stream.
+            // Release flow-control capacity so the client continues. Only a closed stream fails.
             let _ = self.stream.flow_control().release_capacity(piece.len());
         }
         Poll::Ready(piece)

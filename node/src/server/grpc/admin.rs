@@ -43,7 +43,7 @@ fn call<T>(request: &Request<T>) -> Call<'_> {
 }
 
 impl AdminService {
-    /// Returns a client that needs no user. The admin port has already admitted the caller.
+    /// Returns a client that bypasses auth, because the admin port has already admitted the caller.
     fn privileged(&self) -> Client {
         self.service.client(Caller::NODE)
     }

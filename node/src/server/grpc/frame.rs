@@ -257,28 +257,28 @@ pub async fn send(
         let due = due(began, whole - bytes.len());
         match timeout_at(due, send_some(stream, &mut transfer, &mut bytes)).await {
             Ok(Some(sent)) => sent?,
-            // Unlike REFUSED_STREAM, this does not make a client repeat a write.
+            // Reset with CANCEL, because REFUSED_STREAM would make the client repeat a write.
             Ok(None) | Err(_) => return reset(stream, Reason::CANCEL),
         }
     }
     Ok(())
 }
 
-/// Like [`send`], but a watcher may stop reading for as long as no other client needs its memory.
+/// Like [`send`], without a minimum rate. It resets the stream only if others need its memory.
 pub async fn send_patiently(
     stream: &mut SendStream<Bytes>,
     transfer: &mut Transfer,
     mut bytes: Bytes,
 ) -> Result<(), h2::Error> {
     while !bytes.is_empty() {
-        // gRPC clients report this reason as `Unavailable`, after which they resume their watches.
+        // gRPC clients report REFUSED_STREAM as `Unavailable`, and then resume their watches.
         let sent = send_some(stream, transfer, &mut bytes).await;
         sent.unwrap_or_else(|| reset(stream, Reason::REFUSED_STREAM))?;
     }
     Ok(())
 }
 
-/// Sends the start of `bytes`. Returns `None` if the transfer is evicted first.
+/// Sends as much of `bytes` as flow control allows. Returns `None` if the stalled send is evicted.
 async fn send_some(
     stream: &mut SendStream<Bytes>,
     transfer: &mut Transfer,

@@ -11,7 +11,7 @@ use quorate_kv::keyspace::{Changes, Entry, Keyspace, KeyspaceError, KeyspaceOp, 
 use quorate_kv::{self as kv, LeaseId, Reader, Revision};
 use std::sync::Arc;
 
-/// A page ends at this size, unless its only entry is larger.
+/// The maximum size of one exported page of a keyspace. A single larger entry gets its own page.
 const PAGE_BYTES_MAX: u64 = 512 << 10;
 
 /// Serves the `Export` call, which reads a keyspace's data for a move to another cluster.

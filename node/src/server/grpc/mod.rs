@@ -237,7 +237,7 @@ async fn send_revision(
     send_pieces(connection, stream, pieces, Some(transfer)).await
 }
 
-/// Sends one gRPC frame in chunks. With `transfer`, as for a watch, there is no minimum rate.
+/// Sends one gRPC frame in chunks. If `transfer` is set (for watches), the client may read slowly.
 async fn send_pieces(
     connection: &Connection,
     stream: &mut SendStream<Bytes>,
@@ -260,7 +260,7 @@ async fn send_pieces(
     Ok(())
 }
 
-/// Serves a streaming call. Returns the final status: as `Err` if the caller must still send it.
+/// Serves a streaming call. Returns its final status, as `Err` if the caller must still send it.
 async fn streamed(
     connection: &Connection,
     method: &Method,

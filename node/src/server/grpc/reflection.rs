@@ -88,7 +88,7 @@ pub async fn serve(
                     let _ = stream.send_trailers(trailers);
                     return code.unwrap_or(Code::Unknown);
                 }
-                // The frame is neither data nor trailers, so HTTP/2 cannot carry it.
+                // Skip a body frame that is neither data nor trailers, as HTTP/2 cannot carry it.
                 Err(_) => Ok(()),
             },
             Err(status) => {

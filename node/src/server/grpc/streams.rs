@@ -55,8 +55,8 @@ impl Streamed {
         mut requests: Requests,
     ) -> Result<Answers, Status> {
         let (this, terms) = (Arc::new(self), super::terms(metadata, 0));
-        // End the stream when the server stops or sheds its clients. Most streams never end
-        // otherwise, and would block the shutdown.
+        // End the stream when the server stops or its disk stalls. Most streams have no end of
+        // their own, and would block the shutdown.
         let stopped = this.context.dismissal();
         let whole = |frames: Frames| frames.map_ok(Answer::from).boxed();
         if rpc == Rpc::HealthWatch {
@@ -79,7 +79,7 @@ impl Streamed {
         let answers = match rpc {
             Rpc::Watch => this.watch(requests)?,
             Rpc::LeaseKeepAlive => {
-                // End the stream if the keyspace moves, or the lease expires in the new cluster.
+                // End the stream when the keyspace moves, so the client renews in the new cluster.
                 let departed = this.client.dismissed();
                 unless(whole(this.keep_alive(requests)), departed)
             }

@@ -55,7 +55,7 @@ fn merge_op_field(op: &mut RequestOp, from: &mut Bytes, depth: usize) -> Result<
         op.request = Some(Request::RequestTxn(TxnRequest::default()));
         return skip_field(wire_type, field, from, DecodeContext::default());
     }
-    // A field that comes twice is merged, as the library does.
+    // A nested transaction field that occurs twice is merged, as prost does.
     let mut nested = match op.request.take() {
         Some(Request::RequestTxn(nested)) => nested,
         _ => TxnRequest::default(),

@@ -86,7 +86,7 @@ pub async fn answer(
     }
     let response = get(head, || match FILES.iter().find(|file| file.path == path) {
         Some(file) => Ok(file.response(head)),
-        // These two routes need no login, because `/status` and `/metrics` show the same data.
+        // Status and samples need no login, because `/status` and `/metrics` show the same data.
         None if path == "/console/status" => Ok(info::status(context)),
         None if path == "/console/samples" => {
             let after = query(head)?.into_iter().find(|(name, _)| name == "after");

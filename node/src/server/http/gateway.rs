@@ -161,13 +161,13 @@ pub async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<
     metadata.extend(websocket::token(head).map(|token| (header::AUTHORIZATION, token)));
     let call = |messages| {
         let lines = stream::once(lines(connection, method, metadata, messages)).try_flatten();
-        // Dropping an error is safe: the client never sees an incomplete WebSocket message.
+        // Ignore an error in mid-line, because a client never receives a partial WebSocket message.
         reply::until_error(lines.boxed(), error_line).filter_map(|part| ready(part.ok()))
     };
     websocket::serve(head, call).await
 }
 
-/// Runs a streaming call and counts it in the metrics. Its JSON requests may be split anywhere.
+/// Runs a streaming call and counts it in the metrics. A JSON request may span several `pieces`.
 async fn lines<E: Display + Send + 'static>(
     connection: &Connection,
     method: &Method,
@@ -233,7 +233,7 @@ fn describe(method: &Method) -> Result<MethodDescriptor, Status> {
     Ok(found.expect("methods with a path in the gateway have descriptors"))
 }
 
-/// Returns the limit for a JSON request, which fits the largest request in base64.
+/// Returns the size limit of a JSON request: the gRPC limit plus the overhead of base64.
 fn json_bytes_max(connection: &Connection) -> usize {
     connection.context.receive_bytes_max() / 3 * 4
 }
@@ -246,7 +246,6 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Status> {
     Err(Status::new(Code::ResourceExhausted, text))
 }
 
-/// Converts HTTP headers to gRPC metadata.
 fn metadata(headers: &HeaderMap) -> HeaderMap {
     let renamed = headers.iter().filter_map(|(name, value)| {
         let name = match name.as_str() {

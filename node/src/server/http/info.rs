@@ -70,7 +70,7 @@ struct StatusJson<'a> {
     disk_free_bytes: u64,
     /// The problems that impair this member, including alarms.
     errors: Vec<String>,
-    /// How far the machine's clock is ahead of the time that the member uses.
+    /// How far the system clock is ahead of the time that the member uses for timestamps.
     clock_skew_ms: i64,
     clock_warning: Option<String>,
     /// Names the members whose disks are stalled.
@@ -87,10 +87,10 @@ struct MemberJson<'a> {
     leader: bool,
     peer_urls: &'a [String],
     client_urls: &'a [String],
-    /// The peer's version. It and the next field are absent until a connection to the peer exists.
+    /// The peer's version. Like `max_feature_level`, it is absent until the peer is connected.
     version: Option<&'a str>,
     max_feature_level: Option<u32>,
-    /// The peer's last replicated log index. Only the leader knows it and the next two fields.
+    /// The peer's last replicated log index. Only the leader reports replication progress.
     matched_index: Option<u64>,
     last_contact_ms: Option<u128>,
     connected: Option<bool>,

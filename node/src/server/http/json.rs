@@ -21,7 +21,7 @@ pub fn from_json(descriptor: MessageDescriptor, json: &[u8]) -> Result<Bytes, St
     if json.trim_ascii().is_empty() {
         return Ok(Bytes::new());
     }
-    // This estimates the number of values. Keys and values are base64, which has no `,` or `{`.
+    // Estimate the number of JSON values from `,` and `{`, which base64 strings never contain.
     if json.iter().filter(|byte| b",{".contains(byte)).count() > VALUES_MAX {
         let text = format!("quorate: the request has more than {VALUES_MAX} JSON values; use gRPC");
         return Err(Status::new(Code::ResourceExhausted, text));
@@ -30,7 +30,7 @@ pub fn from_json(descriptor: MessageDescriptor, json: &[u8]) -> Result<Bytes, St
     let mut from = serde_json::Deserializer::from_slice(&json);
     let message = DynamicMessage::deserialize_with_options(descriptor.clone(), &mut from, &options)
         .or_else(|error| {
-            // Line breaks in base64 are rare, so only a request that fails is searched for them.
+            // Line breaks in base64 are rare, so strip them and retry only after a failed parse.
             let is_base64 = error.to_string().contains("base64");
             let value = is_base64.then(|| serde_json::from_slice(&json).ok());
             let mut value = value.flatten().ok_or(error)?;

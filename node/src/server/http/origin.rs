@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     const FIREFOX: &[(&str, &str)] = &[("user-agent", "Mozilla/5.0"), ("accept-language", "en")];
-    /// The best disguise that a page can use: another user agent, and an empty language.
+    /// Headers of a web page that poses as curl. It can empty `accept-language`, but not remove it.
     const DISGUISED: &[(&str, &str)] = &[("user-agent", "curl/8"), ("accept-language", "")];
     const CURL: &[(&str, &str)] = &[("user-agent", "curl/8"), ("accept", "*/*")];
 

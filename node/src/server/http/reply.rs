@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Poll, Wake, Waker};
 
-/// The body of a response.
 pub enum Payload {
     Whole(Bytes),
     /// A streamed body. Each piece is sent as soon as it is ready. An error aborts the response.
@@ -33,9 +32,9 @@ impl Payload {
     }
 }
 
-/// Ends the stream with its first error, formatted by `shown`. An error in the middle of a line is
-/// returned as `Err` instead, because its text would complete that line. An `EventSource` would
-/// then resume after a revision that it has only partly received.
+/// Ends the stream with its first error, formatted by `shown`. An error in mid-line is yielded as
+/// `Err` instead: its text would complete the line, and an `EventSource` would then resume after a
+/// revision that it has only partly received.
 pub fn until_error(
     pieces: BoxStream<'_, Result<Bytes, Status>>,
     shown: fn(&Status) -> String,
@@ -64,7 +63,7 @@ pub struct Problem {
     pub remedy: String,
     /// The value of the `Allow` header, if the request used a wrong method.
     pub allow: Option<&'static str>,
-    /// The error of the call, unless the HTTP layer itself has found the problem.
+    /// The service's error, or `None` if the HTTP layer itself rejected the request.
     pub cause: Option<Status>,
 }
 

@@ -94,7 +94,7 @@ pub async fn answer(
     response
 }
 
-/// Returns the gRPC method that does the same as a plain route.
+/// Returns the gRPC method under which the metrics count a request to a plain HTTP route.
 fn counted_as(head: &request::Parts) -> Option<&'static str> {
     match (head.uri.path().split('/').nth(1)?, &head.method) {
         ("key", &Method::GET) => Some("/etcdserverpb.KV/Range"),
@@ -358,7 +358,7 @@ async fn put_key(
             .as_ref()
             .is_err_and(|it| it.status.is_client_error())
     {
-        // If the revocation fails, the lease expires.
+        // Revoke the lease granted for the rejected put. If that fails, the lease expires anyway.
         let _ = call.revoke(lease).await;
     }
     written

@@ -40,7 +40,7 @@ pub async fn watch(
         .compact_revision()
         .filter(|first| start.0 > 0 && start < *first)
     {
-        // Fail with 410, because a browser would reconnect forever after a 200 whose stream ends.
+        // Return 410 Gone, because a browser reconnects forever if a 200 response's stream ends.
         return Err(Problem {
             status: StatusCode::GONE,
             message: compacted(first),
@@ -60,7 +60,7 @@ pub async fn watch(
             let bytes = events.map(|shared| shared.event.bytes()).sum();
             let show_all = move || {
                 let shown = batch.iter().map(|response| show(response, start));
-                // `concat` allocates the exact size. Spare capacity would escape the budget.
+                // `concat` allocates the exact size, so the memory budget counts all of it.
                 Ok(shown.collect::<Result<Vec<_>, _>>()?.concat().into())
             };
             let text = client

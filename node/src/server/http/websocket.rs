@@ -24,8 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 /// The GUID that the handshake appends to the client's key (RFC 6455, section 1.3).
 const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// The largest request, and the largest fragment of a response. The buffers of a WebSocket are not
-/// counted, and they never shrink.
+/// The size limit of a request and of a response fragment. It is small because WebSocket buffers
+/// never shrink and do not count toward the memory budget.
 const FRAME_BYTES_MAX: usize = 64 << 10;
 
 pub type Messages = BoxStream<'static, Result<Bytes, Error>>;

@@ -20,7 +20,7 @@ async fn physical_compaction_fails_when_the_state_is_lost() {
         ..Default::default()
     };
     kv.put(put).await.unwrap();
-    // This setup has no background compaction, so the call keeps waiting.
+    // The test server runs no background compaction, so a physical compaction never completes.
     let mut waiting = kv.clone();
     let compact = pb::CompactionRequest {
         revision: 2,

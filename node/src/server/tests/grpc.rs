@@ -241,7 +241,7 @@ async fn rejected_requests_get_etcds_error_code_and_message() {
     }
 }
 
-/// Without this limit, a 20 kB transaction over many keys could block all writes for a minute.
+/// Without a limit on scanned keys, a 20 kB transaction could block all writes for a minute.
 #[tokio::test]
 async fn small_txn_that_scans_too_many_keys_is_rejected() {
     let served = Served::joined();

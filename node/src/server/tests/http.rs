@@ -81,7 +81,7 @@ async fn history_reports_authors_and_reads_accept_a_time() {
     send(&served, "PUT", "/key/a", r#"{"value":"12345"}"#).await;
     send(&served, "PUT", "/key/b", r#"{"value":"6"}"#).await;
     send(&served, "DELETE", "/key/a", "").await;
-    // This setup has no real leader to set timestamps, so they are all 0.
+    // The test member has no real leader to timestamp revisions, so all times are the Unix epoch.
     let change = |revision: i64, change: &str, version: i64, bytes: u64| {
         json!({"revision": revision, "time": "1970-01-01T00:00:00.000Z", "author": "127.0.0.1",
             "change": change, "version": version, "value_bytes": bytes})
@@ -659,7 +659,7 @@ async fn f10_corruption_fails_readiness_and_reports_its_offset() {
     assert!(ready.body.contains("restore a backup"), "{}", ready.body);
     let alive = get(&served, "/livez").await;
     assert_eq!(alive.status, 200, "a restart would not help");
-    // A corrupt sole voter stays ready, because no member can replace it. One of three does not.
+    // A corrupt member stays ready if it is the only voter, but not if it is one of three.
     for (voters, expected) in [(1, 200), (3, 503)] {
         served.solo.change(|status| {
             status.members = (1..=voters).map(voter).collect();

@@ -85,7 +85,7 @@ async fn partial_requests_are_bounded_and_do_not_block_other_clients() {
         body.send_data(half.clone(), false).unwrap();
         open.push((answer, body));
     }
-    // A request that does not fit is rejected. On a slow machine, it evicts a stalled one instead.
+    // A request beyond the memory budget is rejected or, on a slow machine, evicts a stalled one.
     let ended = wait::until_async("80 ended requests", Duration::from_secs(60), async || {
         let rejected = metric(&served, "quorate_server_refused_overload_total").await;
         rejected + metric(&served, "quorate_server_evictions_total").await >= 80

@@ -105,7 +105,7 @@ impl Secure {
     /// Writes the settings file, and waits until it is in effect.
     fn set(&self, text: &str) {
         put(self.dir.path(), "settings", text);
-        // The server polls the file too, and only one refresh runs at a time, so retry.
+        // Retry, because `refresh` does nothing while the server's own poll is reloading the file.
         while self.values.in_force().digest != digest(text.as_bytes()) {
             self.values.refresh();
         }
@@ -147,8 +147,7 @@ impl Secure {
             .map_err(|status| format!("{status:?}"))
     }
 
-    /// Waits until the port counts a handshake failure with this reason. The client sees it
-    /// earlier.
+    /// Waits for the handshake failure metric, which can lag behind the client's error.
     async fn await_failure(&self, port: &str, reason: &str) {
         let line = format!(
             "quorate_tls_handshake_failures_total{{port=\"{port}\",reason=\"{reason}\",side=\"accept\"}}"

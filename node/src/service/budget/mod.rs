@@ -119,7 +119,7 @@ impl Share {
         })
     }
 
-    /// Adds this connection to a group, unless it is in one. Only later reservations count there.
+    /// Adds this connection to a group, unless it is in one. Earlier reservations stay ungrouped.
     pub(crate) fn join(&self, group: &Arc<AtomicUsize>) {
         self.group.get_or_init(|| Arc::clone(group));
     }
@@ -129,7 +129,7 @@ impl Share {
         group.max(self.held.load(Ordering::Relaxed))
     }
 
-    /// Whether this connection holds all it may. It is cheap enough to call before every response.
+    /// Whether this connection has reached its memory limit. It is cheap enough for every response.
     pub(crate) fn is_used_up(&self) -> bool {
         let left = self
             .budget

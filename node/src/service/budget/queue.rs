@@ -46,7 +46,7 @@ impl Place<'_> {
             .map_or(0, |(_, bytes)| *bytes)
     }
 
-    /// Sets how much free memory this waiter needs, or none. It keeps its queue position.
+    /// Sets or clears the free memory that this waiter needs, without changing its queue position.
     pub(super) fn claim(&mut self, bytes: Option<usize>) {
         let queue = self.queue;
         let next_ticket = || queue.last_ticket.fetch_add(1, Ordering::Relaxed);

@@ -13,12 +13,12 @@ use std::task::{Context, Poll, Waker};
 
 /// The minimum rate at which a client must send or receive data so as not to count as stalled.
 pub const PACE_BYTES_PER_S: usize = 64 << 10;
-/// A transfer with a smaller delay is never evicted.
+/// The accumulated time waiting for its client after which a transfer can be evicted.
 const EVICTED_AFTER_NS: u64 = 2_000_000_000;
-/// A transfer with this delay will probably be evicted, so its memory is worth waiting for.
+/// The wait after which a transfer is likely to be evicted, so others may wait for its memory.
 const SUSPECT_AFTER_NS: u64 = 250_000_000;
 
-/// The time since which a transfer counts as stalled, and a number that makes the key unique.
+/// Orders stalled transfers: the time at which the stall began, and a unique tiebreaker.
 type Key = (u64, u64);
 
 #[derive(Default)]
@@ -86,7 +86,7 @@ impl Transfer {
         outcome
     }
 
-    /// Records that the transfer waits for its client. It is ready when the transfer is evicted.
+    /// Registers the transfer as waiting for its client. Returns `Ready` once it is evicted.
     pub(crate) fn poll_evicted(&mut self, task: &Context<'_>) -> Poll<()> {
         let budget = &self.share.budget;
         if let Some(key) = self.key {
@@ -98,7 +98,7 @@ impl Transfer {
                 None => Poll::Ready(()),
             };
         }
-        // Evicting a connection that holds nothing would free nothing.
+        // Only a connection that holds memory is worth evicting.
         if self.share.is_held() {
             let since_ns = budget.clock.monotonic_ns().saturating_sub(self.delay_ns);
             let mut state = budget.stalls.0.lock();
@@ -110,7 +110,7 @@ impl Transfer {
         Poll::Pending
     }
 
-    /// Ends the wait, and credits the bytes that have moved.
+    /// Ends the wait for the client, and reduces the accumulated delay by the `bytes` transferred.
     pub(crate) fn moved(&mut self, bytes: usize) {
         let budget = &self.share.budget;
         if let Some(key) = self.key.take() {

@@ -40,8 +40,8 @@ impl Connections {
 }
 
 impl Client {
-    /// Completes when the connection should be closed, because its keyspace has left this cluster.
-    /// The result ends its streams.
+    /// Completes when this connection's keyspace has moved to another cluster, with the error for
+    /// its streams. The connection should then be closed.
     pub(crate) fn dismissed(&self) -> impl Future<Output = Status> + Send + use<> {
         let dismissal = Arc::clone(&self.dismissal);
         async move {
@@ -50,7 +50,7 @@ impl Client {
         }
     }
 
-    /// Called after a rejected request, so that the connection is closed if its keyspace moves.
+    /// Ties this connection to its user's keyspace after a rejection, so that a move closes it.
     pub(in crate::service) fn follow_keyspace(&self) {
         let (Some(reader), Some(credentials)) = (self.service.handle.reader(), &self.credentials)
         else {
@@ -96,7 +96,7 @@ impl Tenancy {
 }
 
 impl Service {
-    /// Starts the one thread that checks all keyspaces. It ends with the service.
+    /// Starts the thread that disconnects clients of moved keyspaces, unless it is running.
     pub(in crate::service) fn follow_departures(self: &Arc<Self>) {
         if self.follows_departures.swap(true, Ordering::Relaxed) {
             return;

@@ -38,7 +38,7 @@ impl Call<'_> {
         let (name, service) = (name.map(str::to_owned), Arc::clone(&self.client.service));
         let measure = move || loop {
             let listing = service.list(&reader, name.as_deref());
-            // A move relies on a frozen keyspace's usage, so measure again if it was unfrozen.
+            // A move needs a frozen keyspace's exact usage, so measure again if it was unfrozen.
             let table = reader.keyspaces();
             let has_thawed = |Listed { keyspace, .. }: &Listed| {
                 let now = table.get(&keyspace.name);

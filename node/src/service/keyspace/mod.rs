@@ -28,7 +28,7 @@ use quorate_kv::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, MoveStep};
 use quorate_kv::{self as kv, Op, Response};
 use std::sync::Arc;
 
-/// The keyspace of one request. Every method does nothing for a caller that has none.
+/// The keyspace that confines one request. Without a keyspace, all methods are no-ops.
 #[derive(Clone, Default)]
 pub(super) struct Scope(Option<(Arc<Keyspace>, Arc<Tenant>)>);
 
@@ -59,7 +59,7 @@ impl Call<'_> {
     ) -> Result<Arc<Keyspace>, Status> {
         let _room = self.enter(Request::KeyspaceManagement).await?;
         op.validate().map_err(kv::Error::from)?;
-        // A member of an older version cannot decode the command, and would stop.
+        // Check the feature level: an older member cannot decode the command, and would stop.
         let reader = self
             .client
             .fresh_reader(Request::KeyspaceManagement)

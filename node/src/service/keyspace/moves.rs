@@ -28,7 +28,7 @@ impl Call<'_> {
         self.client.offload(read).await
     }
 
-    /// Returns an upper bound for every cluster's revision: the microseconds since the Unix epoch.
+    /// Returns a revision that no cluster has reached: the microseconds since the Unix epoch.
     pub(crate) fn unreached_revision(self) -> kv::Revision {
         kv::revision_by(self.client.service.unix_ms())
     }

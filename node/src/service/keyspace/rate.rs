@@ -17,7 +17,7 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    /// Returns a bucket that holds `extra` in addition to one second of its rate.
+    /// Returns a token bucket whose capacity is one second of its rate plus `extra` tokens.
     pub(super) fn with_extra(extra: u64) -> Self {
         Self {
             extra,

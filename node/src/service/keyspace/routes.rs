@@ -31,7 +31,7 @@ pub(in crate::service) fn rejection(keyspace: &Keyspace, ranges: &[Interval]) ->
     Status::new(Code::FailedPrecondition, message)
 }
 
-/// Returns the error for the clients of a keyspace that has moved to these endpoints, if any.
+/// Returns the error for clients of a moved keyspace. It names the new `endpoints`, if known.
 pub(in crate::service) fn departure(endpoints: &[String]) -> Status {
     let remedy = match endpoints {
         [] => "again".to_owned(),

@@ -25,9 +25,9 @@ const RESPONSE_BYTES_PER_REQUEST: u64 = 64 << 10;
 /// The maximum number of throttled requests per keyspace. Further ones are rejected immediately,
 /// because a waiting request occupies an admission slot.
 const WAITING_MAX: usize = 1024;
-/// A keyspace may have one lease per this many bytes of quota. It is the memory that a lease uses.
+/// The approximate memory of one lease. A keyspace may have one lease per this much quota.
 const QUOTA_BYTES_PER_LEASE: u64 = 512;
-/// A delete whose range bounds total fewer bytes is accepted even if the keyspace is full.
+/// A full keyspace still accepts a delete whose start and end keys total at most this size.
 const FREE_BOUNDS_BYTES: u64 = 16 << 10;
 /// How often a throttled watch stream checks whether its rate limit has changed.
 const EVENTS_WAIT_NS_MAX: u64 = 100_000_000;
@@ -52,7 +52,7 @@ pub(in crate::service) struct Tenant {
     requests_total: IntCounter,
     throttled_total: IntCounter,
     watched_total: IntCounter,
-    /// The last limit that has delayed or rejected a request, and the monotonic time of that.
+    /// The name of the last limit that delayed or rejected a request, and the monotonic time in ns.
     limited: Mutex<Option<(&'static str, u64)>>,
 }
 
@@ -175,7 +175,7 @@ impl Scope {
         let admit = async {
             let mut pending = service.reserve_space(keyspace, tenant, cost)?;
             if pending.is_none() {
-                // This member may not have applied a delete or a new quota yet.
+                // Catch up and retry: this member may have missed a delete or a quota change.
                 service.handle.read_barrier().await?;
                 pending = service.reserve_space(keyspace, tenant, cost)?;
             }
@@ -224,8 +224,8 @@ impl Scope {
         }
     }
 
-    /// Counts the stored values that a translated write copies with `ignore_value`. A small request
-    /// could otherwise add megabytes of history.
+    /// Charges the write rate limit for stored values that `ignore_value` puts copy. A small
+    /// request could otherwise add megabytes of history.
     pub(in crate::service) fn charge_copies(&self, service: &Service, op: &Op) {
         if let Some((keyspace, tenant)) = &self.0
             && let Some(reader) = service.handle.reader()
@@ -277,8 +277,7 @@ fn copied_by_txn(reader: &Reader, txn: &Txn) -> u64 {
     branch(&txn.success).max(branch(&txn.failure))
 }
 
-/// Returns the bytes per second for all watchers of a keyspace. A stream outlives a change of
-/// limits.
+/// Returns the bytes per second allowed for a keyspace's watchers, under its current limits.
 fn watch_rate(service: &Service, keyspace: &Keyspace) -> u64 {
     let table = service.handle.reader().map(|reader| reader.keyspaces());
     let current = table.as_ref().and_then(|table| table.current(keyspace));
@@ -312,7 +311,7 @@ impl Service {
         };
         let is_within_share = bytes == 0 && cost.bounds_bytes <= FREE_BOUNDS_BYTES
             || self.share(&reader, keyspace).allows(added_bytes + cost.bounds_bytes)
-            // If the whole cluster is full, let the write fail there, which also raises the alarm.
+            // A full cluster is left to the cluster's quota check, which also raises the alarm.
             || self.shortage_for(bytes.min(SMALL_WRITE_BYTES)).is_some();
         Ok((is_within_quota && is_within_share).then_some(pending))
     }
@@ -366,14 +365,14 @@ impl Service {
                 &metrics.keyspace_throttled,
                 &metrics.keyspace_watched_bytes,
             ];
-            // The series exist, because they were created with the tenant.
+            // Removal cannot fail, because the metric series were created with the tenant.
             counters
                 .iter()
                 .for_each(|counter| _ = counter.remove_label_values(&[&*name]));
         }
     }
 
-    /// Returns each keyspace that a limit has recently affected, with `quota` or `rate`.
+    /// Returns each recently limited keyspace, with the limit that it hit: `quota` or `rate`.
     pub(in crate::service) fn limited_keyspaces(&self) -> Vec<(String, &'static str)> {
         let (now_ns, tenants) = (self.clock.monotonic_ns(), self.tenants.lock());
         Vec::from_iter(tenants.iter().filter_map(|(name, tenant)| {

@@ -46,7 +46,7 @@ impl Scope {
         }
     }
 
-    /// Translates a piece of a response whose size has been counted already.
+    /// Strips the keyspace's prefix from a response chunk, without charging the rate limit again.
     pub(in crate::service) fn strip<T: Outbound>(&self, mut piece: T) -> Result<T, Status> {
         self.keyspace()
             .map(|it| piece.remove_prefix(it))

@@ -23,11 +23,11 @@ const TICK_MS: u64 = 50;
 const BATCH_REVISIONS: usize = 64;
 /// The dispatcher does not expand a range deletion with more keys. Its watchers replay it instead.
 const DELETED_KEYS_MAX: u64 = 4096;
-/// The most memory for the events of one revision, and again for their previous values.
+/// The memory limit for one revision's events. Their previous values have the same limit again.
 const REVISION_BYTES_MAX: usize = 4 << 20;
-/// The most memory for the events that are held back.
+/// The memory limit for events that are delayed to batch them for large watcher groups.
 const HELD_BYTES_MAX: usize = 64 << 10;
-/// The pause after a delivery to a large watcher group: µs per watcher, then its upper limit.
+/// The pause after a delivery to a large watcher group, in µs per watcher, and its maximum.
 const RESPONSE_US: u64 = 30;
 const PAUSE_US_MAX: u64 = 10_000;
 const ALL_KEYS: Interval = Interval::From(Bytes::new());
@@ -138,7 +138,7 @@ impl Dispatcher {
                 hub.fail(error);
                 hub.position = None;
             } else if self.held.lists.is_empty() {
-                // Progress must not overtake events that are held back.
+                // Send progress only if no events are being delayed, so it cannot overtake them.
                 hub.answer_progress(self.delivered, is_tick);
                 if is_tick {
                     self.ticked_ms = now_ms;
@@ -247,7 +247,7 @@ fn dispatch_next(
             // Deliver the held events of earlier revisions before the watchers start to replay.
             held.deliver(service);
         }
-        // Do both steps under one lock, or a watcher that catches up in between would miss events.
+        // Lock once for both calls, so that no watcher catches up in between and misses events.
         let mut hub = service.hub.lock();
         if let Some(omitted) = &collected.omitted {
             hub.fall_behind_in(omitted, revision);
@@ -264,7 +264,7 @@ fn dispatch_next(
     for found in matches {
         match variants.list(cursor, &found, bytes_max) {
             Ok(Some(list)) => hand_out(service, &found, &list, held),
-            // An error affects only this group, because earlier groups already have the revision.
+            // Only this group must replay, because earlier groups already have the revision.
             Ok(None) | Err(_) => {
                 held.deliver(service);
                 service.hub.lock().group_falls_behind(found.group, revision);
@@ -308,7 +308,7 @@ impl<'a> Variants<'a> {
         }
     }
 
-    /// Returns `None` if the previous values are too large.
+    /// Returns a watcher group's events, or `None` if their previous values are too large.
     fn list(
         &mut self,
         cursor: &Cursor,

@@ -38,7 +38,7 @@ pub struct Groups {
     numbers: BTreeMap<Kind, u64>,
     groups: BTreeMap<u64, Group>,
     interests: Interests,
-    /// The last group number assigned. None is reused, as the dispatcher keeps them unlocked.
+    /// The last group number assigned. Numbers are never reused, as the dispatcher caches them.
     last_number: u64,
 }
 

@@ -17,7 +17,7 @@ use std::task::{Poll, Waker};
 
 /// The memory of a watcher and its group, besides the keys.
 const WATCHER_BYTES: usize = 640;
-/// For a stream with more watchers, progress requests are answered only on a timer, to bound work.
+/// A stream with more watchers than this gets progress responses only on a timer, to bound work.
 const PROMPT_PROGRESS_WATCHERS_MAX: usize = 1024;
 /// The maximum revisions per replay response, as in etcd. A watcher that is at most this far behind
 /// becomes live.
@@ -29,7 +29,7 @@ struct Watcher {
     group: u64,
     /// The next revision to deliver, or `None` while the watcher is behind.
     next: Option<Revision>,
-    /// Whether it has had no event since its stream's last periodic progress report.
+    /// Whether the watcher has had no event since its stream's last periodic progress report.
     is_quiet: bool,
 }
 
@@ -58,7 +58,6 @@ impl Stream {
     }
 }
 
-/// The next step of a stream.
 pub enum Next {
     Send(Vec<WatchResponse>),
     /// Waits until the connection may hold this many more bytes.
@@ -69,7 +68,7 @@ pub enum Next {
 
 #[derive(Default)]
 pub struct Hub {
-    /// The last revision whose watchers have been looked up; `None` while no dispatcher runs.
+    /// The last revision that was matched against the watchers, or `None` while no dispatcher runs.
     pub position: Option<Revision>,
     streams: BTreeMap<u64, Stream>,
     watchers: BTreeMap<u64, Box<Watcher>>,
@@ -220,8 +219,7 @@ impl Hub {
             is_quiet: true,
         };
         self.watchers.insert(number, Box::new(watcher));
-        // Replay any past revision, even one that is not dispatched yet, because it may be
-        // compacted.
+        // Replay a past start revision even if it is not dispatched yet, to detect a compaction.
         if Some(from) <= position.max(Some(current)) {
             self.fall_behind(number, from);
         }
@@ -255,7 +253,7 @@ impl Hub {
     /// Delivers the events of complete revisions to the live watchers of a group.
     pub fn deliver(&mut self, group: u64, list: &EventList) {
         for number in self.groups.live(group) {
-            // A watcher may have become live after some of these revisions.
+            // Skip the revisions that the watcher has already replayed before it caught up.
             let next = self.watchers[&number].next;
             match list
                 .events
@@ -363,7 +361,7 @@ impl Hub {
         Poll::Ready(Ok(Next::Replay(*replay, watcher.watch.clone(), end)))
     }
 
-    /// Records that a replay has read up to `through`. Returns whether the watcher still needs it.
+    /// Records that a replay has read up to `through`. Returns whether to send its events.
     pub fn replayed(
         &mut self,
         stream: u64,
@@ -450,7 +448,6 @@ impl Hub {
         }
     }
 
-    /// Ends all streams.
     pub fn fail(&mut self, error: &Status) {
         for (number, stream) in &mut self.streams {
             stream.outbox.error.get_or_insert_with(|| error.clone());

@@ -148,7 +148,7 @@ impl Outbox {
     }
 }
 
-/// Returns a queued response's memory cost, without its events if `neighbor` shares them.
+/// Returns a queued response's memory cost. Events that it shares with `neighbor` are not counted.
 fn bytes_beside(response: &WatchResponse, bytes: usize, neighbor: Option<&Item>) -> usize {
     match neighbor {
         Some(Item::Events {

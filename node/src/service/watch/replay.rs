@@ -11,7 +11,7 @@ const SCANNED_REVISIONS_MAX: usize = 20_000;
 pub enum Replayed {
     /// The events of whole revisions, and the last revision that was scanned.
     Events(Vec<Arc<SharedEvent>>, Revision),
-    /// The first revision with matching events alone exceeds the memory limit.
+    /// The next revision with matching events is too large for the memory limit on its own.
     Large(LargeRevision),
 }
 
@@ -23,8 +23,8 @@ pub struct LargeRevision {
     pub bytes: usize,
 }
 
-/// Reads revisions from `from` to at most `to`, while their events fit into `bytes_max`. It adds
-/// the size of the events that it reads and the watcher does not want to `skipped_bytes`.
+/// Reads a watcher's events from revision `from` up to at most `to`, while they fit into
+/// `bytes_max`. The size of events that are read but filtered out is added to `skipped_bytes`.
 pub fn read(
     reader: &Reader,
     watch: &Watch,

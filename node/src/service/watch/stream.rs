@@ -31,7 +31,7 @@ const FRAGMENTED_BYTES_MAX: usize = 16 << 20;
 const MERGED_BYTES_MIN: usize = 8 << 10;
 /// While a response is encoded, its events are in memory twice.
 const COPIES: usize = 2;
-/// How often a replay checks whether a snapshot has been installed.
+/// How often a lagging watcher checks whether the store is open again after a Raft snapshot.
 const STATE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A stream of any number of watchers, whose responses have one order. Dropping it ends them.
@@ -103,7 +103,7 @@ impl WatchStream {
             .as_ref()
             .is_err_and(|it| it.code == Code::Unavailable && *it != errors::AWAITS_AUTH)
         {
-            // Fail the stream, because clients retry after that, but not after a rejected watcher.
+            // Fail the whole stream: clients retry a failed stream, but not a rejected watcher.
             return permitted;
         }
         let (service, stream) = (&self.client.service, self.number);
@@ -161,8 +161,8 @@ impl WatchStream {
         })
     }
 
-    /// Returns the state as this stream's client may see it. Unlike a permission, a keyspace is
-    /// checked for as long as the stream lasts, because a client can join or leave one.
+    /// Returns the state as this stream's client may see it. Unlike its permissions, the client's
+    /// keyspace is rechecked throughout the stream, because the client can join or leave one.
     fn confine(&self, reader: Arc<Reader>) -> Result<Arc<Reader>, Status> {
         let Some(tenancy) = self.tenancy() else {
             return Ok(reader);
@@ -299,7 +299,7 @@ impl WatchStream {
         Ok(((is_wanted && has_events).then_some(response), lists))
     }
 
-    /// Reserves memory, then reads the next events. Returns `None` while there is no state.
+    /// Reserves memory and reads a watcher's missed events. Returns `None` if the store is closed.
     async fn read_history(
         &self,
         watch: &Watch,

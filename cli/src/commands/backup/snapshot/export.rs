@@ -228,8 +228,8 @@ async fn receive(client: &Client, file: &Path, format: Format) -> Result<Part, B
             .await
             .map_err(client.explain("not saved"))?;
         let broken = |status| client.refusal("not saved", &status);
-        // The last chunk is the SHA-256 of the others. Hash them on arrival, because rereading
-        // gigabytes would take CPU time from a member on the same host.
+        // The last chunk is the SHA-256 of all earlier chunks. Hash each chunk as it arrives,
+        // because rereading gigabytes would take CPU time from a member on the same host.
         let (mut digest, mut last, mut bar) = (Context::new(&SHA256), Vec::new().into(), None);
         while let Some(piece) = stream.message().await.map_err(broken)? {
             part.write(&piece.blob)?;

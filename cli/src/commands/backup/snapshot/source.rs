@@ -78,7 +78,6 @@ pub fn needs_archive() -> Failure {
 pub enum Found {
     /// A snapshot file, with the directory that it was downloaded to, if any.
     File(PathBuf, Option<Box<Scratch>>),
-    /// The data directory of a stopped member.
     Directory,
     Archive(Opener),
 }
@@ -112,7 +111,7 @@ impl Source {
         let opener = self.access.opener(&url)?;
         archive::work("Downloading", move |observer| {
             let archive = opener()?;
-            // The URL names an archive or a file. The credentials may allow only one of the checks.
+            // The URL may name a backup archive or a file, and one of the two probes may be denied.
             let bytes = match archive.has_objects() {
                 Ok(true) => None,
                 Ok(false) => archive.file_bytes()?,
@@ -184,7 +183,7 @@ impl Source {
 
     /// Creates the temporary directories of a restore, which an interrupt deletes too.
     pub fn stage(&self, member: &NodeConfig, is_standby: bool) -> Result<Staging, Failure> {
-        // A signal must not end the process before the directories are registered.
+        // Defer Ctrl-C until the temporary directories are registered for deletion on exit.
         let stoppable = Stoppable::begin()?;
         let staging =
             Staging::new(member, is_standby).map_err(|error| failed(&self.file, &error))?;
