@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn router_picks_partition_by_prefix_and_keeps_the_configured_endpoint() {
+    fn router_routes_by_prefix_and_reuses_its_initial_endpoint() {
         let router = router("tunnel:1").unwrap();
         let endpoint = |client: &Client| String::from_iter(client.endpoints());
         assert_eq!(endpoint(router.for_key(b"orders/1")), "http://orders:2379");

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hard_link_probe_ignores_errors_other_than_unsupported() {
+    fn full_disk_is_not_mistaken_for_missing_hard_link_support() {
         let dir = tempfile::tempdir().unwrap();
         assert!(!lacks_hard_links(dir.path(), |from, to| fs::hard_link(
             from, to

@@ -89,7 +89,7 @@ async fn keep_alive_responses_stay_in_order_and_repeats_skip_the_raft_log() {
 }
 
 #[tokio::test]
-async fn g18_remaining_candidates_lead_in_order_with_increasing_tokens() {
+async fn g18_election_candidates_win_in_order_with_increasing_fencing_tokens() {
     let lone = Lone::new().await;
     let mut stub = client::election(lone.channel.clone());
     let observed = stub

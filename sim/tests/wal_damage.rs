@@ -116,7 +116,7 @@ fn f05_f10_wal_recovery_returns_no_wrong_entry_after_any_bit_flip() {
 }
 
 #[test]
-fn f05_f08_wal_recovery_is_correct_after_truncation_at_any_offset() {
+fn f05_f08_wal_recovery_is_correct_after_a_file_is_truncated_or_removed() {
     let (disk, entries) = small_log();
     settle(&disk);
     for name in disk.list(DIR).unwrap() {

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exempt_files_are_skipped_and_tests_are_not_type_checked() {
+    fn script_lint_skips_exempt_files_and_does_not_type_check_tests() {
         let files = ["old.py", "new.py", "tests/new.py", "test_new.py", "new.go"];
         let python = select(&files, "# A comment.\nold.py\n", &[".py"]);
         assert_eq!(python, ["new.py", "tests/new.py", "test_new.py"]);

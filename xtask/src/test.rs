@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn test_runner_records_only_finished_tests_and_passes_only_ok() {
+    fn test_runner_skips_progress_events_and_fails_ignored_tests() {
         let read = |fields: &str| outcome("kv", &format!(r#"{{"name":"a",{fields}}}"#));
         let failure = |fields| read(fields).unwrap().failure;
         assert_eq!(read(r#""type":"test","event":"started""#), None);

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_input_beyond_the_limit_is_refused() {
+    fn input_larger_than_the_size_limit_is_rejected() {
         let endless = std::io::repeat(b'x');
         let refused = read_bounded(Ok(endless), "the pipe", 64);
         assert!(refused.unwrap_err().to_string().contains("limit of 64 MiB"));

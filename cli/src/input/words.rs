@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotes_keep_exactly_what_is_between_them() {
+    fn quoted_words_keep_their_content_unchanged() {
         for (line, expected) in [
             (
                 r#"a '{"b": 1}' "c\td" # e"#,

@@ -147,7 +147,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn every_phrase_in_the_remedy_table_occurs_in_the_operator_source() {
+    fn troubleshooting_advice_matches_only_messages_that_the_operator_emits() {
         // Search the backup crate too, because the operator quotes its restore errors.
         let files =
             ["operator/src", "node/backup/src"].map(|dir| shell::files(dir, ".rs").unwrap());

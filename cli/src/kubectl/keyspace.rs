@@ -157,7 +157,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn keyspace_is_healthy_only_if_current_and_ready_or_suspended() {
+    fn keyspace_is_healthy_only_if_reconciled_and_ready_or_suspended() {
         for (generation, status, reason, is_healthy) in [
             (1, "True", "Ready", true),
             (1, "False", "Suspended", true),

@@ -347,7 +347,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_new_cluster_is_in_progress_and_has_no_problem() {
+    fn status_reports_a_new_cluster_as_in_progress_without_problems() {
         let ready = (
             "Ready",
             "False",
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_cannot_start_shows_only_the_cause() {
+    fn status_of_a_cluster_that_cannot_start_shows_only_the_root_cause() {
         let ready = (
             "Ready",
             "False",

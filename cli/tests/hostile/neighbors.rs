@@ -274,7 +274,7 @@ fn large_range_delete_buffers_only_one_chunk_per_stalled_watcher() {
 }
 
 #[test]
-fn unread_render_responses_use_bounded_memory() {
+fn unread_responses_of_the_render_rpc_use_bounded_memory() {
     let member = Member::with_a_key();
     let nested = [
         "[".repeat(126),

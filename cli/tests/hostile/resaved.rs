@@ -249,7 +249,7 @@ fn an_import_with_a_value_that_is_too_large_writes_nothing() {
 }
 
 #[test]
-fn history_timestamps_work_with_get_at_and_lock_keys_are_not_escaped() {
+fn timestamps_and_lock_keys_from_the_cli_can_be_reused_verbatim() {
     let member = Member::with_a_key();
     run(&member, "put before later", b"");
     let history = run(&member, "history before -o simple", b"");

@@ -225,7 +225,7 @@ fn saved_contexts_shell_and_tab_completion_work_against_a_cluster() {
 }
 
 #[test]
-fn report_covers_all_members_without_keys_and_bench_cleans_up() {
+fn support_report_has_all_members_but_no_keys_and_bench_deletes_its_keys() {
     let cluster = Cluster::start();
     check(
         &cluster,

@@ -163,7 +163,7 @@ fn restored_cluster_exceeds_the_revisions_seen_after_a_keyspace_move() {
 }
 
 #[test]
-fn keyspace_move_stopped_at_cutover_finishes_after_source_removal() {
+fn interrupted_keyspace_move_finishes_after_the_original_is_removed() {
     let (clusters, sh) = pool("");
     seal(&clusters);
     sh.ok("keyspace remove shop");
@@ -173,7 +173,7 @@ fn keyspace_move_stopped_at_cutover_finishes_after_source_removal() {
 }
 
 #[test]
-fn keyspace_move_stopped_at_cutover_can_force_activate_either_copy() {
+fn stuck_keyspace_move_can_be_resolved_by_force_in_either_cluster() {
     let (clusters, sh) = pool("");
     seal(&clusters);
     sh.fails("keyspace activate shop --context=b", "--force");

@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrently_down_voters_are_counted_except_removed_members() {
+    fn peak_count_of_down_voters_excludes_removed_members() {
         let (mut down, mut pods) = (Down::default(), Objects::new());
         let mut show = |name: &str, pod: Option<Value>| {
             match pod {

@@ -123,7 +123,7 @@ fn quota_charges_larger_txn_branch_and_admits_zero_cost_requests() {
 }
 
 #[test]
-fn a_txn_nested_too_deeply_is_refused_before_it_becomes_a_command() {
+fn validation_rejects_a_txn_that_is_nested_too_deeply() {
     let deep = |levels: usize| {
         (0..levels).fold(Txn::default(), |inner, _| Txn {
             success: vec![TxnOp::Txn(inner)],

@@ -168,7 +168,7 @@ fn oversized_role_can_shrink_but_not_grow_at_feature_level_2() {
 }
 
 #[test]
-fn revoke_removes_duplicate_permission_from_feature_level_2() {
+fn revoking_a_permission_removes_its_duplicates_at_feature_level_2() {
     for (is_raised, left) in [(false, 1), (true, 0)] {
         let directory = tempfile::tempdir().unwrap();
         let disk = Arc::new(quorate_base::env::real::RealDisk::new(directory.path()));

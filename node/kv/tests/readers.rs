@@ -284,7 +284,7 @@ fn txn_that_scans_too_many_keys_is_rejected() {
 }
 
 #[test]
-fn unfinished_range_response_delays_compaction_until_it_expires() {
+fn unfinished_range_response_delays_physical_compaction_until_expiry() {
     let mut writer = Writer::new();
     writer.write_all(0);
     let (reader, mut compactor) = (writer.store.reader(), writer.store.compactor());

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_validated_like_node_flags() {
+    fn operator_supplied_settings_are_validated_like_command_line_flags() {
         assert_eq!(check(&[]), Ok(vec![]));
         assert_eq!(check(&[("heartbeat-interval", "50")]), Ok(vec![]));
         let warned = check(&[("max-wals", "9")]).unwrap();

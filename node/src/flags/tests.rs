@@ -489,7 +489,7 @@ fn corruption_checks_are_enabled_by_flags_or_feature_gates() {
 }
 
 #[test]
-fn unsupported_feature_gates_and_flag_combinations_are_rejected() {
+fn unknown_feature_gates_and_invalid_flag_combinations_are_rejected() {
     for (line, part) in [
         ("--feature-gates=Fast=true", "is not a feature gate"),
         ("--enable-log-rotation", "needs a file"),

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_is_split_before_it_is_decoded() {
+    fn query_string_is_split_into_parameters_before_percent_decoding() {
         let pairs = query("prefix=a%26b+c&limit=3&&verbose").unwrap();
         let expected = [
             ("prefix".to_owned(), b"a&b c".to_vec()),

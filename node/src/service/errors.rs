@@ -573,7 +573,7 @@ Unauthenticated etcdserver: invalid auth token
     }
 
     #[test]
-    fn keyspace_limit_error_equals_etcds_but_is_recognized_internally() {
+    fn keyspace_limit_error_looks_like_etcds_but_the_server_can_tell_them_apart() {
         for (limit, etcds) in [
             (keyspace_full(), NO_SPACE),
             (keyspace_throttled(), TOO_MANY_REQUESTS),

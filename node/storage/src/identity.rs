@@ -707,7 +707,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_of_a_newer_format_is_refused_and_says_so() {
+    fn newer_identity_file_format_is_rejected_with_a_clear_error() {
         let root = directory();
         drop(open(root.path()).unwrap());
         let path = root.path().join("identity.copy");

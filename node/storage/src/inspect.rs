@@ -424,7 +424,7 @@ verdict      clean end
     }
 
     #[test]
-    fn an_empty_directory_is_reported_as_such() {
+    fn wal_inspect_reports_an_empty_directory() {
         let root = tempfile::tempdir().unwrap();
         let report = inspect(&RealDisk::new(root.path()), "wal").unwrap();
         assert_eq!(report.vote.judged, "new");

@@ -181,7 +181,7 @@ async fn removing_a_keyspace_removes_its_metrics() {
 }
 
 #[tokio::test]
-async fn one_large_put_does_not_fail_the_next_writes() {
+async fn one_large_put_does_not_exhaust_a_keyspaces_write_rate_limit() {
     let pool = Pool::new().await;
     pool.save("shop", json!({"write_bytes_per_second": 256 << 10}));
     for bytes in [1_000_000, 1, 1, 1] {

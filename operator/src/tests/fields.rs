@@ -247,7 +247,7 @@ fn every_field_of_the_spec_has_an_effect_or_is_refused_by_name() {
 }
 
 #[test]
-fn tests_cited_as_covering_spec_fields_exist() {
+fn every_test_named_in_the_spec_field_coverage_table_exists() {
     for (path, file, test) in ELSEWHERE {
         let file = format!("{}/src/tests/{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(&file).expect(&file);

@@ -394,7 +394,7 @@ fn deleting_a_keyspace_at_any_point_of_a_move_leaves_no_copy() {
 }
 
 #[test]
-fn switch_to_restored_copy_survives_a_crash_at_any_write() {
+fn partition_switches_to_a_restored_cluster_despite_a_crash_at_any_write() {
     let mut restored = serving_in_a();
     *restored.store("c") = restored.store("a").clone();
     restored.store("a").is_hibernated = true;

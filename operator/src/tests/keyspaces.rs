@@ -240,7 +240,7 @@ fn put(observed: &mut Observed, name: &str, stage: pb::Stage, move_id: u64) {
 }
 
 #[test]
-fn source_copy_is_removed_once_clients_and_backup_have_followed_the_move() {
+fn old_copy_of_moved_partition_is_deleted_after_client_redirect_and_backup() {
     let mut observed = serving();
     let (mut keyspace, id) = moving(&observed);
     put(&mut observed, "pool-a", pb::Stage::Moved, id);
@@ -330,7 +330,7 @@ fn keyspace_without_status_creates_no_duplicate_partition() {
 }
 
 #[test]
-fn no_partition_commits_routes_before_all_have_prepared_them() {
+fn routing_table_is_committed_only_after_all_partitions_prepared_it() {
     let (mut main, mut events) = (row("main", 0), row("events", 0));
     let mut wanted = main.routes.clone().unwrap().partitions;
     wanted[1].prefixes.push("events/".into());
@@ -347,7 +347,7 @@ fn no_partition_commits_routes_before_all_have_prepared_them() {
 }
 
 #[test]
-fn h84_switch_to_restored_copy_waits_until_the_old_cluster_stops() {
+fn h84_partition_switches_to_a_restored_cluster_only_after_the_old_one_stops() {
     let unknown =
         |cluster: &mut Cluster| cluster.listed = Seen::Unknown("no member is ready".to_owned());
     let hibernated = with_first(|cluster| {
@@ -393,7 +393,7 @@ fn a_keyspace_that_rejects_writes_is_not_ready() {
 }
 
 #[test]
-fn partition_move_rejects_deleted_target_and_warns_if_it_lacks_backup() {
+fn partition_move_rejects_a_terminating_target_and_warns_if_it_has_no_backup() {
     let (mut keyspace, mut observed) = (
         stored_with(json!({})),
         with_first(|it| it.archived = Some(1)),
@@ -433,7 +433,7 @@ fn move_waits_until_client_credentials_work_in_the_target() {
 }
 
 #[test]
-fn keyspace_status_reports_a_fault_before_a_hibernated_cluster() {
+fn keyspace_status_ranks_an_unreachable_cluster_above_a_hibernated_one() {
     let hibernate = |cluster: &mut Cluster| {
         (cluster.rest, cluster.listed) = (Some(Reason::Hibernated), Seen::Unknown(String::new()))
     };
@@ -451,7 +451,7 @@ fn keyspace_status_reports_a_fault_before_a_hibernated_cluster() {
 }
 
 #[test]
-fn source_copy_of_a_moved_partition_is_kept_if_serving_copy_is_older() {
+fn old_cluster_keeps_moved_partition_if_new_cluster_has_older_data() {
     let (mut observed, (mut keyspace, id)) = (serving(), moving(&serving()));
     put(&mut observed, "pool-a", pb::Stage::Moved, id);
     put(&mut observed, "pool-c", pb::Stage::Active, id);

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failover_ratio_uses_all_samples_and_its_range_uses_sample_groups() {
+    fn failover_benchmark_ratio_has_min_and_max_from_groups_of_samples() {
         let ours = [10.0, 20.0, 90.0, 30.0, 40.0, 50.0];
         let found = ratio(&ours, &[100.0; 6], 2, median);
         assert_eq!((found.value, found.min, found.max), (0.35, 0.2, 0.4));

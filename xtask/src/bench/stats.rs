@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn benchmark_goal_missed_by_the_median_but_met_once_is_a_tie() {
+    fn benchmark_is_a_tie_if_only_its_best_round_meets_the_goal() {
         let ratio = Ratio::of(&[20.0, 25.0, 90.0], &[100.0; 3]);
         let verdicts = [0.25, 0.24, 0.20, 0.19].map(|goal| ratio.verdict(goal));
         assert_eq!(

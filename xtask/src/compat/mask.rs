@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn id_masking_leaves_other_output_unchanged() {
+    fn masking_replaces_ids_and_durations_but_keeps_other_text() {
         assert_eq!(
             ids("8e9e05c52164694d, started, m0\n"),
             "<id>, started, m0\n"
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_hashes_get_the_same_placeholder() {
+    fn output_masking_gives_equal_hashes_the_same_placeholder() {
         let masked = output(r#"[{"hash":5},{"hash":7},{"hash":5}]"#);
         let value: Value = serde_json::from_str(&masked).unwrap();
         let hashes: Vec<&str> = (0..3).filter_map(|n| value[n]["hash"].as_str()).collect();

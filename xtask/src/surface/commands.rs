@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn help_yields_commands_arguments_and_flags_with_their_types() {
+    fn cli_help_is_parsed_into_commands_arguments_and_typed_flags() {
         let help = "Usage: x\n\nKeys:\n  get  Read\n       more\n\nOther:\n  move-leader Move\n  \
                     help  Help\n\nArguments:\n  [KEY]\n\n\
                     Options:\n  -o, --output <FORMAT>\n          - json: JSON\n          [env: OUT]\n      \

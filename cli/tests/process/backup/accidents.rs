@@ -88,7 +88,7 @@ fn backup_of_a_wiped_cluster_does_not_silently_supersede_the_old_backup() {
 }
 
 #[test]
-fn backup_of_restored_cluster_supersedes_the_original_unless_it_resumes() {
+fn restored_cluster_takes_over_the_backup_unless_the_original_writes_again() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 1, "");
     let parent = put(&sh, "a good");
@@ -130,7 +130,7 @@ fn backup_of_restored_cluster_supersedes_the_original_unless_it_resumes() {
 }
 
 #[test]
-fn writes_of_a_clone_on_the_same_timeline_are_not_restored_by_default() {
+fn cloned_clusters_writes_to_the_same_backup_are_not_restored_by_default() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 1, "");
     let shared = put(&sh, "owner nobody");
@@ -167,7 +167,7 @@ fn writes_of_a_clone_on_the_same_timeline_are_not_restored_by_default() {
 }
 
 #[test]
-fn backup_wait_returns_only_after_a_lost_timeline_or_base_is_replaced() {
+fn backup_wait_returns_only_after_lost_backup_data_is_uploaded_again() {
     let mut sh = Shell::new();
     let _site = start(&mut sh, "a", 1, "");
     let timeline = put(&sh, "a 1");

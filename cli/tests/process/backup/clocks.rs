@@ -157,7 +157,7 @@ fn future_timestamp_causes_a_warning_below_feature_level_4() {
 }
 
 #[test]
-fn restore_to_a_time_in_a_backup_outage_has_the_right_users_or_fails() {
+fn restore_by_time_omits_users_added_later_or_fails_at_feature_level_3() {
     for level in [3, 4] {
         let mut sh = Shell::new();
         let _site = start(&mut sh, "a", 1, &format!("--max-feature-level={level}"));

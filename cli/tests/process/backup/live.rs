@@ -66,7 +66,7 @@ fn leader(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn leader_kills_leave_one_timeline_with_restorable_revisions() {
+fn backup_stays_continuous_and_restorable_when_leaders_are_killed() {
     let mut sh = Shell::new();
     let server = s3::Embedded::start(None).unwrap();
     let (url, old_key) = (format!("s3://{}/orders", s3::BUCKET), random_key());

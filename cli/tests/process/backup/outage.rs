@@ -62,7 +62,7 @@ fn certificates() -> ([String; 2], String) {
 }
 
 #[test]
-fn bucket_failures_never_stop_writes_and_only_long_outages_leave_a_gap() {
+fn bucket_failures_never_stop_writes_and_only_long_ones_break_the_backup() {
     let (mut sh, port) = (Shell::new(), free_ports());
     let (pair, other) = certificates();
     let server = s3::Embedded::start(Some(&pair)).unwrap();

@@ -60,7 +60,7 @@ fn restore_is_ambiguous_if_an_unrelated_cluster_shares_the_archive() {
 }
 
 #[test]
-fn restore_target_only_in_another_clusters_backup_is_rejected() {
+fn restore_rejects_a_target_that_only_another_cluster_archived() {
     let mut all = first();
     start(&mut all, Kind::Created, None, 9, 20);
     assert_eq!(planned(&all, Target::Time(4000)), "1 [5]");
@@ -82,7 +82,7 @@ fn child_timeline_stops_superseding_a_parent_that_gets_new_logs() {
 }
 
 #[test]
-fn recovered_cluster_marks_old_timeline_ended_at_its_last_log() {
+fn forced_recovery_marks_old_backup_timeline_ended_at_its_last_log() {
     let all = first();
     let origin = all[0].origin.map(|it| Origin {
         kind: Kind::Continued,
@@ -121,7 +121,7 @@ fn restored_timeline_supersedes_older_ones_until_they_get_new_logs() {
 }
 
 #[test]
-fn restore_fails_if_newest_timeline_diverged_or_has_no_snapshot() {
+fn restore_fails_if_newest_backup_history_diverged_or_has_no_snapshot() {
     let mut all = first();
     start(&mut all, Kind::Diverged, Some(0), 2, 3);
     assert!(planned(&all, Target::End).contains(COMPETING));

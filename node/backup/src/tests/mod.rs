@@ -165,7 +165,7 @@ fn modified_or_renamed_backup_object_is_reported_as_damaged() {
 }
 
 #[test]
-fn the_first_key_encrypts_and_every_key_decrypts() {
+fn backups_are_encrypted_with_first_key_and_decrypted_with_any_key() {
     let object = envelope::seal("name", b"x", &keys(&[1, 2]), [9; 32]);
     assert!(envelope::open("name", object.clone(), &keys(&[3, 1])).is_ok());
     let Err(Rejected::Unreadable(why)) = envelope::open("name", object, &keys(&[2])) else {
@@ -287,7 +287,7 @@ fn retention_deletes_only_own_backups_old_by_bucket_and_member_clock() {
 }
 
 #[test]
-fn retention_keeps_old_clusters_backups_right_after_forced_recovery() {
+fn retention_keeps_earlier_backups_right_after_a_forced_recovery() {
     for (recovered_ms, expected) in [(100 * HOUR_MS - 60_000, 0), (50 * HOUR_MS, 3)] {
         let dir = tempfile::tempdir().unwrap();
         let (archive, original) = (directory(&dir), name(1, 1));

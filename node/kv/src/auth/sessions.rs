@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_a_future_timestamp_nor_a_replay_extends_a_token() {
+    fn future_or_replayed_login_does_not_extend_auth_token_lifetime() {
         let mut sessions = Sessions::default();
         sessions.add(login(1), 900_000, clock(0, 500));
         sessions.add(login(2), 400, clock(0, 500));

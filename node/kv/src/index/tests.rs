@@ -306,7 +306,7 @@ proptest! {
 
 /// Inserts keys in ascending, descending and shuffled order, enough for three tree levels.
 #[test]
-fn many_keys_in_any_order_are_all_found_and_counted() {
+fn index_finds_and_counts_keys_inserted_in_any_order() {
     const KEYS: u64 = 20_000;
     for step in [1, KEYS - 1, 7_919] {
         let (mut index, mut model) = (Index::default(), Model::new());

@@ -28,7 +28,7 @@ fn keys() -> impl Strategy<Value = Bytes> {
 
 proptest! {
     #[test]
-    fn range_attributed_to_a_keyspace_contains_only_its_keys(start in keys(), end in keys(), key in keys()) {
+    fn range_maps_to_one_keyspace_only_if_all_its_keys_belong_to_it(start in keys(), end in keys(), key in keys()) {
         let range = Interval::Between { start, end };
         match owner_of_range(&range) {
             Owner::One(name) if range.contains(&key) => prop_assert_eq!(owner_of(&key), Some(name)),
@@ -38,7 +38,7 @@ proptest! {
     }
 
     #[test]
-    fn keyspace_never_covers_a_range_with_keys_outside_its_prefix(start in keys(), end in keys(), key in keys()) {
+    fn keyspace_range_check_rejects_ranges_with_keys_outside_its_prefix(start in keys(), end in keys(), key in keys()) {
         let keyspace = keyspace("a");
         let is_own = keyspace.keys().contains(&key);
         prop_assert_eq!(keyspace.strip(&key).is_some(), is_own);

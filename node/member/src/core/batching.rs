@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn batch_waits_for_returning_clients_at_most_one_commit_time() {
+    fn proposal_batch_waits_for_more_requests_at_most_one_commit_duration() {
         for (waiting, now_us) in [(8, 100_301), (3, 100_600)] {
             let mut batching = after_a_commit_of(1000, 6);
             assert!(!batching.is_due(2, LogIndex(2), 100_300));

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_bounded_by_bytes_and_never_empty() {
+    fn proposal_batch_is_bounded_by_bytes_and_never_empty() {
         let mut proposals = Proposals::default();
         let _answers: Vec<_> = (0..5).map(|n| proposal(&mut proposals, n, 0)).collect();
         assert_eq!(proposals.unsent(25, None).len(), 2);

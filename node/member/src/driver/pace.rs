@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn background_work_is_unthrottled_when_idle_and_always_outpaces_writes() {
+    fn background_work_is_throttled_only_during_writes_and_outpaces_them() {
         let mut pace = Pace::default();
         let written = [0, 100, 25_000_000, 100_000_000, 0];
         let rests_ms = written.map(|bytes| period(&mut pace, 0.0, bytes));

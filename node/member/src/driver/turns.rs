@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn event_producer_runs_the_event_loop_on_its_own_thread() {
+    fn thread_that_queues_an_event_also_runs_the_event_loop() {
         let (turns, hears, owner) = running(|runner, _| match runner {
             Runner::Owner => Ok(LONG),
             Runner::Inline => Err(Ended::Stopped),

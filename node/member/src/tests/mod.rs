@@ -325,7 +325,7 @@ fn membership_changes_are_compare_and_set_and_idempotent() {
 }
 
 #[test]
-fn leadership_moves_on_request_and_writes_go_on() {
+fn requested_leadership_transfer_succeeds_and_writes_continue() {
     let cluster = TestCluster::of_static(3);
     let leader = cluster.await_leader();
     let target = (leader + 1) % 3;
@@ -438,7 +438,7 @@ fn c12_a_rolled_back_directory_is_refused_by_its_peers() {
 }
 
 #[test]
-fn w7_directory_copy_from_before_scale_up_is_found_stale_by_new_peers() {
+fn w7_outdated_data_directory_is_detected_by_members_added_later() {
     let mut cluster = TestCluster::bootstrapped();
     cluster.put(0, "a", "1");
     cluster.kill(0);
@@ -679,7 +679,7 @@ fn strict_check_rejects_voter_removal_while_connections_are_new() {
 }
 
 #[test]
-fn c11_leader_of_two_or_four_voters_is_removed_by_the_next_leader() {
+fn c11_leader_can_be_removed_from_a_cluster_of_two_or_four_voters() {
     for voters in [2, 4] {
         let cluster = TestCluster::of_static(voters);
         let leader = cluster.await_leader();

@@ -64,7 +64,7 @@ fn f16_leader_with_a_stalled_disk_transfers_leadership_and_keeps_serving() {
 }
 
 #[test]
-fn f16_a_leader_hands_over_if_only_its_revision_log_is_stalled() {
+fn f16_leader_transfers_leadership_if_only_its_revision_log_stalls() {
     let cluster = with_limits(Limits::default());
     let stalled = cluster.await_leader();
     stall(&cluster, stalled, "history/");

@@ -225,7 +225,7 @@ fn port_enforces_its_client_certificate_policy() {
 }
 
 #[test]
-fn handshake_fails_without_a_common_tls_version() {
+fn handshake_fails_without_a_common_tls_version_or_cipher_suite() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let mut new = peer(dir.path(), "new", &ca.leaf("new", LOCAL), &ca.pem);

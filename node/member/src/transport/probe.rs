@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn probe_reports_a_peer_down_only_if_the_connection_is_refused() {
+    fn probe_reports_peer_down_only_if_its_port_is_closed_or_it_is_not_ready() {
         let io = |kind: ErrorKind| judge(&ConnectError::Io(kind.into()));
         assert_eq!(io(ErrorKind::ConnectionRefused), Some(true));
         assert_eq!(io(ErrorKind::ConnectionReset), None);

@@ -94,7 +94,7 @@ async fn write_burst_is_queued_and_stays_within_the_memory_limit() {
 }
 
 #[tokio::test]
-async fn f16_shedding_clients_ends_their_watches_and_fails_readiness() {
+async fn f16_member_with_a_stalled_disk_ends_watches_and_fails_readiness() {
     let solo = Solo::joined();
     let service = service(&solo, None, |_| {});
     let served = Served::with_service(solo, service.clone(), |_| {});

@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn later_reservations_do_not_starve_the_first_waiter() {
+    async fn later_memory_reservations_do_not_starve_the_first_waiter() {
         let budget = budget(1000);
         let mut small = Vec::from_iter((0..12).map(|_| Share::new(&budget).hold(50).unwrap()));
         let large = Share::new(&budget);

@@ -168,7 +168,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn shared_event_is_counted_once_until_its_last_response_is_sent() {
+    fn memory_of_an_event_shared_by_watchers_is_counted_once_until_sent() {
         let budget = Budget::new(usize::MAX, Arc::new(SystemClock::new()));
         let share = Share::new(&budget);
         let mut outbox = Outbox::new(share.nothing(), share.nothing());

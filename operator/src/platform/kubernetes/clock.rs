@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn server_date_corrects_the_clock_only_as_far_as_needed() {
+    fn clock_offset_changes_minimally_to_match_the_api_server_date() {
         let minutes = |count: i64| count * 60_000;
         // Columns: previous offset, response date, request and response times, expected offset.
         let table = [

@@ -103,7 +103,7 @@ async fn cluster_does_not_start_without_valid_passwords() {
 }
 
 #[tokio::test]
-async fn password_follows_its_secret_and_lost_secret_does_not_block_repair() {
+async fn password_tracks_its_secret_and_a_missing_secret_does_not_block_repair() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     assert_eq!(around.group().auth, None, "it is left to clients");

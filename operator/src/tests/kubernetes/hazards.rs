@@ -99,7 +99,7 @@ async fn lost_cluster_status_is_rebuilt_from_pvc_annotations() {
 }
 
 #[tokio::test]
-async fn repeated_change_of_the_membership_succeeds() {
+async fn membership_change_applied_twice_succeeds() {
     for (from, to, step) in [
         (1, 1, "bootstrap"),
         (1, 2, "member-add"),
@@ -133,7 +133,7 @@ async fn repeated_change_of_the_membership_succeeds() {
 }
 
 #[tokio::test]
-async fn outdated_decision_of_another_operator_is_refused() {
+async fn step_planned_on_stale_state_by_a_second_operator_is_rejected() {
     for (to, step) in [(1, "latch"), (3, "write-intent"), (3, "set-slots")] {
         let around = match step {
             "latch" => {
@@ -405,7 +405,7 @@ async fn unresponsive_nodes_delay_a_reconcile_only_briefly() {
 }
 
 #[tokio::test]
-async fn undecodable_kvcluster_reports_the_field_and_blocks_no_other() {
+async fn undecodable_kvcluster_is_marked_invalid_and_blocks_no_other_cluster() {
     let around = Around::new().await;
     apply_cluster(&around, 1);
     let broken = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "KvCluster",

@@ -378,7 +378,7 @@ async fn h86_a_rotation_keeps_the_old_ca_while_a_tenant_depends_on_it() {
 }
 
 #[tokio::test]
-async fn h87_leaving_a_shared_ca_neither_drops_tenants_nor_reveals_its_key() {
+async fn h87_cluster_leaving_a_shared_ca_keeps_tenants_and_never_exports_the_ca_key() {
     let around = Around::new().await;
     let mut operator = pool(&around).await;
     apply(&around, json!({}));

@@ -171,7 +171,7 @@ async fn h63_retained_volumes_are_adopted_with_one_spec_change() {
 }
 
 #[tokio::test]
-async fn h63_leftover_unprovisioned_pvc_does_not_block_a_new_cluster() {
+async fn h63_unprovisioned_pvc_is_deleted_with_its_cluster() {
     let around = Around::new().await;
     apply_cluster(&around, 1);
     around.group().unscheduled.insert(0);

@@ -346,7 +346,7 @@ async fn member_with_a_deleted_pvc_is_replaced() {
 }
 
 #[tokio::test]
-async fn h03_two_lost_disks_of_three_are_reported_and_nothing_is_done() {
+async fn h03_losing_two_of_three_disks_is_reported_and_not_repaired_automatically() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let members = || {
@@ -387,7 +387,7 @@ async fn h03_two_lost_disks_of_three_are_reported_and_nothing_is_done() {
 }
 
 #[tokio::test]
-async fn unresponsive_majority_is_not_reported_as_a_lost_quorum() {
+async fn unresponsive_members_make_quorum_health_unknown_not_lost() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     around.group().mute.extend([0, 1, 2]);
@@ -586,7 +586,7 @@ async fn h35_expansion_survives_a_fault_at_any_write() {
 }
 
 #[tokio::test]
-async fn h35_cluster_deleted_without_a_statefulset_leaves_no_pod() {
+async fn h35_deleting_a_cluster_whose_statefulset_is_missing_removes_its_pods() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     edit(&around, &size("10Gi"));

@@ -169,7 +169,7 @@ async fn recovery_survives_a_fault_at_any_call_to_a_member() {
 }
 
 #[tokio::test]
-async fn returning_quorum_cancels_the_recovery() {
+async fn quorum_recovery_is_canceled_if_the_old_quorum_returns() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
     let before = around.group().members.clone();

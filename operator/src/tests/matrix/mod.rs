@@ -25,7 +25,7 @@ fn every_hazard_has_a_fault_matrix_row_with_a_test() {
 }
 
 #[test]
-fn every_injected_bug_has_a_test_that_finds_it() {
+fn every_injected_bug_is_assigned_a_test_in_the_fault_matrix() {
     let changes = include_str!("../../../injected-bugs.txt");
     let planted = changes.split("planted(\"").skip(1);
     let planted: BTreeSet<&str> = planted.filter_map(|rest| rest.split('"').next()).collect();

@@ -185,7 +185,7 @@ const QUEUE: &str = "operator/src/process/queue.rs";
 const REPLICA: &str = "node/member/src/tests/mod.rs";
 
 const TWO_OPERATORS: &str = "two_concurrent_operators_create_one_cluster";
-const LATE: &str = "outdated_decision_of_another_operator_is_refused";
+const LATE: &str = "step_planned_on_stale_state_by_a_second_operator_is_rejected";
 const ANY_WRITE: &str = "cluster_survives_a_fault_at_any_write";
 const ANY_CALL: &str = "cluster_survives_a_fault_at_any_call_to_a_member";
 const MARKS_COME_BACK: &str = "h61_removed_labels_and_pvc_ownership_annotations_are_restored";
@@ -347,7 +347,7 @@ pub const ROWS: &[Row] = &[
     row(26, "A retry fails because the first attempt succeeded",
         "a removal succeeds if the member is absent; an addition or promotion succeeds if it is already done",
         &[Fault::ReplyLost, Fault::TwoOperators], &[
-        test(HAZARD, "repeated_change_of_the_membership_succeeds", "NotFoundIsAnError"),
+        test(HAZARD, "membership_change_applied_twice_succeeds", "NotFoundIsAnError"),
     ]),
     row(27, "Deletion waits for a lost quorum",
         "deletion contacts no member",
@@ -508,7 +508,7 @@ pub const ROWS: &[Row] = &[
     row(53, "One object that cannot be decoded stops the watch for all",
         "watches carry only metadata; the error is reported on that object",
         &[Fault::ForeignEdit], &[
-        test(HAZARD, "undecodable_kvcluster_reports_the_field_and_blocks_no_other", "UnreadableIsIgnored"),
+        test(HAZARD, "undecodable_kvcluster_is_marked_invalid_and_blocks_no_other_cluster", "UnreadableIsIgnored"),
         elsewhere(WATCH, "watch_reports_other_clusters_despite_an_undecodable_one"),
     ]),
     row(54, "One cluster that never becomes ready delays all others",
@@ -687,7 +687,7 @@ pub const ROWS: &[Row] = &[
     row(84, "A partition switches to a restored copy while its cluster still accepts writes",
         "the old cluster must be deleted, hibernated, or known not to serve the partition",
         &[Fault::ReadFails], &[
-        test("operator/src/tests/keyspaces.rs", "h84_switch_to_restored_copy_waits_until_the_old_cluster_stops", "SwitchesWhileUnreachable"),
+        test("operator/src/tests/keyspaces.rs", "h84_partition_switches_to_a_restored_cluster_only_after_the_old_one_stops", "SwitchesWhileUnreachable"),
     ]),
     row(85, "A restore gives a deleted tenant its access back",
         "certificates that no KvKeyspace has are revoked in every cluster of a pool",
@@ -702,6 +702,6 @@ pub const ROWS: &[Row] = &[
     row(87, "A cluster leaves its pool, and cuts off its tenants or reveals the pool's key",
         "the spec is invalid while the cluster has partitions, and a shared key is never copied",
         &[Fault::SpecFlip], &[
-        test(TENANTS, "h87_leaving_a_shared_ca_neither_drops_tenants_nor_reveals_its_key", "PoolLeftWithTenants"),
+        test(TENANTS, "h87_cluster_leaving_a_shared_ca_keeps_tenants_and_never_exports_the_ca_key", "PoolLeftWithTenants"),
     ]),
 ];

@@ -76,7 +76,7 @@ fn only_a_member_that_differs_from_the_majority_raises_the_corrupt_alarm() {
 }
 
 #[test]
-fn peer_asking_about_a_discarded_digest_is_sent_the_latest_to_compare() {
+fn state_comparison_uses_the_latest_digest_if_the_requested_one_is_gone() {
     let is_question = |sent: &PeerMessage| matches!(sent, PeerMessage::Compare { .. });
     let mut ahead = follower(b"a");
     ahead.core.comparison = Comparison::new(false);

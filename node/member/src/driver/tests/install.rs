@@ -595,7 +595,7 @@ fn a_snapshot_that_is_installed_already_is_confirmed_to_its_sender() {
 }
 
 #[test]
-fn snapshot_segments_skip_verification_until_catch_up_or_damage() {
+fn snapshot_files_are_trusted_until_new_entries_damage_or_store_close() {
     let new = member();
     let (snapshot, meta, _) = snapshot(&new);
     let catch_up = |driver: &mut Driver, _: &SimDisk| {

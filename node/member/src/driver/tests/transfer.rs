@@ -127,7 +127,7 @@ fn send(stream: &PeerStream, snapshot: &Snapshot, numbers: &[u32]) {
 }
 
 #[test]
-fn d05_a_new_leader_sends_its_snapshot_although_the_old_one_hangs() {
+fn d05_new_leader_sends_its_snapshot_while_the_old_leaders_transfer_hangs() {
     let new = member();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

@@ -64,7 +64,7 @@ fn a_paused_compactor_reports_its_work_and_writes_nothing() {
 }
 
 #[test]
-fn segment_index_is_synced_incrementally_by_compaction_but_not_by_flush() {
+fn compaction_syncs_a_segment_in_small_steps_but_the_flusher_does_not() {
     let (disk, segment_bytes) = (SimDisk::new(0), 16 << 20);
     let mut machine = Machine::open_with(
         &disk,
@@ -275,7 +275,7 @@ fn reads_succeed_while_segments_are_rewritten() {
 }
 
 #[test]
-fn compaction_on_a_full_disk_leaves_the_log_unchanged() {
+fn failed_write_aborts_compaction_and_leaves_the_log_readable() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     churn(&mut machine, 20);

@@ -148,7 +148,7 @@ fn with_unsynced_tail() -> (SimDisk, (Plain, u64), u64) {
 }
 
 #[test]
-fn f05_flipped_bit_in_the_unsynced_tail_truncates_it() {
+fn f05_flipped_bit_in_unsynced_data_truncates_the_log() {
     let (disk, expected, synced) = with_unsynced_tail();
     let path = "log/00000001.rev";
     let (mut cut, mut refused) = (0, 0);
@@ -204,7 +204,7 @@ fn f06_truncated_records_never_reappear() {
 }
 
 #[test]
-fn damage_that_a_later_batch_shows_was_synced_is_reported_as_corrupt() {
+fn damaged_synced_batch_is_reported_as_corrupt_without_the_watermark_file() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     for key in ["a", "b", "c"] {

@@ -73,7 +73,7 @@ fn snapshot_manifest_encoding_matches_the_golden_file() {
 }
 
 #[test]
-fn a_newer_format_is_refused_and_says_so() {
+fn newer_revision_log_format_is_rejected_with_a_version_error() {
     let disk = SimDisk::new(0);
     one_of_each(&disk);
     let mut bytes = disk.bytes("log/MANIFEST");

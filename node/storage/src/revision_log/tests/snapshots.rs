@@ -255,7 +255,7 @@ fn interrupted_transfer_resumes_with_a_later_snapshot() {
 }
 
 #[test]
-fn snapshot_progress_callback_runs_per_chunk_and_can_abort() {
+fn snapshot_verification_reports_progress_per_chunk_and_can_be_aborted() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (_machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);
@@ -398,7 +398,7 @@ fn snapshot_transfer_skips_segments_that_the_receiver_already_has() {
 }
 
 #[test]
-fn second_snapshot_verifies_only_segments_that_the_first_lacked() {
+fn later_snapshot_skips_segments_verified_for_an_earlier_snapshot() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
     let (mut machine, snapshot) = large(&source);
     let mut receiver = begin(&target, &snapshot);

@@ -31,7 +31,7 @@ fn write_buffer_lookup_never_returns_data_of_another_segment() {
 }
 
 #[test]
-fn appending_records_and_ending_batches_does_no_disk_io() {
+fn appending_records_and_ending_batches_writes_nothing_to_disk() {
     let disk = SimDisk::new(0);
     let mut machine = Machine::open(&disk).unwrap();
     let before = disk.operations();
