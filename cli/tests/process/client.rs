@@ -10,22 +10,19 @@ use std::iter::from_fn;
 use std::net::{TcpListener, TcpStream};
 use std::thread::spawn;
 use std::time::Duration;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{Receiver, channel};
 
 const FILL: &str = r#"seq 2000 | sed 's/.*/{"key":"k\/&","value":"v"}/' | quorate import"#;
 
 /// Listens on a free port, and returns the port and the connections that it accepts. They are
 /// forwarded to `member`. Without one, nothing responds, as with a frozen process.
-fn listen(member: Option<u16>) -> (u16, UnboundedReceiver<TcpStream>) {
+fn listen(member: Option<u16>) -> (u16, Receiver<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let (port, (sender, accepted)) = (
-        listener.local_addr().expect("bound").port(),
-        unbounded_channel(),
-    );
+    let (port, (sender, accepted)) = (listener.local_addr().expect("bound").port(), channel(1000));
     let clone = |stream: &TcpStream| stream.try_clone().expect("a handle");
     spawn(move || {
         for client in listener.incoming().flatten() {
-            drop(sender.send(clone(&client)));
+            drop(sender.try_send(clone(&client)));
             let Some(port) = member else { continue };
             let member = TcpStream::connect(("127.0.0.1", port)).expect("the member serves");
             for (mut from, mut to) in [(clone(&client), clone(&member)), (member, client)] {
