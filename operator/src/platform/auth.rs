@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::admin::v1 as pb;
 
+use super::backup::entries;
 use crate::crd::{AuthSpec, KeyAccess, PermissionSpec, RoleSpec, UserSpec};
 
 /// The password's key in a Secret of the type `kubernetes.io/basic-auth`.
@@ -52,10 +53,8 @@ pub(super) fn declaration(
     let root_password = password(&spec.root_secret_name)?;
     let users = spec.users.as_ref();
     let users = users.map(|all| all.iter().map(user).collect::<Result<_, String>>());
-    let roles = spec
-        .roles
-        .as_ref()
-        .map(|all| all.iter().map(role).collect());
+    let roles = spec.roles.as_ref();
+    let roles = roles.map(|all| all.iter().map(role).collect());
     Ok(Declaration(pb::DeclareAuthRequest {
         dry_run: false,
         enabled: spec.enabled,
@@ -67,9 +66,7 @@ pub(super) fn declaration(
 
 fn password(secret: Option<&Secret>) -> Result<String, &'static str> {
     let secret = secret.ok_or("does not exist")?;
-    let typed = secret.string_data.as_ref().and_then(|it| it.get(PASSWORD));
-    let stored = secret.data.as_ref().and_then(|it| it.get(PASSWORD));
-    let bytes = typed.map(String::as_bytes).or(stored.map(|it| &*it.0));
+    let bytes = entries(secret).remove(PASSWORD);
     match str::from_utf8(bytes.unwrap_or_default()) {
         Err(_) => Err("has a password that is not UTF-8"),
         Ok("") => Err("has no password"),

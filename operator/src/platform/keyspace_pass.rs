@@ -94,11 +94,8 @@ pub async fn reconcile(
     if round(host, &mut keyspace, &mut pass).await? {
         round(host, &mut keyspace, &mut pass).await?;
     }
-    if pass
-        .steps
-        .iter()
-        .any(|(step, outcome)| *step == Step::DropFinalizer && outcome.is_ok())
-    {
+    let mut steps = pass.steps.iter();
+    if steps.any(|(step, outcome)| *step == Step::DropFinalizer && outcome.is_ok()) {
         return Ok(None);
     }
     host.publish(&mut keyspace, &pass.status).await?;

@@ -70,10 +70,8 @@ impl<A: Addresses> Side for Contact<A> {
     type Error = Error;
 
     async fn list(&mut self, request: pb::ListRequest) -> Result<pb::ListResponse, Error> {
-        self.ask(CHANGE_TIMEOUT, async |mut client: Client| {
-            client.list_keyspaces(request).await
-        })
-        .await
+        let list = async |mut client: Client| client.list_keyspaces(request).await;
+        self.ask(CHANGE_TIMEOUT, list).await
     }
 
     async fn set(&mut self, request: pb::SetRequest) -> Result<(), Error> {
@@ -102,19 +100,16 @@ pub(super) async fn apply<A: Addresses>(
 ) -> Result<Applied, Error> {
     let unread = || Error::Conflict("the cluster was not read".to_owned());
     match call {
-        Call::Set(cluster, request) => contacts
-            .get_mut(cluster)
-            .ok_or_else(unread)?
-            .set(request.clone())
-            .await
-            .map(|()| Applied::Done),
+        Call::Set(cluster, request) => {
+            let contact = contacts.get_mut(cluster).ok_or_else(unread)?;
+            contact.set(request.clone()).await?;
+            Ok(Applied::Done)
+        }
         Call::Remove(cluster, request) => {
             let remove = async |mut client: Client| client.remove_keyspace(request.clone()).await;
             let contact = contacts.get_mut(cluster).ok_or_else(unread)?;
-            contact
-                .ask(CHANGE_TIMEOUT, remove)
-                .await
-                .map(|_| Applied::Done)
+            contact.ask(CHANGE_TIMEOUT, remove).await?;
+            Ok(Applied::Done)
         }
         Call::Move { from, to, order } => {
             let (mut source, mut target) = (None, None);
@@ -126,14 +121,12 @@ pub(super) async fn apply<A: Addresses>(
                 }
             }
             let (source, target) = source.zip(target).ok_or_else(unread)?;
-            let (mover, until) = (
-                Mover {
-                    order,
-                    source,
-                    target,
-                },
-                now().0 + COPY_MS,
-            );
+            let mover = Mover {
+                order,
+                source,
+                target,
+            };
+            let until = now().0 + COPY_MS;
             let explained = |why| format!("The move from {from} to {to} cannot continue: {why}");
             match mover.run(|_, _| now().0 < until).await? {
                 Outcome::Moved => Ok(Applied::Moved),

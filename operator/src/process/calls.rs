@@ -19,11 +19,8 @@ pub(super) fn counted(client: Client, calls: IntCounterVec, clock: Clock) -> Cli
     let service = tower::service_fn(move |request: Request<Body>| {
         let (client, calls, clock) = (client.clone(), calls.clone(), clock.clone());
         async move {
-            let verb = verb(
-                request.method(),
-                request.uri().path(),
-                request.uri().query(),
-            );
+            let uri = request.uri();
+            let verb = verb(request.method(), uri.path(), uri.query());
             let asked = now();
             let answer: Result<Response<Body>, kube::Error> = client.send(request).await;
             let headers = answer.as_ref().ok().map(Response::headers);

@@ -106,10 +106,8 @@ async fn pass(key: &Key, tools: &Tools, turns: &Turns) -> Ended {
         || Error::Unanswered(format!("reconciliation took longer than {PASS_TIMEOUT:?}"));
     let outcome = timeout(PASS_TIMEOUT, work).await;
     if !keeps_turn {
-        turns.end(
-            &(key.namespace.clone(), key.name.clone()),
-            tools.clock.now(),
-        );
+        let name = (key.namespace.clone(), key.name.clone());
+        turns.end(&name, tools.clock.now());
     }
     match outcome.unwrap_or_else(|_| Err(too_long())) {
         Ok(ended) => ended,

@@ -63,20 +63,15 @@ impl Elector {
         let mut renewed = Instant::now();
         loop {
             sleep(RENEW).await;
-            let problem = loop {
+            loop {
                 match self.attempt().await {
-                    Ok(Some(_)) => {
-                        renewed = Instant::now();
-                        break None;
-                    }
-                    Ok(None) => break Some("another operator holds it".to_owned()),
-                    Err(error) if renewed.elapsed() >= GIVE_UP => break Some(error),
+                    Ok(Some(_)) => break,
+                    Ok(None) => return "another operator holds it".to_owned(),
+                    Err(error) if renewed.elapsed() >= GIVE_UP => return error,
                     Err(_) => sleep(RETRY.min(GIVE_UP.saturating_sub(renewed.elapsed()))).await,
                 }
-            };
-            if let Some(problem) = problem {
-                return problem;
             }
+            renewed = Instant::now();
         }
     }
 
@@ -172,12 +167,10 @@ impl Elector {
 /// Interprets a Lease write. A conflict is not an error: it means that another operator won.
 fn settled(written: Result<Lease, kube::Error>) -> Result<Option<i32>, kube::Error> {
     match written {
-        Ok(lease) => Ok(Some(
-            lease
-                .spec
-                .and_then(|spec| spec.lease_transitions)
-                .unwrap_or(0),
-        )),
+        Ok(lease) => {
+            let transitions = lease.spec.and_then(|spec| spec.lease_transitions);
+            Ok(Some(transitions.unwrap_or(0)))
+        }
         Err(kube::Error::Api(status)) if status.is_conflict() || status.is_already_exists() => {
             Ok(None)
         }

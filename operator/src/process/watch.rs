@@ -47,21 +47,12 @@ pub fn triggers(client: &Client, namespaces: &[String], selector: Option<&str>) 
     let mut triggers = SelectAll::new();
     for scope in scopes(namespaces) {
         triggers.push(resources::<KvCluster>(scoped(client, scope), selector));
-        triggers.push(parts::<StatefulSet>(
-            scoped(client, scope),
-            LABEL_CLUSTER,
-            Trigger::Part,
-        ));
-        triggers.push(parts::<Pod>(
-            scoped(client, scope),
-            LABEL_CLUSTER,
-            Trigger::Part,
-        ));
-        triggers.push(parts::<PersistentVolumeClaim>(
-            scoped(client, scope),
-            LABEL_CLUSTER,
-            Trigger::Part,
-        ));
+        let sets = scoped::<StatefulSet>(client, scope);
+        triggers.push(parts(sets, LABEL_CLUSTER, Trigger::Part));
+        let pods = scoped::<Pod>(client, scope);
+        triggers.push(parts(pods, LABEL_CLUSTER, Trigger::Part));
+        let claims = scoped::<PersistentVolumeClaim>(client, scope);
+        triggers.push(parts(claims, LABEL_CLUSTER, Trigger::Part));
     }
     triggers
 }
@@ -76,16 +67,9 @@ pub fn keyspace_triggers(
     let mut triggers = SelectAll::new();
     for scope in scopes(namespaces) {
         triggers.push(resources::<KvKeyspace>(scoped(client, scope), selector));
-        triggers.push(parts::<Service>(
-            scoped(client, scope),
-            LABEL_CLUSTER,
-            Trigger::Part,
-        ));
-        triggers.push(parts::<Service>(
-            scoped(client, scope),
-            LABEL_KEYSPACE,
-            Trigger::Owned,
-        ));
+        let services = || scoped::<Service>(client, scope);
+        triggers.push(parts(services(), LABEL_CLUSTER, Trigger::Part));
+        triggers.push(parts(services(), LABEL_KEYSPACE, Trigger::Owned));
         let clusters = resources::<KvCluster>(scoped(client, scope), selector);
         let changes = clusters.filter_map(|trigger| {
             std::future::ready(match trigger {
@@ -148,10 +132,7 @@ where
             }
             Ok(watcher::Event::Init) => None,
             Ok(watcher::Event::InitDone) => Some(Trigger::Listed),
-            Err(error) => Some(Trigger::Failed(format!(
-                "the watch on {}s failed: {error}",
-                K::kind(&())
-            ))),
+            Err(error) => Some(failed(&K::kind(&()), &error)),
         };
         std::future::ready(trigger)
     });
@@ -195,16 +176,15 @@ where
                 owner.map(|owner| changed(key(&namespace, owner)))
             }
             Ok(watcher::Event::Init | watcher::Event::InitDone) => None,
-            Err(error) => {
-                let kind = K::kind(&());
-                Some(Trigger::Failed(format!(
-                    "the watch on {kind}s failed: {error}"
-                )))
-            }
+            Err(error) => Some(failed(&K::kind(&()), &error)),
         };
         std::future::ready(trigger)
     });
     triggers.boxed()
+}
+
+fn failed(kind: &str, error: &watcher::Error) -> Trigger {
+    Trigger::Failed(format!("the watch on {kind}s failed: {error}"))
 }
 
 fn key(namespace: &str, name: &str) -> Key {

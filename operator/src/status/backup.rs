@@ -98,30 +98,21 @@ fn verification(
 
 pub(super) fn condition(inputs: &Inputs) -> Finding {
     let Some(status) = status(inputs).filter(|it| it.url.is_some()) else {
-        return finding(
-            TYPE,
-            Truth::True,
-            Reason::NotConfigured,
-            "spec.backup.url is not set.",
-        );
+        let message = "spec.backup.url is not set.";
+        return finding(Truth::True, Reason::NotConfigured, message);
     };
     if !inputs.record.is_bootstrapped() {
         let message = "Backup starts as soon as the cluster has been created.";
-        return finding(TYPE, Truth::Unknown, Reason::NoBase, message);
+        return finding(Truth::Unknown, Reason::NoBase, message);
     }
     let failure = status.verification.and_then(|it| it.failure);
     let (reason, summary) = match (status.health, failure) {
         (Some(BackupHealth::Ready), None) => {
-            return finding(
-                TYPE,
-                Truth::True,
-                Reason::Ready,
-                "The archive is up to date.",
-            );
+            return finding(Truth::True, Reason::Ready, "The archive is up to date.");
         }
         (Some(BackupHealth::Ready), Some(failure)) => {
             let message = format!("The archive was not verified: {failure}.");
-            return finding(TYPE, Truth::False, Reason::VerifyFailed, message);
+            return finding(Truth::False, Reason::VerifyFailed, message);
         }
         (None | Some(BackupHealth::NoBase), _) => {
             (Reason::NoBase, "The backup has no complete base yet")
@@ -144,7 +135,7 @@ pub(super) fn condition(inputs: &Inputs) -> Finding {
     {
         message += &format!(" The credentials are read from Secret {secret}, which must exist.");
     }
-    finding(TYPE, Truth::False, reason, message)
+    finding(Truth::False, reason, message)
 }
 
 /// Returns why `Ready` waits for the backup. It waits only for the first full backup at each URL,

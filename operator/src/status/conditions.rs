@@ -17,26 +17,23 @@ use crate::plan::{Facts, Note, quorum};
 /// How long a pod may be pending before it is reported, in milliseconds. Every pod starts pending.
 const PATIENCE_MS: i64 = 30_000;
 
-/// A condition without its transition time and observed generation.
+/// A condition without its type, transition time and observed generation.
 pub(super) struct Finding {
-    pub type_: Type,
     pub status: Truth,
     pub reason: Reason,
     pub message: String,
 }
 
-pub(super) fn finding(
-    type_: Type,
-    status: Truth,
-    reason: Reason,
-    message: impl Into<String>,
-) -> Finding {
+pub(super) fn finding(status: Truth, reason: Reason, message: impl Into<String>) -> Finding {
     Finding {
-        type_,
         status,
         reason,
         message: message.into(),
     }
+}
+
+pub(super) fn of_note(status: Truth, note: &Note) -> Finding {
+    finding(status, note.reason, &note.message)
 }
 
 pub(super) fn render(
@@ -44,16 +41,16 @@ pub(super) fn render(
     inputs: &Inputs,
     previous: &KvClusterStatus,
 ) -> Vec<ConditionStatus> {
-    let mut findings = vec![
-        ready(facts, inputs),
-        reconciling(facts, inputs),
-        stalled(facts, inputs),
-        available(facts, inputs),
-        quorum_healthy(facts, inputs),
-        storage_ready(facts, inputs),
-        tls_ready(inputs),
+    let main = [
+        (Type::Ready, ready(facts, inputs)),
+        (Type::Reconciling, reconciling(facts, inputs)),
+        (Type::Stalled, stalled(facts, inputs)),
+        (Type::Available, available(facts, inputs)),
+        (Type::QuorumHealthy, quorum_healthy(facts, inputs)),
+        (Type::StorageReady, storage_ready(facts, inputs)),
+        (Type::TlsReady, tls_ready(inputs)),
     ];
-    findings.extend(detailed::findings(facts, inputs));
+    let findings = main.into_iter().chain(detailed::findings(facts, inputs));
     finish(findings, inputs.observed, previous)
 }
 
@@ -76,37 +73,30 @@ pub(super) fn render_invalid(
     let of = |type_: Type| {
         let (status, message) = match type_ {
             Type::Ready => (Truth::False, invalid),
-            Type::Stalled => (Truth::True, invalid),
+            Type::Stalled | Type::Degraded => (Truth::True, invalid),
             Type::Reconciling => (
                 Truth::False,
                 "Reconciliation starts once the spec is valid.",
             ),
             _ => (Truth::Unknown, "The spec is not valid."),
         };
-        finding(type_, status, Reason::InvalidSpec, message)
+        (type_, finding(status, Reason::InvalidSpec, message))
     };
-    let findings = TYPES
-        .into_iter()
-        .map(of)
-        .chain(detailed::of_invalid(invalid));
-    finish(findings.collect(), observed, previous)
+    let types = TYPES.into_iter().chain(detailed::TYPES);
+    finish(types.map(of), observed, previous)
 }
 
 fn finish(
-    findings: Vec<Finding>,
+    findings: impl Iterator<Item = (Type, Finding)>,
     observed: &Observed,
     previous: &KvClusterStatus,
 ) -> Vec<ConditionStatus> {
     let mut conditions: Vec<ConditionStatus> = findings
-        .into_iter()
-        .map(|finding| {
-            let last = previous
-                .conditions
-                .iter()
-                .find(|last| last.type_ == finding.type_);
+        .map(|(type_, finding)| {
+            let last = previous.condition(type_);
             let unchanged = last.filter(|last| last.status == finding.status);
             ConditionStatus {
-                type_: finding.type_.name().to_owned(),
+                type_: type_.name().to_owned(),
                 status: finding.status.name().to_owned(),
                 reason: finding.reason.name().to_owned(),
                 message: finding.message.chars().take(2048).collect(),
@@ -121,51 +111,38 @@ fn finish(
 }
 
 pub(super) fn noted<'a>(inputs: &Inputs<'a>, reasons: &[Reason]) -> Option<&'a Note> {
-    inputs
-        .plan
-        .notes
-        .iter()
-        .find(|note| reasons.contains(&note.reason))
+    let mut notes = inputs.plan.notes.iter();
+    notes.find(|note| reasons.contains(&note.reason))
 }
 
 fn available(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = Type::Available;
     if let Some(note) = noted(inputs, &[Reason::Hibernated]) {
-        return finding(
-            type_,
-            Truth::False,
-            Reason::Hibernated,
-            note.message.clone(),
-        );
+        return of_note(Truth::False, note);
     }
     if restore::is_standby(inputs) {
         let message = "A standby serves no clients until it is promoted.";
-        return finding(type_, Truth::False, Reason::Standby, message);
+        return finding(Truth::False, Reason::Standby, message);
     }
     if let Some(message) = without_endpoints(inputs).filter(|_| facts.membership.is_some()) {
-        return finding(type_, Truth::False, Reason::SidecarFailed, message);
+        return finding(Truth::False, Reason::SidecarFailed, message);
     }
     match quorum_state(facts, inputs) {
         Truth::True => finding(
-            type_,
             Truth::True,
             Reason::Serving,
             "A quorum of members is serving.",
         ),
         Truth::False => finding(
-            type_,
             Truth::False,
             Reason::NoQuorum,
             lost_quorum_message(facts, inputs),
         ),
         _ if !inputs.record.is_bootstrapped() => finding(
-            type_,
             Truth::False,
             Reason::NoQuorum,
             with_trouble("The cluster does not exist yet.", inputs),
         ),
         _ => finding(
-            type_,
             Truth::Unknown,
             Reason::Unreachable,
             with_trouble(&facts.unread(), inputs),
@@ -211,29 +188,19 @@ pub(super) fn lost_quorum_message(facts: &Facts, inputs: &Inputs) -> String {
 }
 
 fn quorum_healthy(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = Type::QuorumHealthy;
     match quorum_state(facts, inputs) {
-        Truth::True => finding(
-            type_,
-            Truth::True,
-            Reason::QuorumPresent,
-            quorum_message(facts),
-        ),
+        Truth::True => finding(Truth::True, Reason::QuorumPresent, quorum_message(facts)),
         Truth::False => finding(
-            type_,
             Truth::False,
             Reason::QuorumLost,
             lost_quorum_message(facts, inputs),
         ),
-        _ if restore::is_standby(inputs) => finding(
-            type_,
-            Truth::Unknown,
-            Reason::Standby,
-            "A standby has no voters.",
-        ),
+        _ if restore::is_standby(inputs) => {
+            finding(Truth::Unknown, Reason::Standby, "A standby has no voters.")
+        }
         _ => {
             let message = with_trouble(&facts.unread(), inputs);
-            finding(type_, Truth::Unknown, Reason::Unreachable, message)
+            finding(Truth::Unknown, Reason::Unreachable, message)
         }
     }
 }
@@ -291,21 +258,20 @@ fn is_young(life: &InstanceView, now: UnixMs) -> bool {
 
 /// Derives `TLSReady` from the certificates that members actually use, not from the spec (H47).
 pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
-    let type_ = Type::TlsReady;
     let desired = inputs.desired;
     if !desired.tls_peer && !desired.tls_client {
         let message = "TLS is disabled in the spec.";
-        return finding(type_, Truth::True, Reason::Disabled, message);
+        return finding(Truth::True, Reason::Disabled, message);
     }
     let uses = match &inputs.observed.encryption {
         Encryption::NotOffered => {
             let message = "The spec enables TLS, but this platform does not support it. To run \
                 without TLS, set spec.tls.peer.mode and spec.tls.client.mode to Disabled.";
-            return finding(type_, Truth::False, Reason::NotInForce, message);
+            return finding(Truth::False, Reason::NotInForce, message);
         }
         Encryption::Offered(Seen::Unknown(why)) => {
             let message = format!("The certificates could not be read: {why}.");
-            return finding(type_, Truth::Unknown, Reason::Unreachable, message);
+            return finding(Truth::Unknown, Reason::Unreachable, message);
         }
         Encryption::Offered(Seen::Known(uses)) => uses,
     };
@@ -316,11 +282,11 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
     // Report failures before waits.
     let worst = verdicts.min_by_key(|(status, _, _)| *status != Truth::False);
     if let Some((status, reason, message)) = worst {
-        return finding(type_, status, reason, message);
+        return finding(status, reason, message);
     }
     if uses.values().all(|view| view.answered == 0) {
         let message = "No member has reported which certificates it uses.";
-        return finding(type_, Truth::Unknown, Reason::Unreachable, message);
+        return finding(Truth::Unknown, Reason::Unreachable, message);
     }
     let ports = match (desired.tls_peer, desired.tls_client) {
         (true, true) => "Peer, admin and client ports are encrypted",
@@ -333,7 +299,7 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
         .iter()
         .find(|warning| warning.contains(ANNOTATION_ROTATE_CERTIFICATES));
     let more = mistyped.map_or_else(String::new, |warning| format!(" {warning}."));
-    finding(type_, Truth::True, Reason::Ready, format!("{ports}.{more}"))
+    finding(Truth::True, Reason::Ready, format!("{ports}.{more}"))
 }
 
 /// The condition reasons that mean that a change to the volumes is blocked.
@@ -347,12 +313,11 @@ const REFUSED: [Reason; 6] = [
 ];
 
 fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = Type::StorageReady;
     let volumes = match &inputs.observed.volumes {
         Seen::Known(volumes) => volumes,
         Seen::Unknown(why) => {
             let message = format!("The volumes could not be read: {why}.");
-            return finding(type_, Truth::Unknown, Reason::Unreachable, message);
+            return finding(Truth::Unknown, Reason::Unreachable, message);
         }
     };
     // Report terminating volumes first, because their data is lost when their pods stop (H62).
@@ -366,22 +331,22 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
              {}. Do not restart them; they are replaced one at a time while there is a quorum.",
             going.join(", ")
         );
-        return finding(type_, Truth::False, Reason::VolumeDeleting, message);
+        return finding(Truth::False, Reason::VolumeDeleting, message);
     }
     if let Some(note) = noted(inputs, &REFUSED) {
-        return finding(type_, Truth::False, note.reason, note.message.clone());
+        return of_note(Truth::False, note);
     }
     if let Some(note) = noted(inputs, &[Reason::ExpansionUnknown]) {
-        return finding(type_, Truth::Unknown, note.reason, note.message.clone());
+        return of_note(Truth::Unknown, note);
     }
     if let Some((reason, message)) = volume_awaited(facts, inputs) {
-        return finding(type_, Truth::False, reason, message);
+        return finding(Truth::False, reason, message);
     }
     if let Some(message) = room::shortage(facts, inputs) {
-        return finding(type_, Truth::False, Reason::NoSpace, message);
+        return finding(Truth::False, Reason::NoSpace, message);
     }
     if let Some(message) = room::stalled_disks(facts, inputs) {
-        return finding(type_, Truth::False, Reason::DiskStalled, message);
+        return finding(Truth::False, Reason::DiskStalled, message);
     }
     let in_use = || {
         volumes
@@ -390,25 +355,16 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     };
     if let Some(class) = in_use().find_map(|(_, volume)| volume.other_class.as_ref()) {
         let message = format!("The members are moving to StorageClass {}.", class.wanted);
-        return finding(type_, Truth::False, Reason::ChangingStorageClass, message);
+        return finding(Truth::False, Reason::ChangingStorageClass, message);
     }
     let size = &inputs.resource.spec.storage.size;
     let wanted = inputs.desired.storage_bytes;
     let grows = in_use().any(|(_, volume)| volume.capacity_bytes.is_some_and(|has| has < wanted));
-    match grows {
-        true => finding(
-            type_,
-            Truth::False,
-            Reason::Resizing,
-            format!("The volumes are growing to {size}."),
-        ),
-        false => finding(
-            type_,
-            Truth::True,
-            Reason::Ready,
-            "Every member has its volume.",
-        ),
+    if grows {
+        let message = format!("The volumes are growing to {size}.");
+        return finding(Truth::False, Reason::Resizing, message);
     }
+    finding(Truth::True, Reason::Ready, "Every member has its volume.")
 }
 
 /// Returns the members with their pod ordinals. Without a quorum, uses the last published ones.
@@ -443,17 +399,11 @@ fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
         if facts.node(slot) == Some(&NodeState::Unjoined)
             && facts.member(id).is_none_or(|it| it.role == Role::Voter)
         {
-            return Some((
-                Reason::VolumeMissing,
-                format!("The volume of {pod} is empty."),
-            ));
+            let message = format!("The volume of {pod} is empty.");
+            return Some((Reason::VolumeMissing, message));
         }
         // Report only a wrong owner, because missing ownership annotations are restored.
-        (volume.stamp.as_ref()?.member != id).then(|| {
-            (
-                Reason::StaleVolume,
-                format!("{pod} has the volume of another member."),
-            )
-        })
+        let message = format!("{pod} has the volume of another member.");
+        (volume.stamp.as_ref()?.member != id).then_some((Reason::StaleVolume, message))
     })
 }

@@ -3,11 +3,11 @@
 //! The first release reported them, so programs may wait for them. Except for `BackupReady`
 //! (`backup.rs`), they add nothing to the main conditions, and our own tools do not display them.
 
-use super::conditions::{Finding, finding, life_in_trouble, noted, quorum_message};
+use super::conditions::{Finding, finding, life_in_trouble, noted, of_note, quorum_message};
 use super::ready::{foreign_member, outdated_member, reconciling, unready_voter};
 use super::{Inputs, backup, evidence, room};
 use crate::condition::{Reason, Truth, Type};
-use crate::plan::{Facts, Note, conflict};
+use crate::plan::{Facts, conflict};
 use crate::record::OperationKind;
 
 pub(super) const TYPES: [Type; 9] = [
@@ -22,12 +22,12 @@ pub(super) const TYPES: [Type; 9] = [
     Type::VersionUpToDate,
 ];
 
-type Verdict = (Truth, Reason, String);
-
-pub(super) fn findings(facts: &Facts, inputs: &Inputs) -> impl Iterator<Item = Finding> + use<> {
-    let backup = backup::condition(inputs);
-    let verdicts = [
-        (backup.status, backup.reason, backup.message),
+pub(super) fn findings(
+    facts: &Facts,
+    inputs: &Inputs,
+) -> impl Iterator<Item = (Type, Finding)> + use<> {
+    let findings = [
+        backup::condition(inputs),
         bootstrapped(inputs),
         cluster_id_mismatch(facts),
         degraded(facts, inputs),
@@ -37,39 +37,17 @@ pub(super) fn findings(facts: &Facts, inputs: &Inputs) -> impl Iterator<Item = F
         scale_complete(facts, inputs),
         version_up_to_date(facts, inputs),
     ];
-    let all = TYPES.into_iter().zip(verdicts);
-    all.map(|(type_, (status, reason, message))| finding(type_, status, reason, message))
+    TYPES.into_iter().zip(findings)
 }
 
-/// Returns the conditions of a resource whose spec was never valid.
-pub(super) fn of_invalid(invalid: &str) -> [Finding; 9] {
-    TYPES.map(|type_| match type_ {
-        Type::Degraded => finding(type_, Truth::True, Reason::InvalidSpec, invalid),
-        _ => finding(
-            type_,
-            Truth::Unknown,
-            Reason::InvalidSpec,
-            "The spec is not valid.",
-        ),
-    })
-}
-
-fn verdict(status: Truth, reason: Reason, message: impl Into<String>) -> Verdict {
-    (status, reason, message.into())
-}
-
-fn of_note(status: Truth, note: &Note) -> Verdict {
-    verdict(status, note.reason, &note.message)
-}
-
-fn unreachable(facts: &Facts) -> Option<Verdict> {
+fn unreachable(facts: &Facts) -> Option<Finding> {
     (facts.membership.is_none())
-        .then(|| verdict(Truth::Unknown, Reason::Unreachable, facts.unread()))
+        .then(|| finding(Truth::Unknown, Reason::Unreachable, facts.unread()))
 }
 
-fn bootstrapped(inputs: &Inputs) -> Verdict {
+fn bootstrapped(inputs: &Inputs) -> Finding {
     if inputs.record.is_bootstrapped() {
-        return verdict(Truth::True, Reason::Done, "The cluster has been created.");
+        return finding(Truth::True, Reason::Done, "The cluster has been created.");
     }
     let reasons = [
         Reason::BootstrapLost,
@@ -82,7 +60,7 @@ fn bootstrapped(inputs: &Inputs) -> Verdict {
     ];
     match noted(inputs, &reasons) {
         Some(note) => of_note(Truth::False, note),
-        None => verdict(
+        None => finding(
             Truth::False,
             Reason::Waiting,
             "The first member is starting.",
@@ -90,11 +68,11 @@ fn bootstrapped(inputs: &Inputs) -> Verdict {
     }
 }
 
-fn cluster_id_mismatch(facts: &Facts) -> Verdict {
+fn cluster_id_mismatch(facts: &Facts) -> Finding {
     let is_mismatch = |reason| matches!(reason, Reason::ClusterIdMismatch | Reason::StaleVolume);
     match conflict(facts).filter(|it| is_mismatch(it.reason)) {
-        Some(conflict) => verdict(Truth::True, Reason::Mismatch, conflict.message),
-        None => verdict(
+        Some(conflict) => finding(Truth::True, Reason::Mismatch, conflict.message),
+        None => finding(
             Truth::False,
             Reason::Consistent,
             "All members and volumes belong to this cluster.",
@@ -102,73 +80,63 @@ fn cluster_id_mismatch(facts: &Facts) -> Verdict {
     }
 }
 
-fn degraded(facts: &Facts, inputs: &Inputs) -> Verdict {
+fn degraded(facts: &Facts, inputs: &Inputs) -> Finding {
     let blocked = [
         Reason::WouldLoseQuorum,
         Reason::LearnerStuck,
         Reason::MemberLost,
         Reason::RecoveryRefused,
     ];
-    let is_down = facts.healthy.len() < facts.voters.len();
-    (inputs
-        .invalid
-        .map(|invalid| verdict(Truth::True, Reason::InvalidSpec, invalid)))
-    .or_else(|| Some(of_note(Truth::True, noted(inputs, &blocked)?)))
-    .or_else(|| {
-        Some(verdict(
-            Truth::True,
-            Reason::ForeignChange,
-            foreign_member(facts)?,
-        ))
-    })
-    .or_else(|| {
-        Some(verdict(
-            Truth::True,
-            Reason::MemberDown,
-            evidence::lost_quorum(facts, inputs)?,
-        ))
-    })
-    .or_else(|| {
-        Some(verdict(
-            Truth::True,
-            Reason::DiskStalled,
-            room::stalled_disks(facts, inputs)?,
-        ))
-    })
-    .or_else(|| unreachable(facts))
-    .or_else(|| is_down.then(|| verdict(Truth::True, Reason::MemberDown, quorum_message(facts))))
-    .or_else(|| {
-        Some(of_note(
-            Truth::True,
-            noted(inputs, &[Reason::SettingsRefused])?,
-        ))
-    })
-    .unwrap_or_else(|| tolerance(facts.voters.len(), inputs.desired.replicas as usize))
+    if let Some(invalid) = inputs.invalid {
+        return finding(Truth::True, Reason::InvalidSpec, invalid);
+    }
+    if let Some(note) = noted(inputs, &blocked) {
+        return of_note(Truth::True, note);
+    }
+    if let Some(message) = foreign_member(facts) {
+        return finding(Truth::True, Reason::ForeignChange, message);
+    }
+    if let Some(message) = evidence::lost_quorum(facts, inputs) {
+        return finding(Truth::True, Reason::MemberDown, message);
+    }
+    if let Some(message) = room::stalled_disks(facts, inputs) {
+        return finding(Truth::True, Reason::DiskStalled, message);
+    }
+    if let Some(unknown) = unreachable(facts) {
+        return unknown;
+    }
+    if facts.healthy.len() < facts.voters.len() {
+        return finding(Truth::True, Reason::MemberDown, quorum_message(facts));
+    }
+    match noted(inputs, &[Reason::SettingsRefused]) {
+        Some(note) => of_note(Truth::True, note),
+        None => tolerance(facts.voters.len(), inputs.desired.replicas as usize),
+    }
 }
 
 /// Reports whether the number of voters, all of them healthy, reduces fault tolerance.
-fn tolerance(voters: usize, wanted: usize) -> Verdict {
+fn tolerance(voters: usize, wanted: usize) -> Finding {
     let message = format!("{voters} of the {wanted} requested voters are healthy.");
     if voters == 2 && wanted <= 2 {
-        verdict(
+        finding(
             Truth::True,
             Reason::NoRedundancy,
             "Two voters tolerate no failure. Use 1 or 3 members.",
         )
     } else if voters < wanted {
-        verdict(Truth::True, Reason::ReducedTolerance, message)
+        finding(Truth::True, Reason::ReducedTolerance, message)
     } else if voters.is_multiple_of(2) {
         let message = format!(
             "{message} An even number of voters tolerates no more failures than the odd \
                 number below it."
         );
-        verdict(Truth::True, Reason::ReducedTolerance, message)
+        finding(Truth::True, Reason::ReducedTolerance, message)
     } else {
-        verdict(Truth::False, Reason::FullTolerance, message)
+        finding(Truth::False, Reason::FullTolerance, message)
     }
 }
 
-fn members_ready(facts: &Facts, inputs: &Inputs) -> Verdict {
+fn members_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     let troubles = [
         Reason::CrashLooping,
         Reason::MemberLost,
@@ -179,46 +147,31 @@ fn members_ready(facts: &Facts, inputs: &Inputs) -> Verdict {
         .first()
         .map(|id| format!("Member {id} is a learner."));
     (noted(inputs, &troubles).map(|note| of_note(Truth::False, note)))
-        .or_else(|| life_in_trouble(inputs).map(|(reason, it)| verdict(Truth::False, reason, it)))
+        .or_else(|| life_in_trouble(inputs).map(|(reason, it)| finding(Truth::False, reason, it)))
         .or_else(|| unreachable(facts))
-        .or_else(|| Some(verdict(Truth::False, Reason::Learner, learner?)))
+        .or_else(|| Some(finding(Truth::False, Reason::Learner, learner?)))
         .or_else(|| {
-            Some(verdict(
-                Truth::False,
-                Reason::NotReady,
-                unready_voter(facts, inputs)?,
-            ))
+            let message = unready_voter(facts, inputs)?;
+            Some(finding(Truth::False, Reason::NotReady, message))
         })
-        .unwrap_or_else(|| verdict(Truth::True, Reason::AllReady, "Every voter is ready."))
+        .unwrap_or_else(|| finding(Truth::True, Reason::AllReady, "Every voter is ready."))
 }
 
-fn paused(inputs: &Inputs) -> Verdict {
+fn paused(inputs: &Inputs) -> Finding {
     if inputs.desired.paused {
-        verdict(
-            Truth::True,
-            Reason::PausedBySpec,
-            "The operator changes nothing while spec.paused is true.",
-        )
-    } else {
-        verdict(
-            Truth::False,
-            Reason::NotPaused,
-            "The operator manages this cluster.",
-        )
+        let message = "The operator changes nothing while spec.paused is true.";
+        return finding(Truth::True, Reason::PausedBySpec, message);
     }
+    let message = "The operator manages this cluster.";
+    finding(Truth::False, Reason::NotPaused, message)
 }
 
-fn progressing(facts: &Facts, inputs: &Inputs) -> Verdict {
+fn progressing(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(note) = noted(inputs, &[Reason::UpdateStalled]) {
         return of_note(Truth::False, note);
     }
-    let Finding {
-        status,
-        reason,
-        message,
-        ..
-    } = reconciling(facts, inputs);
-    let reason = match (status, reason) {
+    let found = reconciling(facts, inputs);
+    let reason = match (found.status, found.reason) {
         (Truth::False, _) => Reason::Idle,
         (_, Reason::ScalingUp | Reason::ScalingDown) => Reason::Scaling,
         (_, Reason::Restoring) => Reason::Bootstrapping,
@@ -231,13 +184,13 @@ fn progressing(facts: &Facts, inputs: &Inputs) -> Verdict {
             | Reason::Hibernating
             | Reason::Updating
             | Reason::SettingsPending,
-        ) => reason,
+        ) => found.reason,
         _ => Reason::Repairing,
     };
-    (status, reason, message)
+    Finding { reason, ..found }
 }
 
-fn scale_complete(facts: &Facts, inputs: &Inputs) -> Verdict {
+fn scale_complete(facts: &Facts, inputs: &Inputs) -> Finding {
     let (voters, wanted) = (facts.voters.len(), inputs.desired.replicas as usize);
     let is_scaling = inputs.record.operation.as_ref().is_some_and(|operation| {
         matches!(
@@ -254,15 +207,15 @@ fn scale_complete(facts: &Facts, inputs: &Inputs) -> Verdict {
     let message = format!("The cluster has {voters} voters, and the spec requests {wanted}.");
     (stuck.map(|note| of_note(Truth::False, note)))
         .or_else(|| unreachable(facts))
-        .unwrap_or((status, reason, message))
+        .unwrap_or_else(|| finding(status, reason, message))
 }
 
-fn version_up_to_date(facts: &Facts, inputs: &Inputs) -> Verdict {
+fn version_up_to_date(facts: &Facts, inputs: &Inputs) -> Finding {
     let message = format!(
         "Every member that responds runs {}.",
         inputs.desired.version
     );
-    (outdated_member(inputs).map(|it| verdict(Truth::False, Reason::RollingOut, it)))
+    (outdated_member(inputs).map(|it| finding(Truth::False, Reason::RollingOut, it)))
         .or_else(|| unreachable(facts))
-        .unwrap_or((Truth::True, Reason::UpToDate, message))
+        .unwrap_or_else(|| finding(Truth::True, Reason::UpToDate, message))
 }

@@ -16,22 +16,13 @@ pub(super) fn rows(
     inputs: &Inputs,
     previous: &KvClusterStatus,
 ) -> Vec<MemberStatus> {
-    let mut slots = BTreeSet::new();
-    slots.extend(
-        facts
-            .observed
-            .slots
-            .known()
-            .into_iter()
-            .flat_map(|slots| slots.lives.keys()),
-    );
-    let members = facts
-        .membership
-        .iter()
-        .flat_map(|membership| membership.members.values());
-    slots.extend(members.filter_map(|member| member.slot));
-    let known = facts.membership.is_some();
-    if !known {
+    let mut slots: BTreeSet<Slot> = BTreeSet::new();
+    if let Some(seen) = facts.observed.slots.known() {
+        slots.extend(seen.lives.keys().copied());
+    }
+    if let Some(membership) = facts.membership {
+        slots.extend(membership.members.values().filter_map(|member| member.slot));
+    } else {
         // While no member responds, keep the last known members, but not their health.
         slots.extend(previous.members.iter().map(|row| row.ordinal));
     }

@@ -18,14 +18,13 @@ mod room;
 mod steps;
 mod summary;
 
-use crate::condition::{Truth, Type};
-use crate::crd::ConditionStatus;
 use std::collections::BTreeMap;
 
 use crate::certificates::{Encryption, Use, UseView};
+use crate::condition::{Truth, Type};
 use crate::crd::{
-    CertificateStatus, CertificatesStatus, KvCluster, KvClusterStatus, LeaderStatus, MemberStatus,
-    QuorumStatus, StorageStatus, VersionStatus,
+    CertificateStatus, CertificatesStatus, ConditionStatus, KvCluster, KvClusterStatus,
+    LeaderStatus, MemberStatus, QuorumStatus, StorageStatus, VersionStatus,
 };
 use crate::desired::Desired;
 use crate::ids::UnixMs;
@@ -93,10 +92,8 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
         });
     let voter = |row: &&MemberStatus| row.role == "Voter";
     let voters = || status.members.iter().filter(voter);
-    let (ready, updated) = (
-        voters().filter(|row| row.ready).count(),
-        voters().filter(|row| is_updated(inputs, row)).count(),
-    );
+    let ready = voters().filter(|row| row.ready).count();
+    let updated = voters().filter(|row| is_updated(inputs, row)).count();
     status.ready_replicas = i32::try_from(ready).ok();
     if let Some(membership) = facts.membership {
         status.replicas = i32::try_from(facts.voters.len()).ok();
@@ -106,11 +103,7 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
         // Round up to mebibytes, so that small changes cause no status write.
         status.db_size = Some(show_bytes(largest.div_ceil(1 << 20) << 20));
     }
-    status.ready = Some(format!(
-        "{}/{}",
-        status.ready_replicas.unwrap_or(0),
-        inputs.desired.replicas
-    ));
+    status.ready = Some(format!("{ready}/{}", inputs.desired.replicas));
     status.version = Some(version(inputs, &previous, &status));
     status.storage = Some(storage(inputs));
     if let Encryption::Offered(Seen::Known(uses)) = &inputs.observed.encryption {
@@ -153,11 +146,8 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
     let count = |number: usize| i32::try_from(number).ok();
     let state = quorum_state(facts, inputs);
     // A change between `False` and `Unknown` does not reset the start of the outage.
-    let since = if (last.state == Truth::True) == (state == Truth::True) {
-        last.since
-    } else {
-        None
-    };
+    let is_unchanged = (last.state == Truth::True) == (state == Truth::True);
+    let since = last.since.filter(|_| is_unchanged);
     let since = since.or(Some(inputs.observed.now));
     let Some(membership) = facts.membership else {
         // Keep the highest config index seen, in order to detect stale responses later (H16).
@@ -211,17 +201,11 @@ fn storage(inputs: &Inputs) -> StorageStatus {
     let volumes = inputs.observed.volumes.known();
     let capacities = volumes.into_iter().flat_map(|volumes| volumes.values());
     let smallest = capacities.filter_map(|volume| volume.capacity_bytes).min();
+    let operation = inputs.record.operation.as_ref().map(|it| &it.kind);
     StorageStatus {
         requested: Some(inputs.resource.spec.storage.size.clone()),
         capacity: smallest.map(show_bytes),
-        resizing: matches!(
-            inputs
-                .record
-                .operation
-                .as_ref()
-                .map(|operation| &operation.kind),
-            Some(OperationKind::ExpandVolumes(_))
-        ),
+        resizing: matches!(operation, Some(OperationKind::ExpandVolumes(_))),
     }
 }
 

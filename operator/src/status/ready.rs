@@ -6,10 +6,11 @@
 //! Must not know: the other conditions.
 
 use super::conditions::{
-    Finding, finding, life_in_trouble, lost_quorum_message, noted, quorum_message, with_trouble,
+    Finding, finding, life_in_trouble, lost_quorum_message, noted, of_note, quorum_message,
+    with_trouble,
 };
 use super::{Inputs, evidence, pending, quorum_state, restore, room, steps};
-use crate::condition::{Reason, Truth, Type};
+use crate::condition::{Reason, Truth};
 use crate::ids::MemberId;
 use crate::observed::{AuthView, Seen};
 use crate::plan::{Facts, Note, is_move};
@@ -19,49 +20,39 @@ type Explanation = (Reason, String);
 
 /// Derives `Ready`, which is `True` when all desired members are ready and no work remains.
 pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = Type::Ready;
     // A hibernated cluster or a standby counts as ready, so that `kubectl wait` does not block.
     let standby = noted(inputs, &[Reason::Standby]).filter(|_| refusal(facts, inputs).is_none());
     if let Some(note) = noted(inputs, &[Reason::Hibernated]).or(standby) {
         return match (inputs.invalid, &inputs.plan.step) {
-            (Some(invalid), _) => finding(type_, Truth::False, Reason::InvalidSpec, invalid),
+            (Some(invalid), _) => finding(Truth::False, Reason::InvalidSpec, invalid),
             (None, Some(step)) => finding(
-                type_,
                 Truth::False,
                 Reason::Reconciling,
                 steps::words(facts, step) + ".",
             ),
-            (None, None) => finding(type_, Truth::True, note.reason, note.message.clone()),
+            (None, None) => of_note(Truth::True, note),
         };
     }
     let operation = inputs.record.operation.as_ref().map(|it| &it.kind);
     if matches!(operation, Some(OperationKind::Hibernate(_))) && inputs.desired.hibernate {
-        return finding(
-            type_,
-            Truth::False,
-            Reason::Hibernating,
-            "The pods are being stopped.",
-        );
+        let message = "The pods are being stopped.";
+        return finding(Truth::False, Reason::Hibernating, message);
     }
     let exists = inputs.record.is_bootstrapped();
     if exists && refusal(facts, inputs).is_none() && quorum_state(facts, inputs) == Truth::Unknown {
         if matches!(operation, Some(OperationKind::Hibernate(_))) {
-            let waking = || {
-                (
-                    Reason::Hibernating,
-                    format!("The cluster is waking. {}", facts.unread()),
-                )
-            };
-            let (reason, message) = life_in_trouble(inputs).unwrap_or_else(waking);
-            return finding(type_, Truth::False, reason, message);
+            let message = format!("The cluster is waking. {}", facts.unread());
+            let waking = (Reason::Hibernating, message);
+            let (reason, message) = life_in_trouble(inputs).unwrap_or(waking);
+            return finding(Truth::False, reason, message);
         }
-        return finding(type_, Truth::Unknown, Reason::Unreachable, facts.unread());
+        return finding(Truth::Unknown, Reason::Unreachable, facts.unread());
     }
     match shortfall(facts, inputs) {
-        Some((reason, message)) => finding(type_, Truth::False, reason, message),
+        Some((reason, message)) => finding(Truth::False, reason, message),
         None => {
             let message = tolerance(facts.voters.len()) + &advice(&inputs.desired.warnings);
-            finding(type_, Truth::True, Reason::AllReady, message)
+            finding(Truth::True, Reason::AllReady, message)
         }
     }
 }
@@ -78,17 +69,12 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     if let Some(said) = life_in_trouble(inputs) {
         return Some(said);
     }
-    if !exists
-        && inputs
-            .record
-            .bootstrap
-            .as_ref()
-            .is_some_and(|it| it.from_backup)
-    {
+    let bootstrap = inputs.record.bootstrap.as_ref();
+    if !exists && bootstrap.is_some_and(|it| it.from_backup) {
         return Some(restoring(facts, inputs));
     }
     if !exists {
-        let adopts = inputs.record.bootstrap.is_none() && facts.may_start_pods();
+        let adopts = bootstrap.is_none() && facts.may_start_pods();
         let words = match noted(inputs, &[Reason::Bootstrapping]).filter(|_| adopts) {
             Some(note) => &note.message,
             None if adopts => "Adopting the existing members.",
@@ -246,29 +232,19 @@ fn failing(inputs: &Inputs) -> Option<Explanation> {
     let mut before = inputs.failed.iter();
     let repeated = before.any(|failed| failed.step == *step);
     let why = why.trim_end_matches('.');
-    repeated.then(|| {
-        (
-            Reason::StepFailed,
-            format!("{why}. It is retried automatically."),
-        )
-    })
+    let message = format!("{why}. It is retried automatically.");
+    repeated.then_some((Reason::StepFailed, message))
 }
 
 /// Derives `Reconciling`, which is `True` during a step or a wait that needs no user action.
 pub(super) fn reconciling(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = Type::Reconciling;
     if let Some((reason, message)) = under_way(facts, inputs) {
-        return finding(type_, Truth::True, reason, message);
+        return finding(Truth::True, reason, message);
     }
     if let Some(note) = inputs.plan.notes.iter().find(|it| it.reason.is_requested()) {
-        return finding(type_, Truth::False, note.reason, note.message.clone());
+        return of_note(Truth::False, note);
     }
-    finding(
-        type_,
-        Truth::False,
-        Reason::Idle,
-        "No operation is in progress.",
-    )
+    finding(Truth::False, Reason::Idle, "No operation is in progress.")
 }
 
 fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
@@ -307,25 +283,20 @@ fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
 
 /// Derives `Stalled`, which is `True` when progress needs user action. The reason names the cause.
 pub(super) fn stalled(facts: &Facts, inputs: &Inputs) -> Finding {
-    let type_ = Type::Stalled;
     if under_way(facts, inputs).is_none()
         && let Some((reason, message)) = refusal(facts, inputs)
     {
-        return finding(type_, Truth::True, reason, message);
+        return finding(Truth::True, reason, message);
     }
     if under_way(facts, inputs).is_none() && evidence::needs_user(facts, inputs) {
-        return finding(
-            type_,
-            Truth::True,
-            Reason::QuorumLost,
-            lost_quorum_message(facts, inputs),
-        );
+        let message = lost_quorum_message(facts, inputs);
+        return finding(Truth::True, Reason::QuorumLost, message);
     }
     let message = match quorum_state(facts, inputs) {
         Truth::False => "The quorum may return automatically. See the condition QuorumHealthy.",
         _ => "Nothing is blocking reconciliation.",
     };
-    finding(type_, Truth::False, Reason::NotStalled, message)
+    finding(Truth::False, Reason::NotStalled, message)
 }
 
 /// Describes the fault tolerance of this many ready voters.

@@ -70,12 +70,8 @@ where
         uid: Some(uid.to_owned()),
         resource_version: None,
     });
-    match call(
-        &format!("{name} cannot be deleted"),
-        api.delete(name, &params),
-    )
-    .await
-    {
+    let doing = format!("{name} cannot be deleted");
+    match call(&doing, api.delete(name, &params)).await {
         Ok(_) | Err(Error::Conflict(_)) => Ok(()),
         Err(error) => Err(error),
     }
@@ -222,8 +218,7 @@ impl Kubernetes {
                  until the cluster that owns it is deleted. Nothing was changed"
             )));
         }
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &self.namespace, &wanted.resource);
+        let api = wanted.api(&self.client, &self.namespace);
         match (&wanted.body, there) {
             (Some(body), _) => self.apply_object(&api, wanted, body).await,
             (None, Some(there)) => {
@@ -350,14 +345,11 @@ impl Kubernetes {
                 }
                 Ok(())
             }
-            (was, there) => Err(Error::Conflict(format!(
-                "the StatefulSet had {was:?} replicas, but it {} now",
-                if there.is_some() {
-                    "exists"
-                } else {
-                    "is missing"
-                }
-            ))),
+            (was, there) => {
+                let state = there.map_or("is missing", |_| "exists");
+                let text = format!("the StatefulSet had {was:?} replicas, but it {state} now");
+                Err(Error::Conflict(text))
+            }
         }
     }
 

@@ -21,10 +21,8 @@ impl Kubernetes {
             return AuthView::Undeclared;
         };
         let unknown = |why: String| AuthView::Differences(Seen::Unknown(why));
-        match (
-            self.read_existing(spec.secret_names().collect()).await,
-            &mut self.members,
-        ) {
+        let secrets = self.read_existing(spec.secret_names().collect()).await;
+        match (secrets, &mut self.members) {
             (Ok(secrets), Some(members)) => {
                 let declaration = declaration(spec, &secrets);
                 members.compare_auth(membership, declaration).await

@@ -62,19 +62,12 @@ pub(super) fn claim(names: &Names, storage: &StorageSpec, stamp: &Stamp) -> Pers
 }
 
 pub(super) fn annotations(stamp: &Stamp) -> BTreeMap<String, String> {
-    let Stamp {
-        cluster_uuid,
-        owner_uid,
-        slot,
-        member,
-        incarnation,
-    } = stamp;
     BTreeMap::from([
-        (CLUSTER_UUID.to_owned(), cluster_uuid.to_string()),
-        (OWNER_UID.to_owned(), owner_uid.to_string()),
-        (ORDINAL.to_owned(), slot.to_string()),
-        (MEMBER_ID.to_owned(), member.to_hex()),
-        (INCARNATION.to_owned(), incarnation.to_string()),
+        (CLUSTER_UUID.to_owned(), stamp.cluster_uuid.to_string()),
+        (OWNER_UID.to_owned(), stamp.owner_uid.to_string()),
+        (ORDINAL.to_owned(), stamp.slot.to_string()),
+        (MEMBER_ID.to_owned(), stamp.member.to_hex()),
+        (INCARNATION.to_owned(), stamp.incarnation.to_string()),
     ])
 }
 
@@ -141,7 +134,7 @@ pub(super) fn view(claim: &PersistentVolumeClaim) -> VolumeView {
         .annotations
         .as_ref()
         .is_some_and(|annotations| annotations.contains_key(RETAINED_FROM));
-    let bound = status.is_some_and(|status| status.phase.as_deref() == Some("Bound"));
+    let bound = is_bound(claim);
     let spec = claim.spec.as_ref();
     let has_volume = spec.is_some_and(|spec| spec.volume_name.is_some());
     VolumeView {
@@ -159,6 +152,11 @@ pub(super) fn view(claim: &PersistentVolumeClaim) -> VolumeView {
         other_class: None,
         name: meta.name.clone(),
     }
+}
+
+pub(super) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
+    let status = claim.status.as_ref();
+    status.is_some_and(|status| status.phase.as_deref() == Some("Bound"))
 }
 
 #[cfg(test)]

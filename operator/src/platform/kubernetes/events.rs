@@ -150,10 +150,8 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Notice> {
                 ),
             };
             let note = format!("{note}; its UUID is {cluster_uuid}.");
-            let restored = before
-                .bootstrap
-                .as_ref()
-                .and_then(|it| it.restored.as_ref());
+            let bootstrap = before.bootstrap.as_ref();
+            let restored = bootstrap.and_then(|it| it.restored.as_ref());
             Some(match restored.and_then(|it| it.warning.as_ref()) {
                 Some(why) => Notice::warning(reason, format!("{note} Changes are missing: {why}.")),
                 None => Notice::normal(reason, note),

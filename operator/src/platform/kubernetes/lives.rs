@@ -5,9 +5,10 @@
 
 use std::net::SocketAddr;
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::claims::is_bound;
 use super::containers;
 use super::names::{LABEL_EPOCH, LABEL_ROLE, PORT_CLIENT};
 use crate::ids::{SlotUid, UnixMs, VolumeUid};
@@ -73,28 +74,20 @@ pub(super) fn is_ready(pod: &Pod) -> bool {
 
 /// Returns whether a controller owns the pod, even one that is terminating.
 fn is_owned(pod: &Pod) -> bool {
-    let owners = pod.metadata.owner_references.iter().flatten();
-    owners
-        .into_iter()
-        .any(|owner| owner.controller == Some(true))
+    let mut owners = pod.metadata.owner_references.iter().flatten();
+    owners.any(|owner| owner.controller == Some(true))
 }
 
 /// Returns whether a condition of the pod is true, and its last transition time.
 fn condition(pod: &Pod, type_: &str) -> Option<(bool, Option<UnixMs>)> {
-    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-    let condition = conditions
-        .iter()
-        .find(|condition| condition.type_ == type_)?;
+    let condition = find_condition(pod, type_)?;
     let since = condition.last_transition_time.as_ref().map(UnixMs::from);
     Some((condition.status == "True", since))
 }
 
-fn condition_text(pod: &Pod, type_: &str) -> Option<String> {
-    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-    let condition = conditions
-        .iter()
-        .find(|condition| condition.type_ == type_)?;
-    condition.message.clone()
+fn find_condition<'a>(pod: &'a Pod, type_: &str) -> Option<&'a PodCondition> {
+    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+    conditions.find(|condition| condition.type_ == type_)
 }
 
 /// Returns the UID of the PVC that the pod uses. The pod refers to it by name, and a PVC in use
@@ -140,7 +133,7 @@ fn state(
 }
 
 fn unscheduled(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> (LifeState, Option<String>) {
-    let Some(why) = condition_text(pod, "PodScheduled") else {
+    let Some(why) = find_condition(pod, "PodScheduled").and_then(|it| it.message.clone()) else {
         return (LifeState::Starting, None);
     };
     let (pending, trouble) = match claim {
@@ -165,14 +158,6 @@ fn unscheduled(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> (LifeState, 
         }
     };
     (LifeState::Pending(pending), Some(trouble))
-}
-
-fn is_bound(claim: &PersistentVolumeClaim) -> bool {
-    let phase = claim
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
-    phase == Some("Bound")
 }
 
 /// Returns whether the scheduler's message mentions a PVC, a volume or a StorageClass.

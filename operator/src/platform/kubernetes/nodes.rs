@@ -46,12 +46,8 @@ impl Kubernetes {
                     continue;
                 }
                 let labelled = ListParams::default().labels(&format!("{key}={value}"));
-                if !call(doing, nodes.list(&labelled))
-                    .await
-                    .ok()?
-                    .items
-                    .is_empty()
-                {
+                let found = call(doing, nodes.list(&labelled)).await.ok()?;
+                if !found.items.is_empty() {
                     return Some(true);
                 }
             }

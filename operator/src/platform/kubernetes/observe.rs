@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use futures_util::future::{join_all, join4};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::api::ListParams;
-use kube::core::DynamicObject;
 use kube::{Api, Client, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -33,8 +32,7 @@ use crate::observed::{
 };
 use crate::platform::calls::who_can_say;
 use crate::platform::io::entropy;
-use crate::platform::members::leader_slot;
-use crate::platform::members::{Answer, Members, Security};
+use crate::platform::members::{Answer, Members, Security, leader_slot};
 use crate::record::{Operation, Record};
 
 type Nodes = BTreeMap<Slot, Seen<NodeView>>;
@@ -125,15 +123,12 @@ impl Kubernetes {
     }
 
     pub(super) fn names(&self, object: &KvCluster) -> Names {
+        let domain = object.spec.cluster_domain.as_ref();
         Names {
             namespace: self.namespace.clone(),
             cluster: self.name.clone(),
             uid: ObjectUid(object.uid().unwrap_or_default()),
-            domain: object
-                .spec
-                .cluster_domain
-                .clone()
-                .or_else(|| self.domain.clone()),
+            domain: domain.or(self.domain.as_ref()).cloned(),
         }
     }
 
@@ -171,10 +166,7 @@ impl Kubernetes {
     }
 
     async fn read_pods(&self, names: &Names, known: u32) -> Pods {
-        let by_name = (
-            Names::pod as fn(&Names, Slot) -> String,
-            Names::slot_of_pod as _,
-        );
+        let by_name: ByName = (Names::pod, Names::slot_of_pod);
         let pods = match self.find(&self.pods(), "pod", names, by_name, known).await {
             Ok(pods) => pods,
             Err(error) => return Seen::Unknown(error.to_string()),
@@ -188,10 +180,7 @@ impl Kubernetes {
     }
 
     async fn read_claims(&self, names: &Names, known: u32) -> Claims {
-        let by_name = (
-            Names::claim as fn(&Names, Slot) -> String,
-            Names::slot_of_claim as _,
-        );
+        let by_name: ByName = (Names::claim, Names::slot_of_claim);
         let claims = self.claims();
         match self.find(&claims, "claim", names, by_name, known).await {
             Ok(claims) => Seen::Known(claims),
@@ -438,8 +427,7 @@ pub(super) async fn read_objects(
     rendered: &[Object],
 ) -> Result<BTreeMap<String, Value>, Error> {
     let reads = rendered.iter().map(|object| async move {
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(client.clone(), namespace, &object.resource);
+        let api = object.api(client, namespace);
         let doing = format!("{} cannot be read", object.id);
         let live = call(&doing, api.get_opt(&object.name)).await?;
         Ok::<_, Error>((object.id.clone(), live))

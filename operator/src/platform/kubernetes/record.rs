@@ -7,7 +7,7 @@
 
 use kube::Api;
 use kube::api::Patch;
-use kube::core::{ApiResource, DynamicObject};
+use kube::core::{ApiResource, DynamicObject, ObjectMeta};
 use serde_json::{Value, json};
 
 use super::Error;
@@ -92,16 +92,7 @@ impl Kubernetes {
         cluster: &mut KvCluster,
         wanted: bool,
     ) -> Result<(), Error> {
-        let mut finalizers = cluster.metadata.finalizers.clone().unwrap_or_default();
-        finalizers.retain(|finalizer| finalizer != FINALIZER);
-        if wanted {
-            finalizers.push(FINALIZER.to_owned());
-        }
-        let patch = json!({"metadata": {
-            "uid": cluster.metadata.uid,
-            "resourceVersion": cluster.metadata.resource_version,
-            "finalizers": finalizers,
-        }});
+        let patch = finalizer_patch(&cluster.metadata, wanted);
         let doing = "the finalizer cannot be written";
         let written = merge(&self.objects(), &self.name, &patch, doing).await?;
         take_over(cluster, written);
@@ -180,4 +171,16 @@ impl Kubernetes {
 fn take_over(cluster: &mut KvCluster, written: KvCluster) {
     cluster.metadata = written.metadata;
     cluster.status = written.status;
+}
+
+/// Returns a merge patch that adds or removes our finalizer, unless the object has changed.
+pub(super) fn finalizer_patch(metadata: &ObjectMeta, is_wanted: bool) -> Value {
+    let mut finalizers = metadata.finalizers.clone().unwrap_or_default();
+    finalizers.retain(|finalizer| finalizer != FINALIZER);
+    finalizers.extend(is_wanted.then(|| FINALIZER.to_owned()));
+    json!({"metadata": {
+        "uid": metadata.uid,
+        "resourceVersion": metadata.resource_version,
+        "finalizers": finalizers,
+    }})
 }

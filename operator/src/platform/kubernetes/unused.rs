@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, PodSpec};
 use kube::api::ListParams;
-use kube::core::DynamicObject;
 use kube::{Api, ResourceExt as _};
 
 use super::Error;
@@ -59,8 +58,7 @@ impl Kubernetes {
     ) -> Option<Vec<Object>> {
         let mut found = Vec::new();
         for object in unwanted_certificates(names, tls) {
-            let api: Api<DynamicObject> =
-                Api::namespaced_with(self.client.clone(), &self.namespace, &object.resource);
+            let api = object.api(&self.client, &self.namespace);
             match call("a Certificate cannot be read", api.get(&object.name)).await {
                 Ok(live) if names.own(&live.metadata) => found.push(object),
                 Err(Error::Unanswered(_)) => return None,

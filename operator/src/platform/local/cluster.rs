@@ -21,7 +21,7 @@ use crate::record::Record;
 use crate::settings;
 use crate::validate::{SettingsCheck, validate};
 
-use super::files::{read, write};
+use super::files::{read, remove_tree, write};
 use super::life::{Keeper, Program};
 use super::lock::Lock;
 use super::manifest::{self, Manifest};
@@ -150,12 +150,7 @@ impl Local {
 
     /// Fails if another program uses a member's port. Skipped while any member is running.
     fn check_ports(&self) -> Result<(), Error> {
-        if self
-            .keepers
-            .values()
-            .filter_map(Keeper::life)
-            .any(|life| life.runs())
-        {
+        if self.keepers.values().any(|it| it.running().is_some()) {
             return Ok(());
         }
         let slots = (0..self.cluster.spec.replicas.unsigned_abs().min(SLOTS_MAX)).map(Slot);
@@ -183,10 +178,6 @@ impl Local {
         &self.state.name
     }
 
-    pub(super) fn unreadable(&self) -> Option<&str> {
-        self.unreadable.as_deref()
-    }
-
     /// Checks cheaply whether a pass is due, because the manifest changed or a process exited.
     pub(super) fn has_changed(&mut self) -> Result<bool, Error> {
         let mut has_changed = self.accept()?;
@@ -201,11 +192,7 @@ impl Local {
         let mut all_ended = true;
         for keeper in self.keepers.values_mut() {
             keeper.watch(now())?;
-            if let Some(uid) = keeper
-                .life()
-                .filter(|life| life.runs())
-                .map(|life| life.uid.clone())
-            {
+            if let Some(uid) = keeper.running().map(|life| life.uid.clone()) {
                 keeper.stop(&uid, now())?;
                 all_ended = false;
             } else {
@@ -219,7 +206,7 @@ impl Local {
             }
         }
         if all_ended {
-            secrets::clear(&self.secrets_dir())?;
+            remove_tree(&self.secrets_dir())?;
         }
         Ok(all_ended)
     }
@@ -349,10 +336,7 @@ impl Local {
             let volume = Volume::of(&self.slot_dir(slot));
             let keeper = self.keeper(slot)?;
             keeper.watch(now)?;
-            let running = keeper
-                .life()
-                .filter(|life| life.runs())
-                .map(|life| life.uid.clone());
+            let running = keeper.running().map(|life| life.uid.clone());
             match running {
                 Some(uid) if !wanted => keeper.stop(&uid, now)?,
                 Some(_) => {}

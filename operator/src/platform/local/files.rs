@@ -103,6 +103,15 @@ fn fresh_name(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
+/// Removes a directory with its contents, if it exists.
+pub(super) fn remove_tree(path: &Path) -> Result<(), Error> {
+    match fs::remove_dir_all(path) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(Error::io("cannot remove", path, error)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -85,19 +85,13 @@ impl Life {
     }
 
     pub fn death(&self) -> Option<Death> {
-        self.ended.clone().map(
-            |End {
-                 since,
-                 failures,
-                 exit,
-                 data_refused,
-             }| Death {
-                since,
-                failures,
-                exit,
-                data_refused,
-            },
-        )
+        let end = self.ended.as_ref()?;
+        Some(Death {
+            since: end.since,
+            failures: end.failures,
+            exit: end.exit.clone(),
+            data_refused: end.data_refused,
+        })
     }
 }
 
@@ -141,6 +135,11 @@ impl Keeper {
 
     pub fn life(&self) -> Option<&Life> {
         self.life.as_ref()
+    }
+
+    /// Returns the life unless it has ended.
+    pub fn running(&self) -> Option<&Life> {
+        self.life.as_ref().filter(|life| life.runs())
     }
 
     pub fn log_path(&self) -> PathBuf {
@@ -203,10 +202,10 @@ impl Keeper {
 
     /// Sends SIGTERM to the process if it has this UID and is not already stopping.
     pub fn stop(&mut self, uid: &SlotUid, now: UnixMs) -> Result<(), Error> {
-        let Some(life) = self.life.as_ref() else {
+        let Some(life) = self.running() else {
             return Ok(());
         };
-        if !life.runs() || life.uid != *uid || life.stopping_since.is_some() {
+        if life.uid != *uid || life.stopping_since.is_some() {
             return Ok(());
         }
         // Record the stop first, so that the next operator continues to wait and eventually kills
@@ -319,7 +318,6 @@ impl Life {
         now: UnixMs,
     ) -> Life {
         let uid = SlotUid(format!("{}-{}", process.pid, uuid::Uuid::new_v4().simple()));
-        let (stopping_since, ended) = (None, None);
         Life {
             uid,
             process,
@@ -328,8 +326,8 @@ impl Life {
             epoch,
             revision: String::new(),
             failures_before,
-            stopping_since,
-            ended,
+            stopping_since: None,
+            ended: None,
         }
     }
 }

@@ -98,11 +98,8 @@ pub(super) fn parse(path: &Path, text: &str, name: Option<&str>) -> Result<KvClu
     let mut cluster = parsed.map_err(|error| error.to_string())?;
     // Local members always run this binary, so raise an older `spec.version` to its version.
     let numbers = |version: &str| {
-        version
-            .split('.')
-            .map(str::parse)
-            .collect::<Result<Vec<u64>, _>>()
-            .ok()
+        let parts = version.split('.').map(|part| part.parse().ok());
+        parts.collect::<Option<Vec<u64>>>()
     };
     let own = env!("CARGO_PKG_VERSION");
     if numbers(&cluster.spec.version).is_some_and(|it| it.len() == 3 && Some(it) < numbers(own)) {

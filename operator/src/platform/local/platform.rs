@@ -25,8 +25,7 @@ use crate::plan::Step;
 use crate::platform::auth::declaration;
 use crate::platform::calls::who_can_say;
 use crate::platform::io::{entropy, now};
-use crate::platform::members::leader_slot;
-use crate::platform::members::{Answer, IDENTITY_TIMEOUT};
+use crate::platform::members::{Answer, IDENTITY_TIMEOUT, leader_slot};
 use crate::platform::restore::{self, Source};
 use crate::reconcile::{Observation, Platform};
 use crate::record::Record;
@@ -75,10 +74,8 @@ impl Local {
         let (epoch, revision) = (self.epoch_due(), self.revision());
         for (slot, keeper) in &self.keepers {
             if let Some(life) = keeper.life() {
-                lives.insert(
-                    *slot,
-                    self.life_view(*slot, life, nodes.get(slot), &revision),
-                );
+                let view = self.life_view(*slot, life, nodes.get(slot), &revision);
+                lives.insert(*slot, view);
             } else if self.state.slots.is_some_and(|count| slot.0 < count) {
                 // A process that should run but was not started is waiting for its volume.
                 let name = self.node_name(*slot);
@@ -101,12 +98,8 @@ impl Local {
     /// Queries the identity of each running node. A response with another PID counts as no
     /// response.
     async fn nodes(&mut self) -> BTreeMap<Slot, Seen<NodeView>> {
-        let running = self.keepers.iter().filter_map(|(slot, keeper)| {
-            keeper
-                .life()
-                .filter(|life| life.runs())
-                .map(|life| (*slot, life.process.pid))
-        });
+        let keepers = self.keepers.iter();
+        let running = keepers.filter_map(|(slot, it)| Some((*slot, it.running()?.process.pid)));
         let running: BTreeMap<Slot, u32> = running.collect();
         let slots: Vec<Slot> = running.keys().copied().collect();
         let answers = self.admin.identities(&slots).await;

@@ -59,10 +59,8 @@ impl Pool {
             let port = StateFile::of(&dir).load()?.map(|it| it.base_port);
             places.push((dir, port));
         }
-        let ports = base_ports(
-            &Vec::from_iter(places.iter().map(|it| it.1)),
-            options.base_port,
-        );
+        let stored = Vec::from_iter(places.iter().map(|it| it.1));
+        let ports = base_ports(&stored, options.base_port);
         let open = |((name, (dir, _)), port): ((&String, (PathBuf, _)), u16)| {
             let options = Options {
                 data_dir: Some(dir),

@@ -184,8 +184,8 @@ fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
         status: &pass.status,
         doing,
         error,
-        manifest_error: local.unreadable(),
-        converged: converged(pass) && local.unreadable().is_none(),
+        manifest_error: local.unreadable.as_deref(),
+        converged: converged(pass) && local.unreadable.is_none(),
         unverified: spec.verify_schedule().and(spec.archive()).map(|it| it.url),
     }
 }

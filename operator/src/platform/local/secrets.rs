@@ -38,7 +38,7 @@ fn is_file_name(key: &str) -> bool {
 }
 
 /// Makes the directories below `root` hold the Secrets that the spec names. A missing Secret is an
-/// empty directory. A directory that the spec no longer names stays until [`clear`], because
+/// empty directory. A directory that the spec no longer names stays until shutdown, because
 /// members that have not been restarted still read it.
 pub(super) fn write(
     root: &Path,
@@ -52,16 +52,6 @@ pub(super) fn write(
         }
     }
     Ok(())
-}
-
-/// Removes all Secret files. The next [`write()`] creates them again.
-pub(super) fn clear(root: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(root) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(Error::io("cannot remove", root, error))
-        }
-        _ => Ok(()),
-    }
 }
 
 fn write_directory(directory: &Path, content: &BTreeMap<&str, &[u8]>) -> Result<(), Error> {

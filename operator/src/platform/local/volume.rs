@@ -87,16 +87,11 @@ impl Volume {
             )));
         }
         let fresh = self.path.with_file_name("volume.new");
-        remove_tree(&fresh)?;
+        files::remove_tree(&fresh)?;
         files::create_dir(&fresh.join("data"))?;
         let uid = VolumeUid(uuid::Uuid::new_v4().to_string());
-        files::write_json(
-            &fresh.join("stamp.json"),
-            &StampFile {
-                uid,
-                stamp: stamp.clone(),
-            },
-        )?;
+        let stamp = stamp.clone();
+        files::write_json(&fresh.join("stamp.json"), &StampFile { uid, stamp })?;
         fs::rename(&fresh, &self.path)
             .map_err(|error| Error::io("cannot create", &self.path, error))?;
         files::sync_parent(&self.path)
@@ -143,12 +138,12 @@ impl Volume {
     pub fn collect(&self) -> Result<(), Error> {
         let trash = self.path.with_file_name("volume.deleted");
         if self.deleting_path().exists() {
-            remove_tree(&trash)?;
+            files::remove_tree(&trash)?;
             fs::rename(&self.path, &trash)
                 .map_err(|error| Error::io("cannot remove", &self.path, error))?;
             files::sync_parent(&self.path)?;
         }
-        remove_tree(&trash)
+        files::remove_tree(&trash)
     }
 
     fn stamp_path(&self) -> PathBuf {
@@ -161,14 +156,6 @@ impl Volume {
 
     fn deleting_path(&self) -> PathBuf {
         self.path.join("deleting.json")
-    }
-}
-
-fn remove_tree(path: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(path) {
-        Ok(()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(Error::io("cannot remove", path, error)),
     }
 }
 

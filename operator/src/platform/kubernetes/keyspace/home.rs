@@ -67,11 +67,7 @@ impl Keyspaces {
         };
         let backup = cluster.status.as_ref().and_then(|it| it.backup.as_ref());
         let archived = backup.and_then(|it| it.last_revision).unwrap_or(0);
-        let restore = cluster
-            .spec
-            .bootstrap
-            .as_ref()
-            .and_then(|it| it.restore.as_ref());
+        let restore = cluster.spec.restore();
         let is_standby = restore.is_some_and(|it| it.follow) && !record.is_bootstrapped();
         let has_stopped =
             cluster.spec.hibernate && self.has_pods(&cluster.name_any()).await.is_ok_and(|it| !it);

@@ -20,14 +20,14 @@ use futures_util::future::join_all;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use quorate_api::keyspace::v1::Stage;
-use serde_json::json;
 
 use self::objects::Objects;
 use super::access::call;
 use super::apply::{merge, post};
 use super::names::PodAddresses;
+use super::record::finalizer_patch;
 use super::{Clock, Error};
-use crate::crd::{FINALIZER, KvCluster, KvKeyspace, KvKeyspaceStatus};
+use crate::crd::{KvCluster, KvKeyspace, KvKeyspaceStatus};
 use crate::ids::UnixMs;
 use crate::keyspace::{Call, Observed, Step, clusters_named};
 use crate::platform::keyspace_pass::{self, Applied, Host, Pass};
@@ -54,10 +54,8 @@ struct Reading<'a> {
 
 impl Host for Reading<'_> {
     async fn observe(&mut self, keyspace: &mut KvKeyspace) -> Result<Observed, Error> {
-        let (own, names) = (
-            keyspace.name_any(),
-            self.keyspaces.clusters_to_read(keyspace).await?,
-        );
+        let own = keyspace.name_any();
+        let names = self.keyspaces.clusters_to_read(keyspace).await?;
         let read = join_all(names.iter().map(|it| self.keyspaces.read_home(&own, it))).await;
         let (mut observed, mut clusters) = (Observed::default(), BTreeMap::new());
         for (name, (home, connected)) in names.into_iter().zip(read) {
@@ -179,21 +177,13 @@ impl Keyspaces {
     }
 
     async fn finalize(&self, keyspace: &mut KvKeyspace, is_wanted: bool) -> Result<(), Error> {
-        let mut finalizers = keyspace.finalizers().to_vec();
-        finalizers.retain(|it| it != FINALIZER);
-        finalizers.extend(is_wanted.then(|| FINALIZER.to_owned()));
-        let change = json!({"metadata": {
-            "uid": keyspace.metadata.uid,
-            "resourceVersion": keyspace.metadata.resource_version,
-            "finalizers": finalizers,
-        }});
+        let change = finalizer_patch(&keyspace.metadata, is_wanted);
         // Only the metadata is decoded, because removing the last finalizer deletes the resource.
         let api: Api<kube::core::PartialObjectMeta<KvKeyspace>> =
             Api::namespaced(self.client.clone(), &self.namespace);
         let doing = "the finalizer cannot be written";
-        keyspace.metadata = merge(&api, &keyspace.name_any(), &change, doing)
-            .await?
-            .metadata;
+        let written = merge(&api, &keyspace.name_any(), &change, doing).await?;
+        keyspace.metadata = written.metadata;
         Ok(())
     }
 }

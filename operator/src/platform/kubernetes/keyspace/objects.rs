@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, Patch, PatchParams};
-use kube::core::DynamicObject;
 use kube::{Api, ResourceExt as _};
 use serde_json::Value;
 
@@ -152,8 +151,7 @@ impl Keyspaces {
         let wanted = objects.rendered.iter().find(|object| object.id == id);
         let wanted = wanted.ok_or_else(|| Error::Conflict(format!("{id} was not rendered")))?;
         let live = objects.live.get(id).map(|it| &it["metadata"]);
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &self.namespace, &wanted.resource);
+        let api = wanted.api(&self.client, &self.namespace);
         let Some(body) = &wanted.body else {
             let uid = live.and_then(|it| it["uid"].as_str()).unwrap_or_default();
             return delete(&api, &wanted.name, uid, DeleteParams::background()).await;

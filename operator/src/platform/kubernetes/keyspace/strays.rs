@@ -37,10 +37,8 @@ impl Keyspaces {
         let (api, params, mut changed) = (self.api(), ListParams::default(), Vec::new());
         let resources = call("the KvKeyspaces cannot be listed", api.list(&params)).await?;
         // A keyspace cannot be changed during the few seconds that a move freezes its writes.
-        let mut is_done = listed
-            .keyspaces
-            .iter()
-            .all(|it| it.stage() != Stage::Frozen);
+        let mut keyspaces = listed.keyspaces.iter();
+        let mut is_done = keyspaces.all(|it| it.stage() != Stage::Frozen);
         for stored in &listed.keyspaces {
             let resource = resources.iter().find(|it| it.name_any() == stored.name);
             if without_strays(stored, resource, None).is_none() {
@@ -61,13 +59,10 @@ impl Keyspaces {
                 }
             }
         }
-        Ok(Some((
-            changed,
-            if is_done {
-                Requeue::Idle
-            } else {
-                Requeue::Soon
-            },
-        )))
+        let requeue = match is_done {
+            true => Requeue::Idle,
+            false => Requeue::Soon,
+        };
+        Ok(Some((changed, requeue)))
     }
 }

@@ -30,11 +30,8 @@ impl Kubernetes {
             Err(error) => return Err(error),
         };
         all.retain(|keyspace| {
-            let is_named = keyspace
-                .spec
-                .partitions
-                .iter()
-                .any(|it| it.cluster == self.name);
+            let mut partitions = keyspace.spec.partitions.iter();
+            let is_named = partitions.any(|it| it.cluster == self.name);
             uses(keyspace, &self.name)
                 || is_in_pool && is_named && keyspace.metadata.deletion_timestamp.is_none()
         });
@@ -77,34 +74,26 @@ impl Kubernetes {
     ) -> Result<Option<FieldError>, Error> {
         let status = cluster.status.as_ref();
         let is_accepted = status.is_none_or(|status| {
-            let is_ready = status
-                .conditions
-                .iter()
-                .any(|it| it.is(Type::Ready, Truth::True));
+            let mut conditions = status.conditions.iter();
+            let is_ready = conditions.any(|it| it.is(Type::Ready, Truth::True));
             is_ready && status.observed_generation == cluster.metadata.generation
         });
         if is_accepted || cluster.spec.tls.client.authority_secret_name.is_some() {
             return Ok(None);
         }
         // Skip clusters without a shared client CA, so that they never need to read KvKeyspaces.
-        if !self
-            .has_shared_ca(&self.names(cluster))
-            .await
-            .unwrap_or(false)
-        {
+        let names = self.names(cluster);
+        if !self.has_shared_ca(&names).await.unwrap_or(false) {
             return Ok(None);
         }
-        Ok(self
-            .tenants(cluster)
-            .await?
-            .first()
-            .map(|tenant| FieldError {
-                path: "spec.tls.client.authoritySecretName".to_owned(),
-                problem: format!(
-                    "cannot be removed while KvKeyspace {} has a partition here; set it again, and \
+        let tenants = self.tenants(cluster).await?;
+        Ok(tenants.first().map(|tenant| FieldError {
+            path: "spec.tls.client.authoritySecretName".to_owned(),
+            problem: format!(
+                "cannot be removed while KvKeyspace {} has a partition here; set it again, and \
                  move or delete the keyspaces first",
-                    tenant.name_any()
-                ),
-            }))
+                tenant.name_any()
+            ),
+        }))
     }
 }

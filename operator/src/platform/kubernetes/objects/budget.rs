@@ -5,10 +5,10 @@
 //! scale-down (H37, H38).
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::names::LABEL_ROLE;
+use super::policy::labels;
 use super::{Inputs, Object, absent, present};
 use crate::crd::EvictionPolicy;
 
@@ -32,10 +32,7 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
         metadata: names.metadata(names.cluster.clone()),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(i32::try_from(needed).unwrap_or(i32::MAX))),
-            selector: Some(LabelSelector {
-                match_labels: Some(selector),
-                match_expressions: None,
-            }),
+            selector: Some(labels(selector)),
             unhealthy_pod_eviction_policy: Some(policy.to_owned()),
             ..PodDisruptionBudgetSpec::default()
         }),

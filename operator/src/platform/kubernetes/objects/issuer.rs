@@ -7,9 +7,9 @@ use kube::core::ApiResource;
 use serde_json::{Value, json};
 
 use super::super::names::Names;
-use super::super::tls::{Source, cluster_names, mode};
+use super::super::tls::{Source, cluster_names, holder, mode};
 use super::{Inputs, Object, RENDERED, annotate, digest, prune};
-use crate::certificates::{Holder, Use};
+use crate::certificates::Use;
 use crate::crd::{IssuerRef, TlsMode, TlsSpec};
 
 pub const GROUP: &str = "cert-manager.io";
@@ -47,19 +47,13 @@ fn go_duration(text: &str) -> String {
 fn certificate(inputs: &Inputs, of: Use, issuer: &IssuerRef, duration: &str) -> Object {
     let names = inputs.names;
     let secret = Source::wanted(names, &inputs.spec.tls, of).secret;
-    let (holder, usages) = match of {
-        Use::Peer => (
-            Holder::Member,
-            &["digital signature", "server auth", "client auth"][..],
-        ),
-        Use::Client => (
-            Holder::ClientPort,
-            &["digital signature", "server auth"][..],
-        ),
+    let usages: &[&str] = match of {
+        Use::Peer => &["digital signature", "server auth", "client auth"],
+        Use::Client => &["digital signature", "server auth"],
     };
     let holders = cluster_names(names);
     let (addresses, dns): (Vec<String>, Vec<String>) = holders
-        .alternatives_with(holder, &inputs.spec.tls.client.extra_names)
+        .alternatives_with(holder(of), &inputs.spec.tls.client.extra_names)
         .into_iter()
         .partition(|name| name.parse::<std::net::IpAddr>().is_ok());
     let mut body = json!({

@@ -23,7 +23,8 @@ mod verify;
 pub use config::{read_by, unused};
 
 use k8s_openapi::Resource;
-use kube::core::ApiResource;
+use kube::core::{ApiResource, DynamicObject};
+use kube::{Api, Client};
 use serde::Serialize;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -65,6 +66,12 @@ pub struct Object {
     pub digest: String,
 }
 
+impl Object {
+    pub(super) fn api(&self, client: &Client, namespace: &str) -> Api<DynamicObject> {
+        Api::namespaced_with(client.clone(), namespace, &self.resource)
+    }
+}
+
 /// Renders every object except the StatefulSet, in the order in which they are applied. The objects
 /// that a pod needs or that protect it are applied before the first pod is created.
 pub fn render(inputs: &Inputs) -> Result<Vec<Object>, String> {
@@ -83,11 +90,9 @@ pub fn render(inputs: &Inputs) -> Result<Vec<Object>, String> {
     Ok(objects)
 }
 
-fn present<K>(object: &K, name: String) -> Result<Object, String>
-where
-    K: Resource + Serialize,
-{
-    let mut body = json::<K>(&name, object)?;
+fn present<K: Resource + Serialize>(object: &K, name: String) -> Result<Object, String> {
+    let body = serde_json::to_value(object);
+    let mut body = body.map_err(|error| format!("{} {name}: {error}", K::KIND))?;
     prune(&mut body);
     let digest = digest(&body);
     annotate(&mut body, RENDERED, &digest);
@@ -141,10 +146,6 @@ fn resource<K: Resource>() -> ApiResource {
     }
 }
 
-fn json<K: Resource>(name: &str, object: &impl Serialize) -> Result<Value, String> {
-    serde_json::to_value(object).map_err(|error| format!("{} {name}: {error}", K::KIND))
-}
-
 fn annotate(body: &mut Value, key: &str, value: &str) {
     body["metadata"]["annotations"][key] = Value::String(value.to_owned());
 }
@@ -177,10 +178,6 @@ fn is_empty(value: &Value) -> bool {
 /// Returns a digest of the content. Maps are ordered, so equal content has the same digest.
 pub(super) fn digest(value: &Value) -> String {
     let bytes = Sha256::digest(value.to_string().as_bytes());
-    let hex: Vec<String> = bytes
-        .iter()
-        .take(8)
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
-    hex.concat()
+    let hex = bytes.iter().take(8).map(|byte| format!("{byte:02x}"));
+    hex.collect()
 }

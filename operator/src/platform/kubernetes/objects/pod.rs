@@ -4,8 +4,6 @@
 //! for every member and every cluster size. In particular, it has no member list (H6), so scaling
 //! restarts no pod.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapEnvSource, Container, ContainerPort, EnvFromSource, EnvVar,
@@ -18,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::names::{LABEL_EPOCH, PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
-use super::{Inputs, backup, config, settings, tls};
+use super::{Inputs, backup, config, policy, settings, tls};
 use crate::crd::{
     ANNOTATION_RESTARTED_AT, ImageSpec, KvClusterSpec, MEMBER_CONTAINER, PullPolicy, TlsMode,
 };
@@ -315,11 +313,7 @@ fn container_security(overrides: Option<SecurityContext>) -> SecurityContext {
 }
 
 fn members(inputs: &Inputs) -> LabelSelector {
-    let labels: BTreeMap<String, String> = inputs.names.selector();
-    LabelSelector {
-        match_labels: Some(labels),
-        match_expressions: None,
-    }
+    policy::labels(inputs.names.selector())
 }
 
 /// Returns an anti-affinity that prefers a separate node for each member.

@@ -9,11 +9,11 @@ use k8s_openapi::api::apps::v1::{
     StatefulSetUpdateStrategy,
 };
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::super::{claim_metadata, claims};
-use super::{Inputs, RENDERED, annotate, digest, pod, prune};
+use super::{Inputs, RENDERED, annotate, digest, pod, policy, prune};
 use crate::settings::cold;
 
 /// Annotation: the digest of the template's inputs. While it is unchanged, a new operator version
@@ -48,10 +48,7 @@ pub fn set(inputs: &Inputs) -> Result<Set, String> {
                     when_scaled: Some("Retain".to_owned()),
                 },
             ),
-            selector: LabelSelector {
-                match_labels: Some(names.selector()),
-                match_expressions: None,
-            },
+            selector: policy::labels(names.selector()),
             template,
             volume_claim_templates: Some(vec![claim_template(inputs)]),
             ..StatefulSetSpec::default()

@@ -50,9 +50,8 @@ impl Kubernetes {
                 surplus.insert(name.to_owned());
             }
         }
-        if specs
-            .iter()
-            .any(|it| it.format == ClientSecretFormat::Kamaji)
+        let is_kamaji = |spec: &ClientSecretSpec| spec.format == ClientSecretFormat::Kamaji;
+        if specs.iter().any(is_kamaji)
             && let Some(pool) = self
                 .pool_of(names, signer)
                 .await

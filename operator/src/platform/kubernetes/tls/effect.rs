@@ -287,12 +287,8 @@ fn created(names: &Names, name: &str, change: Change) -> Secret {
     let annotations = annotations.map(|(key, text)| (key.to_owned(), text));
     Secret {
         metadata: ObjectMeta {
-            name: Some(name.to_owned()),
-            namespace: Some(names.namespace.clone()),
-            labels: Some(names.labels()),
             annotations: Some(annotations.collect()),
-            owner_references: Some(vec![names.owner()]),
-            ..ObjectMeta::default()
+            ..names.metadata(name.to_owned())
         },
         type_: Some("Opaque".to_owned()),
         data: Some(entries.collect()),

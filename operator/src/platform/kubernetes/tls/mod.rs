@@ -30,7 +30,7 @@ pub(super) use credentials::AdminCredentials;
 pub(super) use source::{Source, volume_name};
 pub(super) use store::Secrets;
 pub(super) use tenant::TenantCredentials;
-pub(super) use view::{Around, view};
+pub(super) use view::{Around, holder, view};
 
 use crate::certificates::{ClusterNames, Use};
 use crate::crd::{KvCluster, TlsMode, TlsSpec};

@@ -73,11 +73,8 @@ impl Kubernetes {
         names: &Names,
         authority: &Authority,
     ) -> Result<Option<String>, Error> {
-        let first_word = authority
-            .facts
-            .common_name
-            .as_deref()
-            .and_then(|it| it.split(' ').next());
+        let common_name = authority.facts.common_name.as_deref();
+        let first_word = common_name.and_then(|it| it.split(' ').next());
         let Some((name, _)) = first_word.and_then(|it| it.rsplit_once('.')) else {
             return Ok(None);
         };

@@ -220,10 +220,8 @@ impl Managed {
         credentials_secret: Option<Secret>,
     ) -> Result<Managed, Error> {
         let secret = authority_secret.as_ref();
-        let (current, next) = (
-            read_authority(secret, CURRENT)?,
-            read_authority(secret, NEXT)?,
-        );
+        let current = read_authority(secret, CURRENT)?;
+        let next = read_authority(secret, NEXT)?;
         let phase = match annotation(secret, PHASE) {
             None => Phase::Stable,
             Some(text) => Phase::parse(text).ok_or_else(|| {

@@ -97,13 +97,9 @@ impl Secrets {
 
     /// Returns the subject of the CA whose certificates the members present to clients.
     pub(in super::super) fn client_signer(&self) -> String {
-        let signer = self
-            .managed
-            .get(&Use::Client)
-            .and_then(|kept| kept.signer());
-        signer
-            .map(|it| it.facts.subject.clone())
-            .unwrap_or_default()
+        let kept = self.managed.get(&Use::Client);
+        let signer = kept.and_then(|kept| kept.signer());
+        signer.map_or_else(String::new, |it| it.facts.subject.clone())
     }
 
     /// Returns the time that applications get in each phase of a rotation of the client CA.
@@ -129,11 +125,8 @@ impl Secrets {
         given_up: Option<&String>,
         now_s: i64,
     ) {
-        let since = UnixMs(
-            now_s
-                .saturating_sub(self.client_grace_s())
-                .saturating_mul(1000),
-        );
+        let since_s = now_s.saturating_sub(self.client_grace_s());
+        let since = UnixMs(since_s.saturating_mul(1000));
         let Some(kept) = self.managed.get_mut(&Use::Client) else {
             return;
         };

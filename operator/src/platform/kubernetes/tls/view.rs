@@ -98,9 +98,7 @@ fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
         not_after_s: authority.facts.not_after_s,
     };
     let hash = |authority: &Option<Authority>| {
-        let hash = authority
-            .as_ref()
-            .map(|authority| authority.bundle_hash.clone());
+        let hash = authority.as_ref().map(|it| it.bundle_hash.clone());
         hash.unwrap_or_default()
     };
     let mut bundle = entry(secret, BUNDLE).map(digest).unwrap_or_default();
@@ -167,8 +165,7 @@ fn request(kept: &Managed, asked: Option<&Asked>) -> Option<Request> {
 /// Returns a warning, for a limited time, that the client CA was lost and replaced. Applications
 /// that still use certificates from the old CA are rejected.
 fn replaced(kept: &Managed, of: Use, around: &Around) -> Option<String> {
-    let text = annotation(kept.authority_secret.as_ref(), REPLACED)?;
-    let since_s = text.parse::<i64>().ok()?;
+    let since_s = number(kept, REPLACED)?;
     let is_told = of == Use::Client && around.now_s < since_s.saturating_add(CLIENT_GRACE_S);
     is_told.then(|| {
         format!(
@@ -182,7 +179,7 @@ fn replaced(kept: &Managed, of: Use, around: &Around) -> Option<String> {
 }
 
 /// Returns which leaf certificate members present: that of the peer port or the client port.
-pub(super) const fn holder(of: Use) -> Holder {
+pub(in super::super) const fn holder(of: Use) -> Holder {
     match of {
         Use::Peer => Holder::Member,
         Use::Client => Holder::ClientPort,
@@ -230,11 +227,8 @@ fn reports(ports: &[&str], of: Use, bundle: &str, around: &Around) -> Vec<Member
             .collect();
         // A serial or digest counts only if all these ports use TLS and report the same value.
         let one = |of: fn(&PortCertificate) -> &String| {
-            let first = seen
-                .first()
-                .map(|port| of(port))
-                .cloned()
-                .unwrap_or_default();
+            let first = seen.first().map(|port| of(port).clone());
+            let first = first.unwrap_or_default();
             let same = seen.len() == ports.len() && seen.iter().all(|port| *of(port) == first);
             if same { first } else { String::new() }
         };
