@@ -202,10 +202,8 @@ pub enum EndpointCommand {
 /// Returns the argument tree. Its help lists the commands in [`GROUPS`], which clap cannot do.
 pub fn tree() -> clap::Command {
     let tree = Cli::command();
-    let (header, literal) = (
-        tree.get_styles().get_header(),
-        tree.get_styles().get_literal(),
-    );
+    let header = tree.get_styles().get_header();
+    let literal = tree.get_styles().get_literal();
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (group, names) in GROUPS {
         template += &format!("\n{header}{group} Commands:{header:#}\n");

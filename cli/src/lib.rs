@@ -72,12 +72,11 @@ pub fn main() -> ExitCode {
 
 /// Runs the command line. Returns the command's name, to prefix an error message, and its result.
 fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
+    let node =
+        |called_as, args: &[OsString]| ("quorate node".to_owned(), launch::node(called_as, args));
     let called = argv.first().map(Path::new).and_then(Path::file_name);
     if called.is_some_and(|name| name == "etcd") {
-        return (
-            "quorate node".into(),
-            launch::node(launch::CalledAs::Etcd, &argv[1..]),
-        );
+        return node(launch::CalledAs::Etcd, &argv[1..]);
     }
     if called.is_some_and(|name| name == "kubectl-quorate") {
         return ("kubectl quorate".into(), block_on(kubectl::run(&argv[1..])));
@@ -100,10 +99,7 @@ fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
     }
     // A member parses its etcd-style flags itself, including `--help`.
     if argv.get(1).is_some_and(|verb| verb == "node") {
-        return (
-            "quorate node".into(),
-            launch::node(launch::CalledAs::QuorateNode, &argv[2..]),
-        );
+        return node(launch::CalledAs::QuorateNode, &argv[2..]);
     }
     let matches = args::tree().try_get_matches_from(argv);
     match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
@@ -182,10 +178,11 @@ fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
 fn block_on<T>(verb: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     // Boxed, so that the runtime is not compiled again for each command.
     let verb: Pin<Box<dyn Future<Output = _>>> = Box::pin(verb);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    runtime
-        .map_err(|error| Failure::refused(format!("cannot start the async runtime: {error}")))?
-        .block_on(verb)
+    runtime()?.block_on(verb)
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build();
+    runtime.map_err(|error| Failure::refused(format!("cannot start the async runtime: {error}")))
 }

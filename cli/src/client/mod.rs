@@ -24,6 +24,20 @@ use crate::output::shown;
 /// If this environment variable is `off`, every request goes to the given endpoints.
 pub const ROUTING_VARIABLE: &str = "QUORATE_ROUTING";
 
+/// Builds the `call` that [`Client::read`], [`Client::write`] and [`Client::ask`] take.
+///
+/// `rpc!(kv.range(request))` is a closure that calls `range` of the service `api::kv` on the
+/// connection that it is given. The request expression is evaluated again for each attempt.
+macro_rules! rpc {
+    ($service:ident.$method:ident($request:expr)) => {
+        async |connection| {
+            let mut service = quorate_api::client::$service(connection);
+            service.$method($request).await
+        }
+    };
+}
+pub(crate) use rpc;
+
 /// The client of a command. `what` names the subject of a request in its error message.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -86,7 +100,7 @@ impl Client {
     /// Connects to a member that serves linearizable reads, for a call that has no timeout.
     pub async fn connect(&self, what: &str) -> Result<Connection, Failure> {
         let request = MemberListRequest { linearizable: true };
-        let list = async |connection| api::cluster(connection).member_list(request).await;
+        let list = rpc!(cluster.member_list(request));
         Ok(self.api.open(list).await.map_err(self.explain(what))?.1)
     }
 
@@ -202,14 +216,10 @@ fn innermost(chain: &str) -> &str {
 }
 
 fn refusal(what: &str, endpoint: String, status: &Status) -> Failure {
-    let text = status
-        .message()
-        .strip_prefix("etcdserver: ")
-        .unwrap_or(status.message());
-    let text = if text.is_empty() {
-        status.code().description()
-    } else {
-        text
+    let message = status.message();
+    let text = match message.strip_prefix("etcdserver: ").unwrap_or(message) {
+        "" => status.code().description(),
+        text => text,
     };
     let remedy = remedy(text);
     let pause = if remedy.is_empty() { "" } else { "\n" };

@@ -2,8 +2,7 @@
 //!
 //! Each shell's script only passes the current line to `quorate __complete`, which does the work.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::{Arg, Args, Command, FromArgMatches as _, ValueEnum};
@@ -138,11 +137,8 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
 
 /// Returns the flags in the help of `quorate node`, which has its own parser.
 fn node_flags() -> Vec<String> {
-    let asked = flags::parse(
-        CalledAs::QuorateNode,
-        &["--help".to_owned()],
-        &BTreeMap::new(),
-    );
+    let args = ["--help".to_owned()];
+    let asked = flags::parse(CalledAs::QuorateNode, &args, &BTreeMap::new());
     let Ok(Request::Print(help)) = asked else {
         return Vec::new();
     };
@@ -177,10 +173,8 @@ fn place<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option
             positionals += 1;
         }
     }
-    (
-        command,
-        option.or_else(|| command.get_positionals().nth(positionals)),
-    )
+    let argument = option.or_else(|| command.get_positionals().nth(positionals));
+    (command, argument)
 }
 
 /// Returns a client of the cluster that the typed options select.

@@ -70,10 +70,8 @@ pub async fn run(common: &Common) -> Result<(), Failure> {
         return run_script(common);
     }
     // Ask for the password once, instead of in every command.
-    let (login, mut common) = (
-        common.login.credentials(common.context.as_deref())?,
-        common.clone(),
-    );
+    let login = common.login.credentials(common.context.as_deref())?;
+    let mut common = common.clone();
     common.login.login = login.map(|(name, password)| format!("{name}:{password}"));
     let _ignored = signal(SignalKind::interrupt()).map_err(|why| broken(&why))?;
     let config = Config::builder()
@@ -151,10 +149,8 @@ fn execute(common: &Common, line: &str, is_interactive: bool) -> Result<bool, Fa
     let status = command
         .status()
         .map_err(|why| Failure::refused(why.to_string()))?;
-    match status
-        .code()
-        .map_or(1, |code| u8::try_from(code).unwrap_or(1))
-    {
+    let code = status.code().and_then(|code| u8::try_from(code).ok());
+    match code.unwrap_or(1) {
         0 => Ok(true),
         code => Err(Failure::Child(
             code,

@@ -7,7 +7,7 @@ use quorate_api::client::{self as api, KeyRange, Kind};
 use quorate_api::history::v1::RevisionAtRequest;
 use quorate_api::moment::{Moment, shown};
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::input::described;
 
@@ -80,7 +80,7 @@ impl When {
             Self::Moment(Moment::Ago(ago_ms)) => (0, ago_ms.max(1)),
         };
         let request = RevisionAtRequest { unix_ms, ago_ms };
-        let call = async |channel| api::history(channel).revision_at(request).await;
+        let call = rpc!(history.revision_at(request));
         let found = client
             .read("finding the revision for that time", call)
             .await?;

@@ -4,6 +4,7 @@
 //! `else` start the two branches. A keyword can share its line with the first statement. Input in
 //! etcdctl's syntax is detected and parsed by the `etcdctl` module.
 
+use quorate_api::client::KeyRange;
 use quorate_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_api::etcdserverpb::request_op::Request;
 use quorate_api::etcdserverpb::{
@@ -12,7 +13,6 @@ use quorate_api::etcdserverpb::{
 
 use crate::input::words::{self, Word};
 use crate::input::{parse_count, parse_lease};
-use quorate_api::client::KeyRange;
 
 /// A summary of the transaction syntax, for `--help` and for error messages.
 pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND

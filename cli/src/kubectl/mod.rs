@@ -25,9 +25,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::cluster::{Cluster, Kubectl};
 use self::tunnel::Tunnel;
 use crate::args::{self, Cli, Command};
-use crate::commands::server::up::stop_signals;
 use crate::commands::shell;
 use crate::failure::Failure;
+use crate::interrupt::stop_signals;
 use options::Options;
 
 /// Inspect and operate KvClusters.
@@ -241,11 +241,9 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
         SignalKind::hangup(),
     ]
     .map(signal);
-    let (mut interrupt, mut terminate, mut hangup) = (
-        interrupt.map_err(unheard)?,
-        terminate.map_err(unheard)?,
-        hangup.map_err(unheard)?,
-    );
+    let mut interrupt = interrupt.map_err(unheard)?;
+    let mut terminate = terminate.map_err(unheard)?;
+    let mut hangup = hangup.map_err(unheard)?;
     let verb = async {
         let tunnel = Tunnel::open(&cluster, cluster.best_pod()?).await?;
         let mut command = tokio::process::Command::from(shell::again(&tunnel.common)?);

@@ -121,26 +121,18 @@ impl Preview {
             Value::Object(object)
         };
         let document = json!({"changes": Vec::from_iter(changes.iter().map(object))});
-        printer.records(
-            &["CHANGE", "KEY"],
-            changes.iter().map(row).collect(),
-            &document,
-        )?;
+        let rows = changes.iter().map(row).collect();
+        printer.records(&["CHANGE", "KEY"], rows, &document)?;
         if leased > 0 {
             eprintln!("Skipped {} with a lease.", counted(leased, "key"));
         }
+        let total = counted(changes.len(), "change");
         if changes.is_empty() || self.dry_run {
-            eprintln!(
-                "{} to apply. Nothing was changed.",
-                counted(changes.len(), "change")
-            );
+            eprintln!("{total} to apply. Nothing was changed.");
             return Ok(false);
         }
         if asks && !self.yes {
-            confirm(
-                &format!("apply {}", counted(changes.len(), "change")),
-                "yes",
-            )?;
+            confirm(&format!("apply {total}"), "yes")?;
         }
         Ok(true)
     }

@@ -113,13 +113,16 @@ impl Printer {
         self.records(&[&field.to_uppercase()], rows, &json!({ field: names }))
     }
 
+    /// Prints one record of numbers. Each column shows the field of `json` with its lowercase name.
+    pub fn numbers(&self, heading: &[&str], json: &Value) -> Result<(), Failure> {
+        let cell = |name: &&str| json[name.to_lowercase()].to_string();
+        self.records(heading, vec![heading.iter().map(cell).collect()], json)
+    }
+
     /// Prints `OK` to confirm a change.
     pub fn done(&self) -> Result<(), Failure> {
-        self.records(
-            &["RESULT"],
-            vec![vec!["OK".to_owned()]],
-            &json!({"result": "OK"}),
-        )
+        let rows = vec![vec!["OK".to_owned()]];
+        self.records(&["RESULT"], rows, &json!({"result": "OK"}))
     }
 
     /// Creates a printer for a command that streams its output. Rejects the table format.
@@ -202,6 +205,10 @@ pub fn key_value(kv: &KeyValue, keys_only: bool) -> Value {
         object.insert("lease".into(), json!(hex(kv.lease.cast_unsigned())));
     }
     Value::Object(object)
+}
+
+pub fn key_values(kvs: &[KeyValue], keys_only: bool) -> Value {
+    kvs.iter().map(|kv| key_value(kv, keys_only)).collect()
 }
 
 /// Formats a 64-bit ID like etcd's tools, in lowercase hexadecimal without padding. IDs are strings

@@ -41,18 +41,14 @@ pub fn keys(action: &str, total: u64) -> ProgressBar {
 /// Starts a bar that counts `unit`, which is a plural noun.
 pub fn items(action: &str, unit: &str, total: u64) -> ProgressBar {
     let counts = format!("{{human_pos}}/{{human_len}} {unit}, {{rate}}/s");
-    start(
-        total,
-        &format!("{action} [{{wide_bar}}] {counts}, {{remaining}}"),
-    )
+    let template = format!("{action} [{{wide_bar}}] {counts}, {{remaining}}");
+    start(total, &template)
 }
 
 pub fn bytes(action: &str, total: u64) -> ProgressBar {
     let counts = "{bytes}/{total_bytes}, {bytes_per_sec}";
-    start(
-        total,
-        &format!("{action} [{{wide_bar}}] {counts}, {{remaining}}"),
-    )
+    let template = format!("{action} [{{wide_bar}}] {counts}, {{remaining}}");
+    start(total, &template)
 }
 
 /// Starts a spinner for work whose progress cannot be measured.

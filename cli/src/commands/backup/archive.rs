@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use indicatif::ProgressBar;
+use quorate_api::client::KeyRange;
 use quorate_backup::restore::{self, Observer, Restored};
 use quorate_backup::store::Location;
 use quorate_backup::{Error, Opener, Scratch, Selector, Target};
@@ -16,7 +17,6 @@ use crate::input::past::When;
 use crate::interrupt::{self, Stoppable};
 use crate::output::progress;
 use crate::output::text::printable;
-use quorate_api::client::KeyRange;
 
 /// How to access an archive. A member has the same flags.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
@@ -163,10 +163,8 @@ impl ArchiveArgs {
         let Some(url) = &self.archive else {
             return Ok(None);
         };
-        let (opener, wanted) = (
-            self.access.opener(url)?,
-            selector(when, self.timeline.clone()),
-        );
+        let opener = self.access.opener(url)?;
+        let wanted = selector(when, self.timeline.clone());
         let (scratch, restored) = work("Restoring", move |observer| {
             let scratch = scratch()?;
             let restored = restore::restore(&opener()?, &wanted, scratch.destination(), observer)?;

@@ -9,8 +9,7 @@ use super::archive::{self, AccessArgs, work};
 use crate::failure::Failure;
 use crate::options::Format;
 use crate::output::difference::confirm;
-use crate::output::progress;
-use crate::output::{Printer, counted, size};
+use crate::output::{Printer, counted, progress, size};
 
 /// Options of `backup list`, which the other commands share.
 #[derive(Args, Debug)]
@@ -100,13 +99,8 @@ pub async fn list(args: &ListArgs, printer: &Printer) -> Result<(), Failure> {
             let revisions = format!("{}-{}", from.revision, to.revision);
             [shown(from.unix_ms), shown(to.unix_ms), revisions]
         });
-        vec![
-            name,
-            from,
-            to,
-            revisions,
-            bytes.map_or("-".into(), |it| size(it.cast_signed())),
-        ]
+        let stored = bytes.map_or("-".into(), |it| size(it.cast_signed()));
+        vec![name, from, to, revisions, stored]
     };
     let mut rows = Vec::new();
     for timeline in &catalog.timelines {
@@ -124,11 +118,8 @@ pub async fn list(args: &ListArgs, printer: &Printer) -> Result<(), Failure> {
         rows.extend(spans.map(|span| row(name.clone(), Some(span), None)));
     }
     for (name, (base, bytes)) in &catalog.kept {
-        rows.push(row(
-            format!("kept/{name}"),
-            Some((base.at, base.at)),
-            Some(*bytes),
-        ));
+        let span = (base.at, base.at);
+        rows.push(row(format!("kept/{name}"), Some(span), Some(*bytes)));
     }
     let heading = [
         "TIMELINE",
@@ -236,13 +227,8 @@ pub async fn verify(args: VerifyArgs, printer: &Printer) -> Result<(), Failure> 
     let opener = args.archive.access.opener(&args.archive.url)?;
     let verified = work("Verifying", move |observer| {
         let (scratch, timeline) = (archive::scratch()?, args.timeline.as_deref());
-        verify::verify(
-            &opener()?,
-            timeline,
-            args.deep,
-            scratch.destination(),
-            observer,
-        )
+        let to = scratch.destination();
+        verify::verify(&opener()?, timeline, args.deep, to, observer)
     })
     .await?;
     let restored = &verified.restored;
@@ -256,8 +242,7 @@ pub async fn verify(args: VerifyArgs, printer: &Printer) -> Result<(), Failure> 
         "bases": verified.bases,
     });
     let heading = ["REVISION", "HASH", "KEYS", "BASES"];
-    let row = heading.map(|name| json[name.to_lowercase()].to_string());
-    printer.records(&heading, vec![row.into()], &json)
+    printer.numbers(&heading, &json)
 }
 
 pub async fn choose(args: ChooseArgs) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_api::backup::v1::{Health, KeepRequest, State, StatusRequest, WaitRequest};
-use quorate_api::client as api;
+use quorate_api::client::{self as api, Connection};
 use quorate_api::moment::shown;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -18,11 +18,9 @@ use tonic::{Code, Status};
 use crate::client::{Client, needing_root};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
-use crate::output::progress;
 use crate::output::text::printable;
-use crate::output::{Printer, size};
+use crate::output::{Printer, progress, size};
 use inspect::{ChooseArgs, ListArgs, PruneArgs, VerifyArgs};
-use quorate_api::client::Connection;
 
 /// The default timeout of `backup wait`. It is long because the first full backup may be pending.
 const WAIT_DEFAULT: Duration = Duration::from_mins(10);

@@ -1,27 +1,15 @@
 //! `quorate user`, `quorate role` and `quorate auth`: manage authentication and permissions.
 
 use clap::{Args, Subcommand, ValueEnum};
-use quorate_api::client as api;
+use quorate_api::client::KeyRange;
 use quorate_api::{authpb, etcdserverpb as pb};
 use serde_json::{Value, json};
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
-use crate::input::described;
-use crate::input::password;
-use crate::input::{RangeArgs, bounds};
+use crate::input::{RangeArgs, bounds, described, password};
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
-use quorate_api::client::KeyRange;
-
-/// Calls one method of the Auth service, through `Client::read` or `Client::write`.
-macro_rules! call {
-    ($client:ident.$how:ident($what:expr), $method:ident, $request:expr) => {{
-        let (what, request) = ($what.to_owned(), $request);
-        let call = async |channel| api::auth(channel).$method(request.to_owned()).await;
-        $client.$how(&what, call).await?
-    }};
-}
 
 /// Options of `user`.
 #[derive(Args, Debug)]
@@ -160,16 +148,17 @@ enum AuthVerb {
 pub async fn run(args: AuthArgs, common: &Common) -> Result<(), Failure> {
     let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
     match args.verb {
-        AuthVerb::Enable => _ = call!(client.write("auth"), auth_enable, pb::AuthEnableRequest {}),
+        AuthVerb::Enable => {
+            let call = rpc!(auth.auth_enable(pb::AuthEnableRequest {}));
+            client.write("auth", call).await?;
+        }
         AuthVerb::Disable => {
-            _ = call!(
-                client.write("auth"),
-                auth_disable,
-                pb::AuthDisableRequest {}
-            )
+            let call = rpc!(auth.auth_disable(pb::AuthDisableRequest {}));
+            client.write("auth", call).await?;
         }
         AuthVerb::Status => {
-            let status = call!(client.read("auth"), auth_status, pb::AuthStatusRequest {});
+            let call = rpc!(auth.auth_status(pb::AuthStatusRequest {}));
+            let status = client.read("auth", call).await?;
             let word = if status.enabled {
                 "enabled"
             } else {
@@ -193,57 +182,50 @@ pub async fn user(args: UserArgs, common: &Common) -> Result<(), Failure> {
                 password::read()?
             };
             let options = Some(authpb::UserAddOptions { no_password });
-            call!(
-                client.write(name),
-                user_add,
-                pb::AuthUserAddRequest {
-                    name,
-                    password,
-                    options,
-                    hashed_password
-                }
-            );
+            let request = pb::AuthUserAddRequest {
+                name,
+                password,
+                options,
+                hashed_password,
+            };
+            let call = rpc!(auth.user_add(request.clone()));
+            client.write(&request.name, call).await?;
         }
         UserVerb::Passwd { name } => {
             let password = password::read()?;
-            call!(
-                client.write(name),
-                user_change_password,
-                pb::AuthUserChangePasswordRequest {
-                    name,
-                    password,
-                    hashed_password
-                }
-            );
+            let request = pb::AuthUserChangePasswordRequest {
+                name,
+                password,
+                hashed_password,
+            };
+            let call = rpc!(auth.user_change_password(request.clone()));
+            client.write(&request.name, call).await?;
         }
         UserVerb::Get { name } => {
-            let user = call!(client.read(name), user_get, pb::AuthUserGetRequest { name });
+            let request = pb::AuthUserGetRequest { name };
+            let call = rpc!(auth.user_get(request.clone()));
+            let user = client.read(&request.name, call).await?;
             return printer.names("roles", &user.roles);
         }
         UserVerb::List => {
-            let all = call!(client.read("users"), user_list, pb::AuthUserListRequest {});
+            let call = rpc!(auth.user_list(pb::AuthUserListRequest {}));
+            let all = client.read("users", call).await?;
             return printer.names("users", &all.users);
         }
         UserVerb::Delete { name } => {
-            call!(
-                client.write(name),
-                user_delete,
-                pb::AuthUserDeleteRequest { name }
-            );
+            let request = pb::AuthUserDeleteRequest { name };
+            let call = rpc!(auth.user_delete(request.clone()));
+            client.write(&request.name, call).await?;
         }
         UserVerb::GrantRole { name: user, role } => {
-            call!(
-                client.write(user),
-                user_grant_role,
-                pb::AuthUserGrantRoleRequest { user, role }
-            );
+            let request = pb::AuthUserGrantRoleRequest { user, role };
+            let call = rpc!(auth.user_grant_role(request.clone()));
+            client.write(&request.user, call).await?;
         }
         UserVerb::RevokeRole { name, role } => {
-            call!(
-                client.write(name),
-                user_revoke_role,
-                pb::AuthUserRevokeRoleRequest { name, role }
-            );
+            let request = pb::AuthUserRevokeRoleRequest { name, role };
+            let call = rpc!(auth.user_revoke_role(request.clone()));
+            client.write(&request.name, call).await?;
         }
     }
     printer.done()
@@ -253,28 +235,27 @@ pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
     let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
     match args.verb {
         RoleVerb::Add { name } => {
-            call!(
-                client.write(name),
-                role_add,
-                pb::AuthRoleAddRequest { name }
-            );
+            let request = pb::AuthRoleAddRequest { name };
+            let call = rpc!(auth.role_add(request.clone()));
+            client.write(&request.name, call).await?;
         }
         RoleVerb::Get { role } => {
-            let role = call!(client.read(role), role_get, pb::AuthRoleGetRequest { role });
+            let request = pb::AuthRoleGetRequest { role };
+            let call = rpc!(auth.role_get(request.clone()));
+            let role = client.read(&request.role, call).await?;
             let (rows, all): (_, Vec<_>) = role.perm.iter().map(|it| show(it, &printer)).unzip();
             let json = json!({"permissions": all});
             return Printer::new(common, Format::Table).records(&["ACCESS", "KEYS"], rows, &json);
         }
         RoleVerb::List => {
-            let all = call!(client.read("roles"), role_list, pb::AuthRoleListRequest {});
+            let call = rpc!(auth.role_list(pb::AuthRoleListRequest {}));
+            let all = client.read("roles", call).await?;
             return printer.names("roles", &all.roles);
         }
         RoleVerb::Delete { role } => {
-            call!(
-                client.write(role),
-                role_delete,
-                pb::AuthRoleDeleteRequest { role }
-            );
+            let request = pb::AuthRoleDeleteRequest { role };
+            let call = rpc!(auth.role_delete(request.clone()));
+            client.write(&request.role, call).await?;
         }
         RoleVerb::GrantPermission {
             name,
@@ -287,24 +268,19 @@ pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
                 key,
                 range_end,
             });
-            call!(
-                client.write(name),
-                role_grant_permission,
-                pb::AuthRoleGrantPermissionRequest { name, perm }
-            );
+            let request = pb::AuthRoleGrantPermissionRequest { name, perm };
+            let call = rpc!(auth.role_grant_permission(request.clone()));
+            client.write(&request.name, call).await?;
         }
         RoleVerb::RevokePermission { role, range } => {
             let KeyRange { key, range_end, .. } = range.keys()?;
-            let (key, range_end) = (key, range_end);
-            call!(
-                client.write(role),
-                role_revoke_permission,
-                pb::AuthRoleRevokePermissionRequest {
-                    role,
-                    key,
-                    range_end
-                }
-            );
+            let request = pb::AuthRoleRevokePermissionRequest {
+                role,
+                key,
+                range_end,
+            };
+            let call = rpc!(auth.role_revoke_permission(request.clone()));
+            client.write(&request.role, call).await?;
         }
     }
     printer.done()
@@ -312,9 +288,9 @@ pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
 
 fn show(permission: &authpb::Permission, printer: &Printer) -> (Vec<String>, Value) {
     let access = permission.perm_type().as_str_name().to_lowercase();
-    let (key, range_end) = (permission.key.to_vec(), permission.range_end.to_vec());
-    let json = json!({"access": access, "key": escaped(&key), "range_end": escaped(&range_end)});
-    let range = KeyRange::new(&key, &range_end);
+    let (key, range_end) = (&permission.key, &permission.range_end);
+    let json = json!({"access": access, "key": escaped(key), "range_end": escaped(range_end)});
+    let range = KeyRange::new(key, range_end);
     // In a pipe, print the range's start and end instead of its prefix, for scripts to parse.
     let keys = match printer.terminal() {
         true => described(&range),

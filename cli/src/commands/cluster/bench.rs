@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format, parse_duration};
 use crate::output::Printer;
@@ -138,11 +138,8 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
             listen: true,
         } => return listen(address).await.map_err(|why| failed(address, why)),
         Subject::Network { address, .. } => {
-            let measured = timeout(
-                2 * args.duration + common.client_timeout(),
-                network(address, args.duration),
-            )
-            .await;
+            let limit = 2 * args.duration + common.client_timeout();
+            let measured = timeout(limit, network(address, args.duration)).await;
             let remedy = "Run `quorate bench network --listen HOST:PORT` on that machine first";
             let measured = measured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
             measured.map_err(|why| failed(address, why).and(remedy))?
@@ -150,21 +147,11 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
         Subject::Cluster => cluster(&Client::new(common)?, args.duration).await?,
     };
     let row = |figure: &Figure| {
-        let Figure {
-            what,
-            value,
-            unit,
-            bound,
-            ..
-        } = figure;
-        let needed = format!("{} {bound} {unit}", if *unit == "ms" { "≤" } else { "≥" });
+        let (unit, bound) = (figure.unit, figure.bound);
+        let measured = format!("{:.2} {unit}", figure.value);
+        let needed = format!("{} {bound} {unit}", if unit == "ms" { "≤" } else { "≥" });
         let verdict = if figure.is_good() { "ok" } else { "TOO SLOW" };
-        vec![
-            (*what).to_owned(),
-            format!("{value:.2} {unit}"),
-            needed,
-            verdict.to_owned(),
-        ]
+        vec![figure.what.to_owned(), measured, needed, verdict.to_owned()]
     };
     let object = |figure: &Figure| {
         json!({
@@ -174,11 +161,8 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
     };
     let document = json!({"figures": Vec::from_iter(figures.iter().map(object))});
     let heading = ["WHAT", "MEASURED", "NEEDED", "VERDICT"];
-    Printer::new(common, Format::Table).records(
-        &heading,
-        figures.iter().map(row).collect(),
-        &document,
-    )?;
+    let rows = figures.iter().map(row).collect();
+    Printer::new(common, Format::Table).records(&heading, rows, &document)?;
     match figures.iter().find(|figure| !figure.is_good()) {
         Some(figure) => Err(Failure::refused(format!(
             "too slow for production. {}",
@@ -274,12 +258,8 @@ async fn network(address: &str, duration: Duration) -> io::Result<Vec<Figure>> {
     let times = timed(duration, 100_000, round_trip).await?;
     let remedy = "Every write waits for a round trip. Place the members closer together, or set \
         --heartbeat-interval to the p99 and --election-timeout to ten times that.";
-    let trips = Figure::times(
-        ["round trip, median", "round trip, p99"],
-        times,
-        50.0,
-        remedy,
-    );
+    let names = ["round trip, median", "round trip, p99"];
+    let trips = Figure::times(names, times, 50.0, remedy);
     let (mut stream, block, began) = (connect(SINK).await?, vec![SINK; MIB / 16], Instant::now());
     let blocks = timed(duration, 1 << 14, async |_| stream.write_all(&block).await).await?;
     stream.shutdown().await?;
@@ -293,11 +273,7 @@ async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Fai
     let channel = client.connect("benchmark").await?;
     // The lease deletes the keys even if this process is killed.
     let ttl = 3 * duration.as_secs().cast_signed() + 60;
-    let grant = async |channel| {
-        api::lease(channel)
-            .lease_grant(LeaseGrantRequest { ttl, id: 0 })
-            .await
-    };
+    let grant = rpc!(lease.lease_grant(LeaseGrantRequest { ttl, id: 0 }));
     let lease = client.write("granting a lease", grant).await?.id;
     let key = |of: usize| format!("quorate-bench/{lease:x}/{of}").into();
     let put = async |of| {
@@ -330,11 +306,7 @@ async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Fai
         Ok((alone, reads, rate, together))
     };
     let measured: Result<_, tonic::Status> = measured.await;
-    let revoke = async |channel| {
-        api::lease(channel)
-            .lease_revoke(LeaseRevokeRequest { id: lease })
-            .await
-    };
+    let revoke = rpc!(lease.lease_revoke(LeaseRevokeRequest { id: lease }));
     let revoked = client.write("revoking the lease", revoke).await;
     let (alone, reads, rate, together) =
         measured.map_err(|it| client.refusal("quorate-bench/", &it))?;

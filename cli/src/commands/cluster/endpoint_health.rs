@@ -1,20 +1,17 @@
 //! `quorate endpoint-health`: checks that each endpoint serves a linearizable read.
 
 use clap::Args;
-use quorate_api::client as api;
-use quorate_api::etcdserverpb::RangeRequest;
+use quorate_api::client::{Endpoint, KeyRange};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::client::Client;
+use super::member;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::colours::Colours;
 use crate::output::text::printable;
 use crate::output::{Printer, Table};
-use quorate_api::client::Endpoint;
-
-use super::member;
 
 /// The key that the health check reads. It need not exist.
 const PROBE: &[u8] = b"health";
@@ -69,16 +66,8 @@ pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failu
 
 async fn probe(client: &Client, endpoint: &Endpoint) -> Health {
     let begun = Instant::now();
-    let request = RangeRequest {
-        key: PROBE.into(),
-        ..RangeRequest::default()
-    };
-    let answer = client
-        .ask(endpoint, async |channel| {
-            api::kv(channel).range(request.clone()).await
-        })
-        .await;
-    let error = match answer {
+    let call = rpc!(kv.range(KeyRange::one(PROBE).request()));
+    let error = match client.ask(endpoint, call).await {
         Ok(_) => None,
         // The read got as far as the permission check, so the cluster has a quorum.
         Err(status) if status.code() == tonic::Code::PermissionDenied => None,
@@ -94,29 +83,23 @@ async fn probe(client: &Client, endpoint: &Endpoint) -> Health {
 fn print(printer: &Printer, results: &[Health]) -> Result<(), Failure> {
     match printer.format() {
         Format::Json => {
-            let list: Vec<Value> = results
-                .iter()
-                .map(|health| {
-                    json!({
-                        "endpoint": health.endpoint.to_string(),
-                        "healthy": health.error.is_none(),
-                        "took_ms": u64::try_from(health.took_ms).unwrap_or(u64::MAX),
-                        "error": health.error,
-                    })
+            let document = |health: &Health| {
+                json!({
+                    "endpoint": health.endpoint.to_string(),
+                    "healthy": health.error.is_none(),
+                    "took_ms": u64::try_from(health.took_ms).unwrap_or(u64::MAX),
+                    "error": health.error,
                 })
-                .collect();
-            printer.json(&Value::Array(list))
+            };
+            printer.json(&Value::Array(results.iter().map(document).collect()))
         }
         Format::Table => {
             let mut table = Table::new(&["ENDPOINT", "HEALTHY", "TOOK", "ERROR"]);
             for health in results {
+                let healthy = if health.error.is_none() { "yes" } else { "no" };
                 table.row(vec![
                     health.endpoint.to_string(),
-                    if health.error.is_none() {
-                        "yes".into()
-                    } else {
-                        "no".into()
-                    },
+                    healthy.to_owned(),
                     format!("{} ms", health.took_ms),
                     health.error.clone().unwrap_or_default(),
                 ]);
@@ -125,25 +108,15 @@ fn print(printer: &Printer, results: &[Health]) -> Result<(), Failure> {
         }
         Format::Simple => {
             let colours = Colours::of_stdout();
-            for Health {
-                endpoint,
-                took_ms,
-                error,
-            } in results
-            {
-                match error {
-                    None => printer.painted_line(&format!(
-                        "{endpoint} is {}: answered in {took_ms} ms",
-                        colours.green("healthy")
-                    ))?,
-                    Some(why) => {
-                        printer.painted_line(&format!(
-                            "{endpoint} is {}: {}",
-                            colours.red("not healthy"),
-                            printable(why)
-                        ))?;
-                    }
-                }
+            for health in results {
+                let (state, detail) = match &health.error {
+                    None => (
+                        colours.green("healthy"),
+                        format!("answered in {} ms", health.took_ms),
+                    ),
+                    Some(why) => (colours.red("not healthy"), printable(why).into_owned()),
+                };
+                printer.painted_line(&format!("{} is {state}: {detail}", health.endpoint))?;
             }
             Ok(())
         }

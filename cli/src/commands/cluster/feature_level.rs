@@ -1,8 +1,7 @@
 //! `quorate feature-level`: shows the members' versions, and raises the feature level.
 
 use clap::{Args, Subcommand};
-use quorate_api::client as api;
-use quorate_api::client::Connection;
+use quorate_api::client::{self as api, Connection};
 use quorate_api::upgrade::v1::{RaiseFeatureLevelRequest, VersionsRequest, VersionsResponse};
 use quorate_node::LATEST_FEATURE_LEVEL;
 use serde_json::{Value, json};
@@ -123,12 +122,8 @@ fn summary(versions: &VersionsResponse) -> String {
         Some(0) => " It rises as soon as every member is connected to the leader.".to_owned(),
         Some(seconds @ ..60) => format!(" It rises in {seconds}s. Until then you can roll back."),
         Some(seconds) => {
-            let minutes = seconds / 60;
-            format!(
-                " It rises in {}h{:02}m. Until then you can roll back.",
-                minutes / 60,
-                minutes % 60
-            )
+            let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+            format!(" It rises in {hours}h{minutes:02}m. Until then you can roll back.")
         }
         None if supports_more || level < LATEST_FEATURE_LEVEL => {
             " It does not rise while a member runs an older version or has --max-feature-level."

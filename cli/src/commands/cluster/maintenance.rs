@@ -1,14 +1,13 @@
 //! `quorate alarm`, `quorate defrag` and `quorate hashkv`: commands of etcd's Maintenance service.
 
 use clap::{Args, Subcommand};
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::etcdserverpb::{AlarmRequest, DefragmentRequest, HashKvRequest, StatusRequest};
 use serde_json::json;
 use std::collections::BTreeMap;
 
 use super::member;
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::input::parse_count;
 use crate::options::{Common, Format};
@@ -67,11 +66,7 @@ pub struct HashkvArgs {
 
 pub async fn alarm(args: &AlarmArgs, common: &Common) -> Result<(), Failure> {
     let client = Client::new(common)?;
-    let list = async |channel| {
-        api::maintenance(channel)
-            .alarm(AlarmRequest::default())
-            .await
-    };
+    let list = rpc!(maintenance.alarm(AlarmRequest::default()));
     let (mut rows, mut records) = (Vec::new(), Vec::new());
     for raised in client.read("alarms", list).await?.alarms {
         let (member, name) = (hex(raised.member_id), raised.alarm().as_str_name());
@@ -81,29 +76,18 @@ pub async fn alarm(args: &AlarmArgs, common: &Common) -> Result<(), Failure> {
                 member_id: raised.member_id,
                 alarm: raised.alarm,
             };
-            client
-                .write(name, async |channel| {
-                    api::maintenance(channel).alarm(request).await
-                })
-                .await?;
+            client.write(name, rpc!(maintenance.alarm(request))).await?;
         }
         records.push(json!({"member": member, "alarm": name}));
         rows.push(vec![member, name.to_owned()]);
     }
-    Printer::new(common, Format::Simple).records(
-        &["MEMBER", "ALARM"],
-        rows,
-        &json!({"alarms": records}),
-    )
+    let document = json!({"alarms": records});
+    Printer::new(common, Format::Simple).records(&["MEMBER", "ALARM"], rows, &document)
 }
 
 pub async fn defrag(args: &DefragArgs, common: &Common) -> Result<(), Failure> {
     for member in members(common, args.cluster).await? {
-        let call = async |channel| {
-            api::maintenance(channel)
-                .defragment(DefragmentRequest {})
-                .await
-        };
+        let call = rpc!(maintenance.defragment(DefragmentRequest {}));
         member.write("defragmenting", call).await?;
     }
     Printer::new(common, Format::Simple).done()
@@ -114,7 +98,7 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
     let asked = args.rev.filter(|revision| *revision > 0);
     let mut revision = asked.unwrap_or(i64::MAX);
     for member in members.iter().filter(|_| asked.is_none()) {
-        let call = async |channel| api::maintenance(channel).status(StatusRequest {}).await;
+        let call = rpc!(maintenance.status(StatusRequest {}));
         let status = member.read("reading the revision", call).await?;
         revision = revision.min(status.header.unwrap_or_default().revision);
     }
@@ -122,17 +106,10 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
     let (mut by_compaction, mut differ) = (BTreeMap::new(), false);
     let is_alone = members.len() == 1 && !args.cluster;
     for member in members {
-        let call = async |channel| {
-            api::maintenance(channel)
-                .hash_kv(HashKvRequest { revision })
-                .await
-        };
+        let call = rpc!(maintenance.hash_kv(HashKvRequest { revision }));
         let answer = member.read(&format!("revision {revision}"), call).await?;
-        let (endpoint, hash, compacted) = (
-            member.endpoints().to_string(),
-            answer.hash,
-            answer.compact_revision,
-        );
+        let endpoint = member.endpoints().to_string();
+        let (hash, compacted) = (answer.hash, answer.compact_revision);
         differ |= *by_compaction.entry(compacted).or_insert(hash) != hash;
         records.push(json!({
             "endpoint": endpoint, "hash": hash, "revision": revision, "compacted": compacted,

@@ -4,19 +4,18 @@
 //! change is then sent once.
 
 use clap::{Args, Subcommand};
-use quorate_api::client as api;
+use quorate_api::client::Endpoint;
 use quorate_api::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest, ResponseHeader,
 };
 use serde_json::{Value, json};
 
-use crate::client::Client;
 use crate::client::endpoints::Endpoints;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, hex};
-use quorate_api::client::Endpoint;
 
 /// Options of `member`.
 #[derive(Args, Debug)]
@@ -146,7 +145,7 @@ async fn add(
         peer_urls,
         is_learner,
     };
-    let call = async |channel| api::cluster(channel).member_add(request).await;
+    let call = rpc!(cluster.member_add(request));
     let answer = client.write(&what, call).await?;
     let added = answer.member.clone().unwrap_or_default();
     let id = hex(added.id);
@@ -162,11 +161,7 @@ async fn add(
 
 async fn promote(client: &Client, common: &Common, member: &str) -> Result<(), Failure> {
     let id = resolve(client, member).await?;
-    let call = async |channel| {
-        api::cluster(channel)
-            .member_promote(MemberPromoteRequest { id })
-            .await
-    };
+    let call = rpc!(cluster.member_promote(MemberPromoteRequest { id }));
     let answer = client.write(&format!("member {member}"), call).await?;
     let said = format!("promoted member {} to voter", hex(id));
     finish(common, answer.header.as_ref(), &answer.members, said)
@@ -174,11 +169,7 @@ async fn promote(client: &Client, common: &Common, member: &str) -> Result<(), F
 
 async fn remove(client: &Client, common: &Common, member: &str) -> Result<(), Failure> {
     let id = resolve(client, member).await?;
-    let call = async |channel| {
-        api::cluster(channel)
-            .member_remove(MemberRemoveRequest { id })
-            .await
-    };
+    let call = rpc!(cluster.member_remove(MemberRemoveRequest { id }));
     let answer = client.write(&format!("member {member}"), call).await?;
     let said = format!("removed member {}", hex(id));
     finish(common, answer.header.as_ref(), &answer.members, said)
@@ -192,18 +183,14 @@ async fn update(
 ) -> Result<(), Failure> {
     let id = resolve(client, member).await?;
     let request = MemberUpdateRequest { id, peer_urls };
-    let call = async |channel| api::cluster(channel).member_update(request).await;
+    let call = rpc!(cluster.member_update(request));
     let answer = client.write(&format!("member {member}"), call).await?;
     let said = format!("updated member {}", hex(id));
     finish(common, answer.header.as_ref(), &answer.members, said)
 }
 
 pub async fn list(client: &Client, linearizable: bool) -> Result<MemberListResponse, Failure> {
-    let call = async |channel| {
-        api::cluster(channel)
-            .member_list(MemberListRequest { linearizable })
-            .await
-    };
+    let call = rpc!(cluster.member_list(MemberListRequest { linearizable }));
     client.read("listing the members", call).await
 }
 
@@ -251,9 +238,9 @@ fn choose(members: &[Member], wanted: &str) -> Result<u64, String> {
         .filter(|member| member.name == wanted)
         .map(|member| member.id)
         .collect();
-    match (named.as_slice(), id) {
-        ([one], _) => Ok(*one),
-        ([], _) => {
+    match named.as_slice() {
+        [one] => Ok(*one),
+        [] => {
             let known: Vec<String> = members
                 .iter()
                 .map(|member| format!("{} ({})", hex(member.id), name(member)))
@@ -263,7 +250,7 @@ fn choose(members: &[Member], wanted: &str) -> Result<u64, String> {
                 known.join(", ")
             ))
         }
-        (several, _) => {
+        several => {
             let ids: Vec<String> = several.iter().map(|id| hex(*id)).collect();
             Err(format!(
                 "{} members are named {wanted:?}: {}. Specify the member by its ID.",
@@ -281,12 +268,8 @@ fn finish(
     members: &[Member],
     said: String,
 ) -> Result<(), Failure> {
-    print(
-        &Printer::new(common, Format::Simple),
-        head,
-        members,
-        Some(said),
-    )
+    let printer = Printer::new(common, Format::Simple);
+    print(&printer, head, members, Some(said))
 }
 
 fn print(
@@ -331,21 +314,22 @@ fn name(member: &Member) -> &str {
 
 fn cells(member: &Member) -> Vec<String> {
     let started = if member.name.is_empty() { "no" } else { "yes" };
+    let name = if member.name.is_empty() {
+        "-"
+    } else {
+        &member.name
+    };
+    let client_urls = match member.client_urls.as_slice() {
+        [] => "-".to_owned(),
+        urls => urls.join(","),
+    };
     vec![
         hex(member.id),
-        if member.name.is_empty() {
-            "-".into()
-        } else {
-            member.name.clone()
-        },
+        name.to_owned(),
         role(member).to_owned(),
         started.to_owned(),
         member.peer_urls.join(","),
-        if member.client_urls.is_empty() {
-            "-".into()
-        } else {
-            member.client_urls.join(",")
-        },
+        client_urls,
     ]
 }
 

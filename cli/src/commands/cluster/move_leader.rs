@@ -1,18 +1,15 @@
 //! `quorate move-leader`: transfers leadership to another voting member.
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::MoveLeaderRequest;
 use serde_json::json;
 
-use crate::client::Client;
+use super::{member, status};
 use crate::client::endpoints::Endpoints;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, hex};
-
-use super::member;
-use super::status;
 
 /// Options of `move-leader`.
 #[derive(Args, Debug)]
@@ -35,26 +32,17 @@ pub async fn run(args: &MoveLeaderArgs, common: &Common) -> Result<(), Failure> 
     let (leader, endpoint) = leader(&client).await?;
     if leader != target_id {
         let at_leader = client.with_endpoints(&endpoint.0)?;
-        let call = async |channel| {
-            api::maintenance(channel)
-                .move_leader(MoveLeaderRequest { target_id })
-                .await
-        };
+        let call = rpc!(maintenance.move_leader(MoveLeaderRequest { target_id }));
         at_leader
             .write(&format!("member {}", args.member), call)
             .await?;
     }
     let printer = Printer::new(common, Format::Simple);
+    let (from, to) = (hex(leader), hex(target_id));
     match printer.format() {
-        Format::Json => printer.json(&json!({ "from": hex(leader), "to": hex(target_id) })),
-        Format::Table | Format::Simple if leader == target_id => {
-            printer.line(format!("member {} is already the leader", hex(target_id)))
-        }
-        Format::Table | Format::Simple => printer.line(format!(
-            "leadership moved from {} to {}",
-            hex(leader),
-            hex(target_id)
-        )),
+        Format::Json => printer.json(&json!({ "from": from, "to": to })),
+        _ if from == to => printer.line(format!("member {to} is already the leader")),
+        _ => printer.line(format!("leadership moved from {from} to {to}")),
     }
 }
 

@@ -73,8 +73,7 @@ pub async fn run(args: &ProbeArgs, common: &Common) -> Result<(), Failure> {
             tokio::time::sleep(PAUSE).await;
         }
     };
-    let answered = tokio::time::timeout(limit, asking).await.is_ok();
-    if answered {
+    if tokio::time::timeout(limit, asking).await.is_ok() {
         return Ok(());
     }
     Err(Failure::refused(format!(

@@ -4,13 +4,12 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::inspect::v1::{OverviewRequest, SlowRequest, SlowRequestsRequest};
 use quorate_api::moment;
 use serde_json::{Map, Value, json};
 
 use super::member;
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted};
@@ -39,11 +38,8 @@ pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
     for endpoint in [listed.map_or(Vec::new(), |it| it.0), client.endpoints().0].concat() {
         let found = of_member(&client.with_endpoints(std::slice::from_ref(&endpoint))?).await;
         let id = &found["status"]["member_id"];
-        if id.is_null()
-            || !members
-                .values()
-                .any(|it: &Value| it["status"]["member_id"] == *id)
-        {
+        let is_same = |it: &Value| it["status"]["member_id"] == *id;
+        if id.is_null() || !members.values().any(is_same) {
             members.insert(endpoint.to_string(), found);
         }
     }
@@ -56,26 +52,19 @@ pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
     write(&args.file, json!({"members": members}))?;
     let file = args.file.display().to_string();
     let row = vec![format!("{file}: {} answered", counted(answered, "member"))];
-    Printer::new(common, Format::Simple).records(
-        &["REPORT"],
-        vec![row],
-        &json!({"file": file, "members": answered}),
-    )
+    let document = json!({"file": file, "members": answered});
+    Printer::new(common, Format::Simple).records(&["REPORT"], vec![row], &document)
 }
 
 /// Returns one member's part of the report, or an object with `error` if the request fails.
 pub async fn of_member(client: &Client) -> Value {
     let request = OverviewRequest { with_metrics: true };
-    let call = async |channel| api::inspect(channel).overview(request).await;
+    let call = rpc!(inspect.overview(request));
     let overview = match client.read("collecting the report", call).await {
         Ok(overview) => overview,
         Err(why) => return json!({"error": why.to_string()}),
     };
-    let call = async |channel| {
-        api::inspect(channel)
-            .slow_requests(SlowRequestsRequest {})
-            .await
-    };
+    let call = rpc!(inspect.slow_requests(SlowRequestsRequest {}));
     let without_names = |slow: &SlowRequest| {
         json!({
             "time": moment::shown(slow.unix_ms), "kind": slow.kind, "error": slow.error,

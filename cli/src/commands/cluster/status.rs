@@ -1,21 +1,18 @@
 //! `quorate status`: shows the status that each endpoint reports.
 
 use clap::Args;
-use quorate_api::client as api;
+use quorate_api::client::Endpoint;
 use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
 use quorate_api::upgrade::v1::VersionsResponse;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use crate::client::Client;
+use super::{feature_level, member};
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::text::printable;
 use crate::output::{self, Printer, Table, header, hex, size};
-use quorate_api::client::Endpoint;
-
-use super::feature_level;
-use super::member;
 
 /// Options of `status`.
 #[derive(Args, Debug)]
@@ -64,15 +61,12 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
             "Showing {shown} of {members} members. Add --cluster to show all."
         ));
     }
-    let silent: Vec<String> = answers
-        .iter()
-        .filter_map(|(endpoint, answer)| {
-            answer
-                .as_ref()
-                .err()
-                .map(|status| format!("{endpoint} ({})", status.message()))
-        })
-        .collect();
+    let mut silent = Vec::new();
+    for (endpoint, answer) in &answers {
+        if let Err(status) = answer {
+            silent.push(format!("{endpoint} ({})", status.message()));
+        }
+    }
     if silent.is_empty() {
         return Ok(());
     }
@@ -107,11 +101,7 @@ async fn report(client: &Client, endpoint: &Endpoint) -> Result<Report, Status> 
 }
 
 pub async fn of_member(client: &Client, endpoint: &Endpoint) -> Result<StatusResponse, Status> {
-    let call = async |channel| {
-        api::maintenance(channel)
-            .status(StatusRequest::default())
-            .await
-    };
+    let call = rpc!(maintenance.status(StatusRequest::default()));
     client.ask(endpoint, call).await
 }
 

@@ -68,10 +68,8 @@ pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
     let (mut rows, mut objects) = (Vec::new(), Vec::new());
     for (text, change) in whole.iter_all_changes().zip(authors) {
         let is_boundary = change == oldest && oldest.version > 1;
-        let (text, time) = (
-            text.value().trim_end_matches('\n'),
-            moment::shown(change.unix_ms),
-        );
+        let text = text.value().trim_end_matches('\n');
+        let time = moment::shown(change.unix_ms);
         objects.push(json!({
             "revision": change.revision, "may_be_older": is_boundary, "time": time,
             "author": change.author, "line": text,

@@ -54,15 +54,12 @@ pub struct Scan {
 impl Scan {
     pub async fn new(client: &Client, range: &KeyRange, when: When) -> Result<Self, Failure> {
         let mut scan = Box::new(when.scan(client, range).await?);
-        let count = scan
-            .count()
-            .await
-            .map_err(client.explain(&described(range)))?;
+        let count = scan.count().await;
+        let count = count.map_err(client.explain(&described(range)))?;
         Ok(Self {
-            revision: if let [(_, only)] = scan.partitions() {
-                *only
-            } else {
-                0
+            revision: match scan.partitions() {
+                [(_, only)] => *only,
+                _ => 0,
             },
             store: Store::Cluster(client.clone(), scan),
             range: range.clone(),
@@ -246,6 +243,17 @@ pub async fn compare(
             take(change)?;
         }
     }
+}
+
+/// Returns the changes that turn `before` into `after`, in key order.
+pub async fn between(before: impl Source, after: impl Source) -> Result<Vec<Change>, Failure> {
+    let mut all = Vec::new();
+    let keep = |change| {
+        all.push(change);
+        Ok(())
+    };
+    compare(before, after, keep).await?;
+    Ok(all)
 }
 
 /// Returns a transaction that applies all changes, or none if any key was modified after it was

@@ -1,11 +1,10 @@
 //! `quorate compact`: discards the history before a revision.
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::CompactionRequest;
 use serde_json::json;
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::input::parse_count;
 use crate::options::{Common, Format};
@@ -31,11 +30,7 @@ pub struct CompactArgs {
 pub async fn run(args: CompactArgs, common: &Common) -> Result<(), Failure> {
     let CompactArgs { revision, physical } = args;
     let client = Client::new(common)?;
-    let call = async |channel| {
-        api::kv(channel)
-            .compact(CompactionRequest { revision, physical })
-            .await
-    };
+    let call = rpc!(kv.compact(CompactionRequest { revision, physical }));
     let answer = client.write(&format!("revision {revision}"), call).await?;
     let printer = Printer::new(common, Format::Simple);
     match printer.format() {

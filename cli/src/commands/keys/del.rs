@@ -2,16 +2,14 @@
 
 use clap::Args;
 use quorate_api::etcdserverpb::DeleteRangeRequest;
-use serde_json::{Value, json};
-
-use crate::client::Client;
-use crate::failure::Failure;
-use crate::input::RangeArgs;
-use crate::input::described;
-use crate::options::{Common, Format};
-use crate::output::{Printer, Table, header, key_value};
+use serde_json::json;
 
 use super::get;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::{RangeArgs, described};
+use crate::options::{Common, Format};
+use crate::output::{Printer, Table, header, key_values};
 
 /// Options of `del`.
 #[derive(Args, Debug)]
@@ -41,11 +39,8 @@ pub async fn run(args: DelArgs, common: &Common) -> Result<(), Failure> {
         prev_kv: args.prev_kv,
     };
     let client = Client::new(common)?;
-    let answer = client
-        .api
-        .delete(request)
-        .await
-        .map_err(client.explain(&what))?;
+    let answer = client.api.delete(request).await;
+    let answer = answer.map_err(client.explain(&what))?;
     if answer.deleted == 0 && !range.is_range() {
         get::suggest_prefix(&client, &range.key, "del PREFIX --prefix").await;
     }
@@ -53,15 +48,10 @@ pub async fn run(args: DelArgs, common: &Common) -> Result<(), Failure> {
     let printer = Printer::new(common, Format::Simple);
     match printer.format() {
         Format::Json => {
-            let previous: Vec<Value> = answer
-                .prev_kvs
-                .iter()
-                .map(|kv| key_value(kv, false))
-                .collect();
             let mut document =
                 json!({ "header": header(answer.header.as_ref()), "deleted": answer.deleted });
             if args.prev_kv {
-                document["prev_kvs"] = Value::Array(previous);
+                document["prev_kvs"] = key_values(&answer.prev_kvs, false);
             }
             printer.json(&document)
         }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
-use quorate_api::client as api;
+use quorate_api::client::{self as api, KeyRange};
 use quorate_api::inspect::v1::RightsRequest;
 use tonic::{Code, Response};
 
@@ -18,7 +18,6 @@ use crate::input::past::When;
 use crate::options::{Common, Format};
 use crate::output::difference::{self, Preview};
 use crate::output::{Printer, counted, shown};
-use quorate_api::client::KeyRange;
 
 /// Options of `diff`.
 #[derive(Args, Debug)]
@@ -139,12 +138,8 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     if args.to.is_some() || args.archive.is_given() {
         crate::commands::keyspace::check_revert(&client, &range, &mut then).await?;
     }
-    let (revision, mut all) = (then.revision, Vec::new());
-    changes::compare(now, then, |change| {
-        all.push(change);
-        Ok(())
-    })
-    .await?;
+    let revision = then.revision;
+    let mut all = changes::between(now, then).await?;
     if let (false, [change]) = (args.prefix, &all[..]) {
         difference::print(&printer, change)?;
         if args.preview.dry_run {
@@ -184,11 +179,8 @@ async fn reject_tenant(client: &Client) -> Result<(), Failure> {
 
 pub fn suggest_archive(failure: Failure) -> Failure {
     let text = failure.to_string();
-    match text
-        .lines()
-        .next()
-        .filter(|it| it.contains("has been compacted"))
-    {
+    let first_line = text.lines().next();
+    match first_line.filter(|it| it.contains("has been compacted")) {
         Some(cause) => Failure::refused(format!(
             "{cause}\nIf the cluster has a continuous backup, add --archive URL. Otherwise, \
              `quorate history KEY` lists the revisions that remain."

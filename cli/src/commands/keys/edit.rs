@@ -11,8 +11,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{key_bytes, read_file};
 use crate::options::{Common, Format};
-use crate::output::difference;
-use crate::output::{Printer, shown};
+use crate::output::{Printer, difference, shown};
 
 /// Options of `edit`.
 #[derive(Args, Debug)]
@@ -87,11 +86,8 @@ fn edited(path: &Path) -> Result<Vec<u8>, Failure> {
         .find(|it| !it.is_empty())
         .unwrap_or_else(|| "vi".to_owned());
     let mut shell = std::process::Command::new("sh");
-    match shell
-        .args(["-c", &format!("{editor} \"$0\"")])
-        .arg(path)
-        .status()
-    {
+    shell.args(["-c", &format!("{editor} \"$0\"")]).arg(path);
+    match shell.status() {
         Ok(status) if status.success() => read_file(path),
         _ => Err(Failure::refused(format!(
             "the editor `{editor}` failed, and nothing was saved. Set VISUAL or EDITOR to use \
@@ -100,19 +96,13 @@ fn edited(path: &Path) -> Result<Vec<u8>, Failure> {
     }
 }
 
-async fn save(client: &Client, printer: &Printer, change: Change) -> Result<(), Failure> {
+async fn save(client: &Client, printer: &Printer, mut change: Change) -> Result<(), Failure> {
     if changes::try_apply(client, std::slice::from_ref(&change)).await? {
         return printer.done();
     }
-    let theirs = changes::read(client, &change.key, 0).await?;
+    change.after = changes::read(client, &change.key, 0).await?;
     let key = shown(&change.key);
-    difference::print(
-        printer,
-        &Change {
-            after: theirs,
-            ..change
-        },
-    )?;
+    difference::print(printer, &change)?;
     Err(Failure::refused(format!(
         "another client changed key {key} while you edited it, as shown above. Nothing was saved."
     )))

@@ -1,6 +1,7 @@
 //! `quorate get`: reads a key or a range of keys.
 
 use clap::{Args, ValueEnum};
+use quorate_api::client::KeyRange;
 use quorate_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_api::etcdserverpb::{RangeRequest, RangeResponse};
 use quorate_api::mvccpb::KeyValue;
@@ -8,12 +9,10 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::described;
 use crate::input::past::When;
-use crate::input::{RangeArgs, parse_count};
+use crate::input::{RangeArgs, described, parse_count};
 use crate::options::{Common, Format};
-use crate::output::{self, Printer, Table, counted, escaped, header, key_value, shown};
-use quorate_api::client::KeyRange;
+use crate::output::{self, Printer, Table, counted, escaped, header, key_values, shown};
 
 /// Options of `get`.
 #[derive(Args, Debug)]
@@ -112,8 +111,6 @@ impl GetArgs {
             (_, Some(Direction::Descend)) => SortOrder::Descend,
         };
         RangeRequest {
-            key: range.key.clone(),
-            range_end: range.range_end.clone(),
             limit: self.limit,
             revision: self.rev,
             sort_order: order.into(),
@@ -121,7 +118,7 @@ impl GetArgs {
             serializable: self.serializable,
             keys_only: self.keys_only,
             count_only: self.count_only,
-            ..RangeRequest::default()
+            ..range.request()
         }
     }
 }
@@ -134,11 +131,8 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
         request.revision = when.revision(&client.for_key(&range.key).await?).await?;
     }
     let is_current = request.revision == 0;
-    let answer = client
-        .api
-        .range(request)
-        .await
-        .map_err(client.explain(&described(&range)))?;
+    let answer = client.api.range(request).await;
+    let answer = answer.map_err(client.explain(&described(&range)))?;
     if answer.count == 0 && !range.is_range() && is_current {
         suggest_prefix(&client, &range.key, "get PREFIX --prefix").await;
     }
@@ -182,39 +176,29 @@ pub async fn suggest_prefix(client: &Client, key: &[u8], command: &str) {
 }
 
 pub fn document(answer: &RangeResponse, keys_only: bool) -> Value {
-    let kvs: Vec<Value> = answer
-        .kvs
-        .iter()
-        .map(|kv| key_value(kv, keys_only))
-        .collect();
     json!({
         "header": header(answer.header.as_ref()),
-        "kvs": kvs,
+        "kvs": key_values(&answer.kvs, keys_only),
         "count": answer.count,
         "more": answer.more,
     })
 }
 
-/// Returns the cells of one key, for a table with the columns of [`heading`].
-pub fn row(kv: &KeyValue, keys_only: bool) -> Vec<String> {
-    let mut cells = vec![
-        escaped(&kv.key),
-        kv.create_revision.to_string(),
-        kv.mod_revision.to_string(),
-        kv.version.to_string(),
-    ];
-    if !keys_only {
-        cells.push(escaped(&kv.value));
+pub fn table(kvs: &[KeyValue], keys_only: bool) -> Table {
+    let mut heading = vec!["KEY", "CREATED", "MODIFIED", "VERSION"];
+    heading.extend((!keys_only).then_some("VALUE"));
+    let mut table = Table::new(&heading);
+    for kv in kvs {
+        let mut cells = vec![
+            escaped(&kv.key),
+            kv.create_revision.to_string(),
+            kv.mod_revision.to_string(),
+            kv.version.to_string(),
+        ];
+        cells.extend((!keys_only).then(|| escaped(&kv.value)));
+        table.row(cells);
     }
-    cells
-}
-
-pub fn heading(keys_only: bool) -> &'static [&'static str] {
-    if keys_only {
-        &["KEY", "CREATED", "MODIFIED", "VERSION"]
-    } else {
-        &["KEY", "CREATED", "MODIFIED", "VERSION", "VALUE"]
-    }
+    table
 }
 
 /// Prints each key and each value on a separate line.
@@ -241,11 +225,7 @@ fn print_values(printer: &Printer, kvs: &[KeyValue], range: bool) -> Result<(), 
 }
 
 fn print_table(printer: &Printer, answer: &RangeResponse, keys_only: bool) -> Result<(), Failure> {
-    let mut table = Table::new(heading(keys_only));
-    for kv in &answer.kvs {
-        table.row(row(kv, keys_only));
-    }
-    printer.table(&table)?;
+    printer.table(&table(&answer.kvs, keys_only))?;
     if answer.more {
         let shown = answer.kvs.len();
         printer.line(format!(

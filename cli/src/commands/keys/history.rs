@@ -3,12 +3,11 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::history::v1::{Change, ChangesRequest, ChangesResponse};
 use quorate_api::moment::shown;
 use serde_json::json;
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::input::key_bytes;
 use crate::options::{Common, Format};
@@ -39,7 +38,7 @@ pub async fn of_key(client: &Client, key: &[u8], limit: u64) -> Result<ChangesRe
         key: key.to_vec().into(),
         limit,
     };
-    let call = async |channel| api::history(channel).changes(request.clone()).await;
+    let call = rpc!(history.changes(request.clone()));
     let client = client.for_key(key).await?;
     client.read(&format!("key {}", escaped(key)), call).await
 }

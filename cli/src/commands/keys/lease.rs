@@ -7,7 +7,7 @@ use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::input::{parse_lease, parse_ttl};
 use crate::options::{Common, Format};
@@ -75,7 +75,7 @@ pub struct Held {
 impl Held {
     pub async fn grant(client: &Client, ttl: i64) -> Result<Self, Failure> {
         let (asked, request) = (Instant::now(), pb::LeaseGrantRequest { id: 0, ttl });
-        let call = async |channel| api::lease(channel).lease_grant(request).await;
+        let call = rpc!(lease.lease_grant(request));
         let granted = client.write("granting a lease", call).await?;
         Ok(Self::new(granted.id, granted.ttl, asked))
     }
@@ -88,18 +88,13 @@ impl Held {
     /// Renews a lease once. Returns `None` if it has expired or was revoked.
     async fn renew(client: &Client, id: i64) -> Result<Option<Self>, Failure> {
         let call = async |channel| {
-            let (asked, once) = (
-                Instant::now(),
-                tokio_stream::once(pb::LeaseKeepAliveRequest { id }),
-            );
-            let mut answers = api::lease(channel)
-                .lease_keep_alive(once)
-                .await?
-                .into_inner();
-            let ttl = answers.message().await?.map_or(0, |answer| answer.ttl);
-            Ok(tonic::Response::new(
-                (ttl > 0).then(|| Self::new(id, ttl, asked)),
-            ))
+            let asked = Instant::now();
+            let once = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
+            let response = api::lease(channel).lease_keep_alive(once).await?;
+            let answer = response.into_inner().message().await?;
+            let ttl = answer.map_or(0, |answer| answer.ttl);
+            let held = (ttl > 0).then(|| Self::new(id, ttl, asked));
+            Ok(tonic::Response::new(held))
         };
         client.read(&name(id), call).await
     }
@@ -127,11 +122,7 @@ impl Held {
 }
 
 pub async fn revoke(client: &Client, id: i64) -> Result<(), Failure> {
-    let call = async |channel| {
-        api::lease(channel)
-            .lease_revoke(pb::LeaseRevokeRequest { id })
-            .await
-    };
+    let call = rpc!(lease.lease_revoke(pb::LeaseRevokeRequest { id }));
     client.write(&name(id), call).await.map(drop)
 }
 
@@ -157,11 +148,8 @@ pub async fn run(args: LeaseArgs, common: &Common) -> Result<(), Failure> {
         Verb::Grant { ttl } => {
             let held = Held::grant(&client, ttl).await?;
             let id = format!("{:x}", held.id);
-            printer.records(
-                &["ID"],
-                vec![vec![id.clone()]],
-                &json!({"id": id, "ttl": held.ttl.as_secs()}),
-            )
+            let json = json!({"id": id, "ttl": held.ttl.as_secs()});
+            printer.records(&["ID"], vec![vec![id]], &json)
         }
         Verb::KeepAlive {
             lease: Named { id },
@@ -177,7 +165,7 @@ pub async fn run(args: LeaseArgs, common: &Common) -> Result<(), Failure> {
         }
         Verb::Show(Named { id }) => {
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
-            let call = async |channel| api::lease(channel).lease_time_to_live(request).await;
+            let call = rpc!(lease.lease_time_to_live(request));
             let found = client.read(&name(id), call).await?;
             if found.ttl < 0 {
                 return Err(ended(id));
@@ -189,23 +177,14 @@ pub async fn run(args: LeaseArgs, common: &Common) -> Result<(), Failure> {
                 keys.join(" "),
             ];
             let json = json!({"remaining": found.ttl, "ttl": found.granted_ttl, "keys": keys});
-            Printer::new(common, Format::Table).records(
-                &["REMAINING", "TTL", "KEYS"],
-                vec![row],
-                &json,
-            )
+            let heading = ["REMAINING", "TTL", "KEYS"];
+            Printer::new(common, Format::Table).records(&heading, vec![row], &json)
         }
         Verb::List => {
-            let call = async |channel| {
-                api::lease(channel)
-                    .lease_leases(pb::LeaseLeasesRequest {})
-                    .await
-            };
+            let call = rpc!(lease.lease_leases(pb::LeaseLeasesRequest {}));
             let all = client.read("leases", call).await?.leases;
-            printer.names(
-                "leases",
-                &Vec::from_iter(all.iter().map(|lease| format!("{:x}", lease.id))),
-            )
+            let ids = Vec::from_iter(all.iter().map(|lease| format!("{:x}", lease.id)));
+            printer.names("leases", &ids)
         }
         Verb::Revoke(Named { id }) => revoke(&client, id).await.and_then(|()| printer.done()),
     }

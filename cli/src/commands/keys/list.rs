@@ -6,17 +6,16 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
+use quorate_api::client::KeyRange;
 use quorate_api::etcdserverpb::RangeResponse;
 
+use super::get;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::past::When;
 use crate::input::{described, parse_count};
 use crate::options::{Common, Format};
-use crate::output::{Printer, Table};
-use quorate_api::client::KeyRange;
-
-use super::get;
+use crate::output::Printer;
 
 /// Options of `list`.
 #[derive(Args, Debug)]
@@ -59,18 +58,13 @@ pub struct ListArgs {
 pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
     let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
     let (range, keys_only) = (KeyRange::prefix(args.prefix.as_bytes()), !args.values);
-    let (what, when) = (
-        described(&range),
-        args.at.unwrap_or(When::Revision(args.rev)),
-    );
+    let what = described(&range);
+    let when = args.at.unwrap_or(When::Revision(args.rev));
     let mut scan = when.scan(&client, &range).await?;
     (scan.keys_only, scan.serializable) = (keys_only, args.serializable);
     let (mut all, explain) = (RangeResponse::default(), client.explain(&what));
-    for _ in 0..if args.limit == 0 {
-        i64::MAX
-    } else {
-        args.limit
-    } {
+    let limit = Some(args.limit).filter(|limit| *limit != 0);
+    for _ in 0..limit.unwrap_or(i64::MAX) {
         match scan.next().await.map_err(&explain)? {
             None => break,
             Some(kv) if printer.format() != Format::Simple => all.kvs.push(kv),
@@ -87,12 +81,6 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
             }
             printer.json(&get::document(&all, keys_only))
         }
-        Format::Table => {
-            let mut table = Table::new(get::heading(keys_only));
-            for kv in &all.kvs {
-                table.row(get::row(kv, keys_only));
-            }
-            printer.table(&table)
-        }
+        Format::Table => printer.table(&get::table(&all.kvs, keys_only)),
     }
 }

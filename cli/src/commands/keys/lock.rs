@@ -9,13 +9,13 @@ use serde_json::Map;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use super::lease::{Held, RETRY_PAUSE, revoke};
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::input::parse_ttl;
+use crate::interrupt::stop_signals;
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped, key_value, put_bytes};
 
@@ -87,19 +87,14 @@ pub async fn elect(args: ElectArgs, common: &Common) -> Result<(), Failure> {
     if let Some(value) = args.value {
         return hold(&args.queue, value, &[], common).await;
     }
-    let (client, printer, what) = (
-        args.queue.client(common).await?,
-        Printer::endless(common)?,
-        args.queue.name,
-    );
+    let client = args.queue.client(common).await?;
+    let printer = Printer::endless(common)?;
+    let what = args.queue.name;
     let mut last = None;
     loop {
-        let request = || {
-            api::requiring_leader(LeaderRequest {
-                name: what.clone().into(),
-            })
-        };
-        let open = async |channel| api::election(channel).observe(request()).await;
+        let name = what.clone().into();
+        let request = LeaderRequest { name };
+        let open = rpc!(election.observe(api::requiring_leader(request.clone())));
         let (mut leaders, _channel) = client.api.open(open).await.map_err(client.explain(&what))?;
         loop {
             match leaders.message().await {
@@ -123,15 +118,7 @@ async fn hold(
     common: &Common,
 ) -> Result<(), Failure> {
     let (client, printer) = (queue.client(common).await?, Printer::endless(common)?);
-    let listen = |kind| {
-        signal(kind)
-            .map_err(|error| Failure::refused(format!("cannot install signal handlers: {error}")))
-    };
-    let (mut hangup, mut interrupt, mut terminate) = (
-        listen(SignalKind::hangup())?,
-        listen(SignalKind::interrupt())?,
-        listen(SignalKind::terminate())?,
-    );
+    let stop = stop_signals()?;
     let lease = Held::grant(&client, queue.ttl).await?;
     let work = async {
         let request = CampaignRequest {
@@ -154,16 +141,13 @@ async fn hold(
             lost = deleted(&client, &claim) => Err(lost),
         }
     };
-    let stopped = || match command {
-        [] => Ok(()),
-        _ => Err(Failure::refused("interrupted before the command finished")),
-    };
     let result = tokio::select! {
         result = work => result,
         lost = lease.keep_alive(&client) => return Err(lost),
-        _ = hangup.recv() => stopped(),
-        _ = interrupt.recv() => stopped(),
-        _ = terminate.recv() => stopped(),
+        () = stop => match command {
+            [] => Ok(()),
+            _ => Err(Failure::refused("interrupted before the command finished")),
+        },
     };
     // If the revocation fails, the lease expires anyway.
     let _ = revoke(&client, lease.id).await;

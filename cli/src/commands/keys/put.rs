@@ -6,6 +6,7 @@ use clap::Args;
 use quorate_api::etcdserverpb::PutRequest;
 use serde_json::json;
 
+use super::get;
 use super::lease::{Held, revoke};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -105,11 +106,7 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
         }
         Format::Simple => {
             printer.line("OK")?;
-            if let Some(previous) = &answer.prev_kv {
-                printer.bytes_line(&previous.key)?;
-                printer.bytes_line(&previous.value)?;
-            }
-            Ok(())
+            get::print_lines(&printer, answer.prev_kv.as_slice(), false)
         }
     }
 }

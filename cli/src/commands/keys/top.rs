@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::select_all;
-use quorate_api::client::Watch;
+use quorate_api::client::{KeyRange, Watch};
 use quorate_api::etcdserverpb::WatchCreateRequest;
 use quorate_api::mvccpb::KeyValue;
 use serde_json::{Map, Value, json};
@@ -19,7 +19,6 @@ use crate::failure::Failure;
 use crate::input::described;
 use crate::options::{Common, Format, parse_duration};
 use crate::output::{Printer, escaped, put_bytes, size};
-use quorate_api::client::KeyRange;
 
 /// The most prefixes counted per interval. Writes to any others count toward the watched prefix.
 const NAMES_MAX: usize = 100_000;
@@ -56,23 +55,17 @@ type Counts = BTreeMap<Vec<u8>, [u64; 3]>;
 pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
     let (printer, client) = (Printer::new(common, Format::Table), Client::new(common)?);
     let (prefix, counts) = (args.prefix.as_bytes(), RefCell::new(Counts::new()));
-    let count = |KeyValue {
-                     key,
-                     value,
-                     version,
-                     ..
-                 }| {
+    let count = |kv: KeyValue| {
         let mut counts = counts.borrow_mut();
         let depth = if counts.len() < NAMES_MAX {
             args.depth
         } else {
             0
         };
-        let [puts, deletions, bytes] = counts
-            .entry(folder(&key, prefix.len(), depth).to_vec())
-            .or_default();
-        *(if version > 0 { puts } else { deletions }) += 1;
-        *bytes += (key.len() + value.len()) as u64;
+        let name = folder(&kv.key, prefix.len(), depth).to_vec();
+        let [puts, deletions, bytes] = counts.entry(name).or_default();
+        *(if kv.version > 0 { puts } else { deletions }) += 1;
+        *bytes += (kv.key.len() + kv.value.len()) as u64;
     };
     // Start the watches first, so that an unreachable cluster is not displayed as an idle one.
     let (range, mut watches) = (KeyRange::prefix(prefix), Vec::new());
@@ -80,12 +73,8 @@ pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
     for (partition, piece) in client.router().await?.split(&range.key, &range.range_end) {
         let mut request = WatchCreateRequest::default();
         (request.key, request.range_end) = (piece.key, piece.range_end);
-        watches.push(
-            partition
-                .watch(request)
-                .await
-                .map_err(client.explain(&what))?,
-        );
+        let watch = partition.watch(request).await;
+        watches.push(watch.map_err(client.explain(&what))?);
     }
     let follow = async |mut watch: Watch| loop {
         match watch.next().await {
@@ -154,11 +143,8 @@ fn draw(printer: &Printer, counts: Counts, took: Duration) -> Result<(), Failure
             counts,
         ));
     }
-    printer.records(
-        &["PUTS/S", "DELETES/S", "BYTES/S", "NAME"],
-        rows,
-        &json!({"busiest": objects}),
-    )
+    let heading = ["PUTS/S", "DELETES/S", "BYTES/S", "NAME"];
+    printer.records(&heading, rows, &json!({"busiest": objects}))
 }
 
 #[cfg(test)]

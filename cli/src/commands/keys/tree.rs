@@ -4,16 +4,15 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
-use quorate_api::client as api;
+use quorate_api::client::KeyRange;
 use quorate_api::inspect::v1::{Child, ChildrenRequest, Page};
 use serde_json::{Map, Value, json};
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::input::past::At;
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped, put_bytes, shown, size};
-use quorate_api::client::KeyRange;
 
 #[derive(Args, Debug)]
 struct Folder {
@@ -77,12 +76,10 @@ const LOOKED_AT_MAX: u32 = 10_000;
 /// Lists one level in pages that are all read at one revision. In the result, `next` is not empty
 /// if the limit cut the list short.
 pub async fn children(client: &Client, mut request: ChildrenRequest) -> Result<Page, Failure> {
-    let (what, mut all) = (
-        format!("prefix {}", shown(&request.prefix)),
-        Page::default(),
-    );
+    let what = format!("prefix {}", shown(&request.prefix));
+    let mut all = Page::default();
     loop {
-        let call = async |channel| api::inspect(channel).children(request.clone()).await;
+        let call = rpc!(inspect.children(request.clone()));
         let page = client.read(&what, call).await?;
         request.limit = request.limit.saturating_sub(page.children.len() as u32);
         (request.from, request.revision) = (page.next.clone(), page.revision);
@@ -103,11 +100,8 @@ impl Folder {
         read: impl AsyncFn(&Client, ChildrenRequest) -> Result<Page, Failure>,
     ) -> Result<Page, Failure> {
         let (client, prefix) = (Client::new(common)?, self.prefix.as_bytes());
-        let mut scan = self
-            .at
-            .when()
-            .scan(&client, &KeyRange::prefix(prefix))
-            .await?;
+        let range = KeyRange::prefix(prefix);
+        let mut scan = self.at.when().scan(&client, &range).await?;
         let mut pages = Vec::new();
         for (partition, revision) in scan.partitions().to_vec() {
             let request = ChildrenRequest {
@@ -143,11 +137,8 @@ fn merge(first: Page, second: Page) -> Page {
 
 pub async fn ls(args: LsArgs, common: &Common) -> Result<(), Failure> {
     let mut page = args.folder.merged(common, args.limit, children).await?;
-    if let Some(next) = page
-        .children
-        .drain(page.children.len().min(args.limit as usize)..)
-        .next()
-    {
+    let shown = page.children.len().min(args.limit as usize);
+    if let Some(next) = page.children.drain(shown..).next() {
         page.next = next.key;
     }
     let printer = Printer::new(common, Format::Table);
@@ -170,11 +161,14 @@ pub async fn ls(args: LsArgs, common: &Common) -> Result<(), Failure> {
 pub async fn du(args: DuArgs, common: &Common) -> Result<(), Failure> {
     let read = async |client: &Client, request| largest(client, request, &args).await;
     let mut found = args.folder.merged(common, LOOKED_AT_MAX, read).await?;
-    found
-        .children
-        .sort_by_key(|child| std::cmp::Reverse(child.bytes));
-    found.children.truncate(args.limit.saturating_add(1));
+    keep_largest(&mut found.children, args.limit);
     print(&Printer::new(common, Format::Table), &found)
+}
+
+/// Keeps the total and the `limit` largest prefixes, from largest to smallest.
+fn keep_largest(children: &mut Vec<Child>, limit: usize) {
+    children.sort_by_key(|child| std::cmp::Reverse(child.bytes));
+    children.truncate(limit.saturating_add(1));
 }
 
 /// Returns the total of a prefix, followed by the largest folders below it.
@@ -189,22 +183,13 @@ async fn largest(
     for _ in 0..args.depth {
         let mut below = Vec::new();
         for prefix in level {
-            let page = children(
-                client,
-                ChildrenRequest {
-                    prefix,
-                    ..request.clone()
-                },
-            )
-            .await?;
+            request.prefix = prefix;
+            let page = children(client, request.clone()).await?;
             below.extend(page.children.into_iter().filter(|child| child.is_folder));
         }
         found.children.extend(below.iter().cloned());
         // Expand only the prefixes that are shown, because a child is never larger than its parent.
-        found
-            .children
-            .sort_by_key(|child| std::cmp::Reverse(child.bytes));
-        found.children.truncate(args.limit.saturating_add(1));
+        keep_largest(&mut found.children, args.limit);
         below.retain(|child| found.children.contains(child));
         level = below.into_iter().map(|child| child.key).collect();
     }
@@ -284,9 +269,6 @@ fn print(printer: &Printer, page: &Page) -> Result<(), Failure> {
     let children: Value = page.children.iter().map(object).collect();
     let document =
         json!({"revision": page.revision, "children": children, "more": !page.next.is_empty()});
-    printer.records(
-        &["SIZE", "KEYS", "NAME"],
-        page.children.iter().map(row).collect(),
-        &document,
-    )
+    let rows = page.children.iter().map(row).collect();
+    printer.records(&["SIZE", "KEYS", "NAME"], rows, &document)
 }

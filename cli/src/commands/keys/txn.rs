@@ -7,14 +7,13 @@ use quorate_api::etcdserverpb::TxnResponse;
 use quorate_api::etcdserverpb::response_op::Response;
 use serde_json::{Value, json};
 
+use super::get;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input;
 use crate::input::txn_script::{self, Syntax};
 use crate::options::{Common, Format};
-use crate::output::{Printer, Table, escaped, header, key_value};
-
-use super::get;
+use crate::output::{Printer, Table, escaped, header, key_value, key_values};
 
 /// The size limit of a transaction script, in MiB. No member accepts a larger request.
 const SCRIPT_MIB_MAX: u64 = 16;
@@ -60,11 +59,8 @@ pub async fn run(args: &TxnArgs, common: &Common) -> Result<(), Failure> {
         ))
     })?;
     let client = Client::new(common)?;
-    let answer = client
-        .api
-        .txn(request)
-        .await
-        .map_err(client.explain("transaction"))?;
+    let answer = client.api.txn(request).await;
+    let answer = answer.map_err(client.explain("transaction"))?;
 
     let printer = Printer::new(common, Format::Simple);
     match printer.format() {
@@ -74,15 +70,15 @@ pub async fn run(args: &TxnArgs, common: &Common) -> Result<(), Failure> {
     }
 }
 
+fn responses(answer: &TxnResponse) -> impl Iterator<Item = &Response> {
+    answer.responses.iter().flat_map(|it| &it.response)
+}
+
 fn document(answer: &TxnResponse) -> Value {
-    let responses = answer
-        .responses
-        .iter()
-        .filter_map(|response| response.response.as_ref());
-    let responses: Vec<Value> = responses
+    let responses: Vec<Value> = responses(answer)
         .map(|response| match response {
             Response::ResponseRange(range) => {
-                let kvs: Vec<Value> = range.kvs.iter().map(|kv| key_value(kv, false)).collect();
+                let kvs = key_values(&range.kvs, false);
                 json!({ "get": { "kvs": kvs, "count": range.count, "more": range.more } })
             }
             Response::ResponsePut(put) => {
@@ -90,11 +86,7 @@ fn document(answer: &TxnResponse) -> Value {
                 json!({ "put": { "prev_kv": previous } })
             }
             Response::ResponseDeleteRange(deleted) => {
-                let previous: Vec<Value> = deleted
-                    .prev_kvs
-                    .iter()
-                    .map(|kv| key_value(kv, false))
-                    .collect();
+                let previous = key_values(&deleted.prev_kvs, false);
                 json!({ "del": { "deleted": deleted.deleted, "prev_kvs": previous } })
             }
             Response::ResponseTxn(nested) => json!({ "txn": document(nested) }),
@@ -118,11 +110,7 @@ fn print_lines(printer: &Printer, answer: &TxnResponse, syntax: Syntax) -> Resul
         (Syntax::Etcdctl, true) => "SUCCESS",
         (Syntax::Etcdctl, false) => "FAILURE",
     })?;
-    for response in answer
-        .responses
-        .iter()
-        .filter_map(|response| response.response.as_ref())
-    {
+    for response in responses(answer) {
         if syntax == Syntax::Etcdctl {
             printer.line("")?;
         }
@@ -144,18 +132,10 @@ fn print_lines(printer: &Printer, answer: &TxnResponse, syntax: Syntax) -> Resul
 
 fn print_table(printer: &Printer, answer: &TxnResponse) -> Result<(), Failure> {
     let mut table = Table::new(&["BRANCH", "OPERATION", "KEY", "RESULT"]);
-    for response in answer
-        .responses
-        .iter()
-        .filter_map(|response| response.response.as_ref())
-    {
+    for response in responses(answer) {
         let mut row = |operation: &str, key: String, result: String| {
-            table.row(vec![
-                branch(answer).to_owned(),
-                operation.to_owned(),
-                key,
-                result,
-            ]);
+            let branch = branch(answer).to_owned();
+            table.row(vec![branch, operation.to_owned(), key, result]);
         };
         match response {
             Response::ResponseRange(range) if range.kvs.is_empty() => {

@@ -10,8 +10,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{RangeArgs, described, parse_count};
 use crate::options::{Common, Format};
-use crate::output::difference;
-use crate::output::{Printer, key_value};
+use crate::output::{Printer, difference, key_value};
 
 /// Options of `watch`.
 #[derive(Args, Debug)]

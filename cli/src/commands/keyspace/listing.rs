@@ -11,17 +11,12 @@ pub fn tombstones(printer: &Printer, all: &[pb::Tombstone]) -> Result<(), Failur
     let describe = |old: &pb::Tombstone| {
         let cause = if old.move_id == 0 { "removed" } else { "moved" };
         let row = vec![old.client.clone(), old.keyspace.clone(), cause.to_owned()];
-        (
-            row,
-            json!({"client": old.client, "keyspace": old.keyspace, "cause": cause}),
-        )
+        let json = json!({"client": old.client, "keyspace": old.keyspace, "cause": cause});
+        (row, json)
     };
     let (rows, documents): (_, Vec<Value>) = all.iter().map(describe).unzip();
-    printer.records(
-        &["CLIENT", "KEYSPACE", "CAUSE"],
-        rows,
-        &json!({ "tombstones": documents }),
-    )
+    let document = json!({ "tombstones": documents });
+    printer.records(&["CLIENT", "KEYSPACE", "CAUSE"], rows, &document)
 }
 
 pub fn warn_if_full(keyspace: &pb::Keyspace) {
@@ -53,7 +48,10 @@ pub fn keyspaces(printer: &Printer, keyspaces: &[pb::Keyspace]) -> Result<(), Fa
 fn describe(keyspace: &pb::Keyspace) -> (Vec<String>, Value) {
     let settings = keyspace.settings.clone().unwrap_or_default();
     let bytes = |bytes: u64| size(i64::try_from(bytes).unwrap_or(i64::MAX));
-    let limit = |limit: u64, shown: String| if limit == 0 { "-".to_owned() } else { shown };
+    let limit = |limit: u64, show: fn(u64) -> String| match limit {
+        0 => "-".to_owned(),
+        _ => show(limit),
+    };
     let state = match keyspace.stage() {
         pb::Stage::Active if settings.suspended => "suspended",
         pb::Stage::Active => "active",
@@ -67,15 +65,9 @@ fn describe(keyspace: &pb::Keyspace) -> (Vec<String>, Value) {
         keyspace.keys.to_string(),
         keyspace.leases.to_string(),
         bytes(keyspace.used_bytes),
-        limit(settings.quota_bytes, bytes(settings.quota_bytes)),
-        limit(
-            settings.requests_per_second,
-            settings.requests_per_second.to_string(),
-        ),
-        limit(
-            settings.write_bytes_per_second,
-            bytes(settings.write_bytes_per_second),
-        ),
+        limit(settings.quota_bytes, bytes),
+        limit(settings.requests_per_second, |it| it.to_string()),
+        limit(settings.write_bytes_per_second, bytes),
         settings.clients.join(","),
         bytes(keyspace.stored_bytes),
     ];

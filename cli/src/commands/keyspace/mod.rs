@@ -10,7 +10,7 @@ mod usage;
 pub use restore::check_revert;
 
 use crate::client::contexts::Contexts;
-use crate::client::{Client, needing_root};
+use crate::client::{Client, needing_root, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::Printer;
@@ -352,6 +352,6 @@ async fn remove(client: &Client, Named { name }: Named, delete_keys: bool) -> Re
         generation,
         delete_keys,
     };
-    let call = async |channel| api::keyspaces(channel).remove(request).await;
+    let call = rpc!(keyspaces.remove(request));
     client.write("removing the keyspace", call).await.map(drop)
 }

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::AuthUserListRequest;
 use quorate_api::keyspace::v1::move_request::{Empty, Serve, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
@@ -15,11 +14,10 @@ use quorate_operator::partitions::{
 
 use super::transfer::IMPORT_ID;
 use super::{Named, client_of, find, list, require_active, set};
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
-use crate::output::Printer;
-use crate::output::progress;
+use crate::output::{Printer, progress};
 
 /// The default timeout of each call. A checksum reads the whole keyspace.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -168,7 +166,7 @@ pub(super) async fn step(
     client: &Client,
     request: pb::MoveRequest,
 ) -> Result<pb::MoveResponse, Failure> {
-    let call = async |channel| api::keyspaces(channel).r#move(request).await;
+    let call = rpc!(keyspaces.r#move(request));
     client.write("copying the keyspace", call).await
 }
 
@@ -179,7 +177,7 @@ async fn check_users(
     clusters: [&Client; 2],
     to: &str,
 ) -> Result<(), Failure> {
-    let call = async |channel| api::auth(channel).user_list(AuthUserListRequest {}).await;
+    let call = rpc!(auth.user_list(AuthUserListRequest {}));
     let ours = clusters[0].read("listing users", call).await?.users;
     let theirs = clusters[1].read("listing users", call).await?.users;
     let mut clients = keyspace.settings.iter().flat_map(|it| &it.clients);
@@ -253,7 +251,7 @@ impl Side for Client {
     }
 
     async fn export(&mut self, request: pb::ExportRequest) -> Result<pb::ExportResponse, Failure> {
-        let call = async |channel| api::keyspaces(channel).export(request.clone()).await;
+        let call = rpc!(keyspaces.export(request.clone()));
         self.read("reading the keyspace", call).await
     }
 

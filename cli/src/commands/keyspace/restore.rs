@@ -1,7 +1,7 @@
 //! `quorate keyspace restore`: returns the keys of one keyspace to an earlier time.
 
 use clap::Args;
-use quorate_api::client as api;
+use quorate_api::client::{self as api, KeyRange};
 use quorate_api::keyspace::v1 as pb;
 use tonic::{Code, Response};
 
@@ -18,7 +18,6 @@ use crate::input::past::When;
 use crate::options::{Common, Format};
 use crate::output::difference::Preview;
 use crate::output::{Printer, counted};
-use quorate_api::client::KeyRange;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -64,10 +63,8 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
     };
     check_same_tenant(&keyspace, &mut then, args.force)?;
     let mut all = changes_to(&mut then, &client, &range).await?;
-    if !args
-        .preview
-        .approves(&Printer::new(common, Format::Simple), &mut all, true)?
-    {
+    let printer = Printer::new(common, Format::Simple);
+    if !args.preview.approves(&printer, &mut all, true)? {
         return Ok(());
     }
     let was_suspended = keyspace.settings.as_ref().is_some_and(|it| it.suspended);
@@ -90,15 +87,9 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
     let remedy = format!(
         "The keyspace may be suspended. Repeat the command, and then run `quorate keyspace resume {name}`"
     );
-    let count = restore
-        .await
-        .map_err(|failure| failure.and(&remedy))??
-        .len();
-    eprintln!(
-        "Restored {} to revision {}.",
-        counted(count, "key"),
-        then.revision
-    );
+    let restored = restore.await.map_err(|failure| failure.and(&remedy))??;
+    let keys = counted(restored.len(), "key");
+    eprintln!("Restored {keys} to revision {}.", then.revision);
     if was_suspended {
         eprintln!("The keyspace stays suspended.");
     }
@@ -110,14 +101,9 @@ async fn changes_to(
     client: &Client,
     range: &KeyRange,
 ) -> Result<Vec<Change>, Failure> {
-    let (now, mut all) = (Scan::new(client, range, When::NOW).await?, Vec::new());
+    let now = Scan::new(client, range, When::NOW).await?;
     then.rewind();
-    changes::compare(now, then, |change| {
-        all.push(change);
-        Ok(())
-    })
-    .await?;
-    Ok(all)
+    changes::between(now, then).await
 }
 
 /// Rejects reverting a keyspace to before it was in this cluster, or to another tenant's data.
@@ -126,10 +112,8 @@ pub async fn check_revert(
     range: &KeyRange,
     then: &mut Scan,
 ) -> Result<(), Failure> {
-    let call = async |channel| match api::keyspaces(channel)
-        .list(pb::ListRequest::default())
-        .await
-    {
+    let request = pb::ListRequest::default();
+    let call = async |channel| match api::keyspaces(channel).list(request.clone()).await {
         Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => {
             Ok(Response::new(pb::ListResponse::default()))
         }

@@ -222,9 +222,6 @@ pub async fn show(name: Option<String>, common: &Common) -> Result<(), Failure> 
     };
     let (rows, documents): (_, Vec<Value>) = partitions.iter().map(describe).unzip();
     let document = json!({"partition": partition, "partitions": documents});
-    Printer::new(common, Format::Table).records(
-        &["PARTITION", "PREFIXES", "ENDPOINTS"],
-        rows,
-        &document,
-    )
+    let heading = ["PARTITION", "PREFIXES", "ENDPOINTS"];
+    Printer::new(common, Format::Table).records(&heading, rows, &document)
 }

@@ -22,8 +22,7 @@ use crate::commands::backup::snapshot::part::Part;
 use crate::commands::backup::snapshot::source::failed;
 use crate::failure::Failure;
 use crate::options::Common;
-use crate::output::counted;
-use crate::output::progress;
+use crate::output::{counted, progress};
 
 /// An import runs as a keyspace move with this ID, so a retry recognizes its own unfinished copy.
 pub(super) const IMPORT_ID: u64 = u64::MAX;
@@ -137,10 +136,8 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
 async fn unpack(file: &Path, needs_checksum: bool) -> Result<Scratch, Failure> {
     let path = file.to_owned();
     let job = move || {
-        let (scratch, _spinner) = (
-            archive::scratch()?,
-            progress::spinner("Reading the snapshot"),
-        );
+        let scratch = archive::scratch()?;
+        let _spinner = progress::spinner("Reading the snapshot");
         let unpacked =
             Snapshot::open(&path, needs_checksum).and_then(|it| it.unpack(scratch.destination()));
         Ok(unpacked.map(|()| scratch))
@@ -185,13 +182,8 @@ impl Target<'_> {
     }
 
     async fn fill(&mut self, scratch: &mut Scratch, settings: pb::Settings) -> Result<(), Failure> {
-        save(
-            &self.client,
-            self.name.to_owned(),
-            self.generation,
-            settings,
-        )
-        .await?;
+        let name = self.name.to_owned();
+        save(&self.client, name, self.generation, settings).await?;
         self.generation = find(&self.client, self.name).await?.generation;
         let reader = scratch.reader()?;
         let leases = reader.leases().into_iter().map(|(id, lease)| pb::Lease {
@@ -260,10 +252,8 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     require_level(&listed, "an export")?;
     require_active(&keyspace)?;
     warn_of_partitions(&keyspace);
-    let (mut spool, prefix) = (
-        Spool::new().map_err(|error| failed(&file, &error))?,
-        stored_prefix(&name),
-    );
+    let mut spool = Spool::new().map_err(|error| failed(&file, &error))?;
+    let prefix = stored_prefix(&name);
     let mut from = Some(pb::Cursor {
         position: Some(Position::Key(Default::default())),
     });
@@ -293,12 +283,10 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     let job = move |observer: Observer<'_>| {
         let scratch = archive::scratch()?;
         Ok(match spool.finish(scratch.destination(), revision) {
-            Ok(()) => export::write(
-                &scratch.destination().open()?,
-                &target,
-                Format::Etcd,
-                observer,
-            ),
+            Ok(()) => {
+                let store = scratch.destination().open()?;
+                export::write(&store, &target, Format::Etcd, observer)
+            }
             Err(error) => Err(error),
         })
     };

@@ -1,17 +1,16 @@
 //! `quorate keyspace usage`: shows a tenant the size and the quota of each of its partitions.
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, size};
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::StatusRequest;
 use serde_json::json;
 
 pub async fn show(common: &Common) -> Result<(), Failure> {
     let (mut rows, mut documents) = (Vec::new(), Vec::new());
     for (name, client) in Client::new(common)?.router().await?.partitions() {
-        let call = async |channel| api::maintenance(channel).status(StatusRequest {}).await;
+        let call = rpc!(maintenance.status(StatusRequest {}));
         let status = Client::of(client).read("reading the usage", call).await?;
         let (used, quota) = (status.db_size_in_use, status.db_size_quota.max(0));
         let limit = if quota > 0 {

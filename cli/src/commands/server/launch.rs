@@ -58,11 +58,7 @@ fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     logging::init(log)
         .map_err(|error| Failure::refused(format!("cannot open the log: {error}")))?;
     // The member runs its heavy work on dedicated threads. This thread only waits for signals.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime
-        .map_err(|error| Failure::refused(format!("cannot start the async runtime: {error}")))?;
+    let runtime = crate::runtime()?;
     match runtime.block_on(quorate_node::run_with(options)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) if error.exit_code() == 4 => {

@@ -10,7 +10,7 @@ use super::operator_run;
 use crate::failure::Failure;
 use crate::input;
 use crate::options::{Common, Format};
-use crate::output::Printer;
+use crate::output::{Printer, counted};
 
 /// Options of `operator`.
 #[derive(Args, Debug)]
@@ -102,12 +102,8 @@ fn print(printer: &Printer, file: &str, checked: &Checked) -> Result<(), Failure
         printer.line(format!("warning: {warning}"))?;
     }
     for (name, count) in &checked.keyspaces {
-        let noun = if *count == 1 {
-            "partition"
-        } else {
-            "partitions"
-        };
-        printer.line(format!("{file}: keyspace {name:?}, {count} {noun}"))?;
+        let partitions = counted(*count, "partition");
+        printer.line(format!("{file}: keyspace {name:?}, {partitions}"))?;
     }
     Ok(())
 }

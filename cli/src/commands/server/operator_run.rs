@@ -9,8 +9,8 @@ use quorate_node::flags::{LogConfig, LogOutput};
 use quorate_node::logging;
 use quorate_operator::{LeaseName, Settings};
 
-use super::up::stop_signals;
 use crate::failure::Failure;
+use crate::interrupt::stop_signals;
 
 /// Options of `operator run`.
 #[derive(Args, Debug)]

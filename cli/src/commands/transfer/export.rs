@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
+use quorate_api::client::KeyRange;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -13,9 +14,7 @@ use crate::commands::keys::changes::{Scan, Source as _};
 use crate::failure::Failure;
 use crate::input::past::At;
 use crate::options::{Common, Format};
-use crate::output::progress;
-use crate::output::{Printer, key_value};
-use quorate_api::client::KeyRange;
+use crate::output::{Printer, key_value, progress};
 
 /// Options of `export`.
 #[derive(Args, Debug)]

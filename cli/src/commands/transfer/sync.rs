@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
-use std::fs;
-use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use clap::Args;
 use indicatif::ProgressBar;
+use quorate_api::client::KeyRange;
 use quorate_api::mvccpb::KeyValue;
 
 use super::directory;
@@ -21,9 +21,7 @@ use crate::input::past::When;
 use crate::input::read_file;
 use crate::options::{Common, Format};
 use crate::output::difference::Preview;
-use crate::output::progress;
-use crate::output::{Printer, counted, shown};
-use quorate_api::client::KeyRange;
+use crate::output::{Printer, counted, progress, shown};
 
 /// Options of `sync`.
 #[derive(Args, Debug)]
@@ -180,10 +178,8 @@ impl Source for Entries {
 }
 
 pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
-    let (from, to) = (
-        Place::parse(&args.source, common).await?,
-        Place::parse(&args.destination, common).await?,
-    );
+    let from = Place::parse(&args.source, common).await?;
+    let to = Place::parse(&args.destination, common).await?;
     let has_files = match (&from, &to) {
         (Place::Directory(_), Place::Directory(_)) => {
             return Err(Failure::usage(

@@ -20,8 +20,7 @@ use crate::client::{Client, needing_root};
 use crate::commands::backup::archive::{self, AccessArgs};
 use crate::failure::Failure;
 use crate::options::{self, Common};
-use crate::output::progress;
-use crate::output::{Printer, size};
+use crate::output::{Printer, progress, size};
 
 #[derive(Args, Debug)]
 pub struct ExportArgs {
@@ -52,11 +51,7 @@ fn parse_format(name: &str) -> Result<Format, &'static str> {
 
 pub async fn save(file: &Path, common: &Common) -> Result<(), Failure> {
     let part = download(common, file, Format::Quorate).await?;
-    if File::open(part.path())
-        .ok()
-        .and_then(Extras::read)
-        .is_some()
-    {
+    if extras(&part).is_some() {
         eprintln!(
             "quorate snapshot: the member's disk is full, so the file has etcd's format. It \
              restores the same data."
@@ -99,14 +94,17 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
             part => part,
         }
     };
-    let extras = File::open(part.path()).ok().and_then(Extras::read);
-    if let Some(count @ 1..) = extras.map(|extras| extras.keyspaces) {
+    if let Some(count @ 1..) = extras(&part).map(|extras| extras.keyspaces) {
         eprintln!(
             "Warning: etcd has no keyspaces, and this data has {count}. In etcd, their keys are \
              under keyspaces/NAME/, and their clients have no permissions."
         );
     }
     finish(part, file, common)
+}
+
+fn extras(part: &Part) -> Option<Extras> {
+    File::open(part.path()).ok().and_then(Extras::read)
 }
 
 /// Returns whether `file`, which need not exist, is `source` or is below it.
@@ -210,10 +208,8 @@ async fn download(common: &Common, file: &Path, format: Format) -> Result<Part, 
 }
 
 async fn receive(client: &Client, file: &Path, format: Format) -> Result<Part, Box<dyn Error>> {
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut part = Part::new(file)?;
     let open = async |channel| {
         let mut request = tonic::Request::new(SnapshotRequest {});
@@ -222,11 +218,8 @@ async fn receive(client: &Client, file: &Path, format: Format) -> Result<Part, B
         api::maintenance(channel).snapshot(request).await
     };
     let work = async {
-        let (mut stream, _channel) = client
-            .api
-            .open(open)
-            .await
-            .map_err(client.explain("not saved"))?;
+        let opened = client.api.open(open).await;
+        let (mut stream, _channel) = opened.map_err(client.explain("not saved"))?;
         let broken = |status| client.refusal("not saved", &status);
         // The last chunk is the SHA-256 of all earlier chunks. Hash each chunk as it arrives,
         // because rereading gigabytes would take CPU time from a member on the same host.

@@ -12,13 +12,11 @@ use quorate_node::{NodeConfig, flags};
 use serde_json::json;
 use std::path::PathBuf;
 
-use super::archive;
-use super::standby;
+use super::{archive, standby};
 use crate::failure::Failure;
 use crate::interrupt;
 use crate::options::{Common, Format};
-use crate::output::Printer;
-use crate::output::progress;
+use crate::output::{Printer, progress};
 use source::{Found, Point, Source, failed};
 
 /// Options of `snapshot`.
@@ -178,8 +176,7 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
         (json["totalKey"], json["totalSize"]) = (keys.into(), bytes.into());
     }
     let heading = ["REVISION", "HASH", "KEYS", "LEASES", "USERS"];
-    let row = heading.map(|name| json[name.to_lowercase()].to_string());
-    printer.records(&heading, vec![row.into()], &json)
+    printer.numbers(&heading, &json)
 }
 
 impl RestoreArgs {

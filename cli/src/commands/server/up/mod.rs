@@ -17,10 +17,10 @@ use quorate_operator::condition::Type;
 use quorate_operator::local::{self, Ended, Local, Options, Pool, Progress, Report, Until};
 use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
 use crate::failure::Failure;
+use crate::interrupt::stop_signals;
 use crate::options::{Common, Format};
 use crate::output::colours::Colours;
 use crate::output::text::printable;
@@ -114,7 +114,7 @@ pub async fn run(args: &UpArgs, common: &Common) -> Result<(), Failure> {
     let mut screen = Screen::new(common, args.once);
     screen.begin(&local);
     let ended = local::run(&mut local, until, &mut screen, stop).await;
-    screen.end(&ended)?;
+    screen.end(&ended);
     match ended {
         Ended::Converged | Ended::Stopped => Ok(()),
         Ended::TimedOut { waiting_for } => Err(Failure::refused(format!(
@@ -137,21 +137,6 @@ fn until(args: &UpArgs, common: &Common) -> Result<Until, Failure> {
     Ok(Until {
         converged: args.once,
         limit,
-    })
-}
-
-/// Returns a future that completes on SIGINT, SIGTERM or SIGHUP.
-pub fn stop_signals() -> Result<impl Future<Output = ()>, Failure> {
-    let wrong = |error| Failure::refused(format!("cannot install signal handlers: {error}"));
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(wrong)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(wrong)?;
-    let mut hangup = signal(SignalKind::hangup()).map_err(wrong)?;
-    Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
-        }
     })
 }
 
@@ -224,9 +209,9 @@ impl Screen {
         }
     }
 
-    fn end(&mut self, ended: &Ended) -> Result<(), Failure> {
+    fn end(&self, ended: &Ended) {
         let Some(picture) = &self.last else {
-            return Ok(());
+            return;
         };
         match (self.format, self.once) {
             (Format::Json, _) => say(&json_text(&picture.json())),
@@ -242,7 +227,6 @@ impl Screen {
             };
             say(how);
         }
-        Ok(())
     }
 
     /// Draws the status over the previous frame. It uses a single write to avoid flicker.
@@ -350,18 +334,9 @@ impl Picture {
     /// Returns the status as a single line for a pipe.
     fn line(&self, with_step: bool) -> String {
         let status = &self.status;
-        let members: Vec<String> = status
-            .members
-            .iter()
-            .map(|member| {
-                format!(
-                    "{}={}{}",
-                    member.ordinal,
-                    state(member),
-                    mark(member, status)
-                )
-            })
-            .collect();
+        let describe =
+            |it: &MemberStatus| format!("{}={}{}", it.ordinal, state(it), mark(it, status));
+        let members: Vec<String> = status.members.iter().map(describe).collect();
         let mut line = format!(
             "{} {} ready {} | {}",
             self.name,
@@ -455,21 +430,15 @@ impl Picture {
         ];
         let mut table = Table::new(&heading).optional(&["LAG", "MEMBER"]);
         for member in &self.status.members {
-            let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
+            let ready = if member.ready { "yes" } else { "no" };
             table.row(vec![
                 member.ordinal.to_string(),
-                or_dash(&member.member_id.map(|id| id.to_string())),
+                member.member_id.map_or("-".into(), |id| id.to_string()),
                 format!("{}{}", member.role, mark(member, &self.status)),
                 state(member).to_owned(),
-                if member.ready {
-                    "yes".to_owned()
-                } else {
-                    "no".to_owned()
-                },
-                or_dash(&member.endpoint),
-                member
-                    .lag
-                    .map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
+                ready.to_owned(),
+                member.endpoint.as_deref().unwrap_or("-").to_owned(),
+                member.lag.map_or("-".into(), |lag| lag.to_string()),
             ]);
         }
         table

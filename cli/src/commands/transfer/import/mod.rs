@@ -13,20 +13,20 @@ use std::io::Read;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_api::client::{self as api, Kind};
+use quorate_api::client::{KeyRange, Kind};
 use quorate_api::etcdserverpb::request_op::Request;
 use quorate_api::etcdserverpb::response_op::Response;
-use quorate_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use quorate_api::etcdserverpb::{RequestOp, TxnRequest};
 use quorate_api::mvccpb::KeyValue;
+use serde::Serialize;
 use serde_json::json;
 use tonic::codegen::Bytes;
 
-use crate::client::Client;
+use crate::client::{Client, rpc};
 use crate::commands::keys::changes::{self, BATCH_BYTES, BATCH_KEYS, Change};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
-use crate::output::progress;
-use crate::output::{Printer, counted, shown};
+use crate::output::{Printer, counted, progress, shown};
 use dialect::Dialect;
 use spool::{Pair, Spool};
 
@@ -112,7 +112,7 @@ async fn check_size(client: &Client, largest: Pair) -> Result<(), String> {
     Ok(())
 }
 
-#[derive(Default)]
+#[derive(Default, Serialize)]
 struct Counts {
     created: usize,
     replaced: usize,
@@ -152,14 +152,12 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     );
     while let Some(pair) = pairs.next() {
         bar.inc(1);
-        match pair.map_err(Failure::refused)? {
-            Pair {
-                has_lease: true, ..
-            } => counts.leased += 1,
-            pair => {
-                bytes += pair.bytes();
-                batch.insert(pair.key, pair.value);
-            }
+        let pair = pair.map_err(Failure::refused)?;
+        if pair.has_lease {
+            counts.leased += 1;
+        } else {
+            bytes += pair.bytes();
+            batch.insert(pair.key, pair.value);
         }
         if batch.len() == BATCH_KEYS || bytes >= BATCH_BYTES || pairs.peek().is_none() {
             let done = if args.dry_run {
@@ -182,25 +180,13 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
 }
 
 fn report(counts: Counts, common: &Common) -> Result<(), Failure> {
-    let Counts {
-        created,
-        replaced,
-        equal,
-        different,
-        leased,
-    } = counts;
-    let row = [created, replaced, equal, different, leased].map(|count| count.to_string());
-    let document = json!({
-        "created": created, "replaced": replaced, "equal": equal, "different": different,
-        "leased": leased,
-    });
     let heading = ["CREATED", "REPLACED", "EQUAL", "DIFFERENT", "LEASED"];
-    Printer::new(common, Format::Table).records(&heading, vec![row.to_vec()], &document)?;
-    if different > 0 {
+    Printer::new(common, Format::Table).numbers(&heading, &json!(counts))?;
+    if counts.different > 0 {
         return Err(Failure::refused(format!(
             "skipped {} whose existing value is different. Add --overwrite to replace existing \
              values.",
-            counted(different, "key")
+            counted(counts.different, "key")
         )));
     }
     Ok(())
@@ -229,22 +215,16 @@ async fn write(
     counts: &mut Counts,
 ) -> Result<(), Failure> {
     let read = |key: &Bytes| RequestOp {
-        request: Some(Request::RequestRange(RangeRequest {
-            key: key.clone(),
-            ..RangeRequest::default()
-        })),
+        request: Some(Request::RequestRange(KeyRange::one(key).request())),
     };
     let request = TxnRequest {
         success: batch.keys().map(read).collect(),
         ..TxnRequest::default()
     };
-    let call = async |channel| api::kv(channel).txn(request.clone()).await;
-    let found = client
-        .read("reading the existing keys", call)
-        .await?
-        .responses;
+    let call = rpc!(kv.txn(request.clone()));
+    let found = client.read("reading the existing keys", call).await?;
     let mut all = Vec::new();
-    for ((key, value), found) in batch.into_iter().zip(found) {
+    for ((key, value), found) in batch.into_iter().zip(found.responses) {
         let before = match found.response {
             Some(Response::ResponseRange(mut range)) => range.kvs.pop(),
             _ => None,

@@ -116,19 +116,19 @@ fn pair(file: &mut impl Read, dialect: Dialect) -> Result<Pair, String> {
             Field::Plain(text) | Field::Base64(text) => base64(&text),
         }
     };
-    let key = decode("key", dialect == Dialect::Etcd, None)?.into();
+    let key = decode("key", dialect == Dialect::Etcd, None)?;
     // etcdctl and Consul leave out an empty value.
     let is_foreign = dialect != Dialect::Quorate;
     let value = decode("value", is_foreign, is_foreign.then(Vec::new))?.into();
-    match (Pair {
+    if key.is_empty() {
+        return Err(format!("{place}: the key is empty"));
+    }
+    Ok(Pair {
         place,
-        key,
+        key: key.into(),
         value,
         has_lease,
-    }) {
-        pair if pair.key.is_empty() => Err(format!("{place}: the key is empty")),
-        pair => Ok(pair),
-    }
+    })
 }
 
 fn number(file: &mut impl Read) -> Result<u64, String> {

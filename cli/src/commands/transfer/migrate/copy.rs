@@ -16,6 +16,7 @@ use tonic::codegen::Bytes;
 use tonic::{Code, Response};
 
 use super::store::{ALL, MARKER, Store};
+use crate::client::rpc;
 use crate::failure::Failure;
 use crate::output::{hex, shown};
 
@@ -223,12 +224,8 @@ impl Replica {
                     target_union: Some(TargetUnion::ModRevision(revision)),
                     ..Default::default()
                 };
-                (
-                    compare,
-                    pb::RequestOp {
-                        request: Some(request),
-                    },
-                )
+                let request = Some(request);
+                (compare, pb::RequestOp { request })
             });
         let (compare, success) = guarded.unzip();
         let txn = pb::TxnRequest {
@@ -236,10 +233,7 @@ impl Replica {
             success,
             failure: Vec::new(),
         };
-        let answer = self
-            .target
-            .call(async |channel| api::kv(channel).txn(txn.clone()).await)
-            .await?;
+        let answer = self.target.call(rpc!(kv.txn(txn.clone()))).await?;
         if !answer.succeeded {
             return Err(Failure::refused(
                 "the target changed unexpectedly. Another client wrote to it, or a response was \

@@ -8,7 +8,6 @@ mod copy;
 mod store;
 
 use clap::Args;
-use quorate_api::client as api;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::mvccpb::event::EventType;
 use serde_json::json;
@@ -16,15 +15,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::client::Client;
 use crate::client::endpoints::Endpoints;
 use crate::client::login::LoginArgs;
 use crate::client::security::TlsArgs;
+use crate::client::{Client, rpc};
 use crate::commands::keys::lease::RETRY_PAUSE;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
-use crate::output::Printer;
-use crate::output::progress;
+use crate::output::{Printer, progress};
 use copy::Replica;
 use store::{ALL, Store};
 
@@ -101,12 +99,8 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
         report(&printer, "copied", revision, &format!("{keys} keys"))?;
         if args.finish {
             finish(&source, copy, leases).await?;
-            return report(
-                &printer,
-                "finished",
-                revision,
-                "start the clients on the target",
-            );
+            let remark = "start the clients on the target";
+            return report(&printer, "finished", revision, remark);
         }
         follow(&source, &mut copy, &printer).await?;
         eprintln!("quorate migrate: the watch on the source closed. Comparing the clusters again.");
@@ -211,10 +205,8 @@ async fn follow(source: &Store, copy: &mut Replica, printer: &Printer) -> Result
         };
         let Ok(events) = events else { return Ok(()) };
         for event in events {
-            let (is_put, kv) = (
-                event.r#type() == EventType::Put,
-                event.kv.unwrap_or_default(),
-            );
+            let is_put = event.r#type() == EventType::Put;
+            let kv = event.kv.unwrap_or_default();
             copy.source_revision = kv.mod_revision;
             copy.set(kv.key, is_put.then_some(kv.value)).await?;
         }
@@ -226,11 +218,7 @@ async fn finish(
     mut copy: Replica,
     leased: Vec<pb::PutRequest>,
 ) -> Result<(), Failure> {
-    let list = async |channel| {
-        api::lease(channel)
-            .lease_leases(pb::LeaseLeasesRequest {})
-            .await
-    };
+    let list = rpc!(lease.lease_leases(pb::LeaseLeasesRequest {}));
     let listed = source.call(list).await?.leases;
     let mut leases: BTreeMap<i64, Vec<_>> = listed.iter().map(|it| (it.id, Vec::new())).collect();
     for put in leased {
@@ -239,10 +227,8 @@ async fn finish(
     let bar = progress::items("Attaching", "leases", leases.len() as u64);
     for (id, puts) in bar.wrap_iter(leases.into_iter()) {
         let request = pb::LeaseTimeToLiveRequest { id, keys: false };
-        let ttl = source
-            .call(async |channel| api::lease(channel).lease_time_to_live(request).await)
-            .await?
-            .granted_ttl;
+        let call = rpc!(lease.lease_time_to_live(request));
+        let ttl = source.call(call).await?.granted_ttl;
         copy.attach(id, ttl, puts).await?;
     }
     let revision = copy.source_revision;
