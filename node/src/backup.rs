@@ -33,12 +33,8 @@ impl Backups {
         let mut rng = SystemRng::open().map_err(RunError::Random)?;
         let restorer = config.listen_admin.map(|_| {
             let to = Destination::new(disk, RESTORE_DIR, rng.next_u64());
-            Restorer::new(
-                to,
-                crate::snapshot::import,
-                Arc::clone(clock),
-                Arc::clone(metrics),
-            )
+            let (clock, metrics) = (Arc::clone(clock), Arc::clone(metrics));
+            Restorer::new(to, crate::snapshot::import, clock, metrics)
         });
         let archiver = config.backup.clone().map(|backup| {
             let settings = Arc::clone(settings);

@@ -55,10 +55,8 @@ pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
 /// Returns `--wal-dir`, unless it names the default WAL location of Quorate or etcd.
 pub(crate) fn separate_wal_dir(config: &NodeConfig) -> Option<PathBuf> {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let (data_dir, wal_dir) = (
-        absolute(&config.data_dir),
-        absolute(config.wal_dir.as_ref()?),
-    );
+    let data_dir = absolute(&config.data_dir);
+    let wal_dir = absolute(config.wal_dir.as_ref()?);
     let defaults = ["", WAL_DIR, "member/wal"].map(|inside| data_dir.join(inside));
     (!defaults.contains(&wal_dir)).then_some(wal_dir)
 }

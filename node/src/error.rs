@@ -63,18 +63,7 @@ impl RunError {
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Replica(error) if error.is_refusal() => 4,
-            Self::Replica(_)
-            | Self::Serve(_)
-            | Self::Tls(_)
-            | Self::Jwt(_)
-            | Self::WalDir(_)
-            | Self::Discovery(_)
-            | Self::Backup(_)
-            | Self::Settings(_)
-            | Self::ListenPeer { .. }
-            | Self::Random(_)
-            | Self::Thread(_)
-            | Self::Signals(_) => 1,
+            _ => 1,
         }
     }
 }

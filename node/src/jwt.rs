@@ -82,43 +82,35 @@ enum Signer {
 impl Signer {
     fn parse(method: Method, file: &[u8]) -> Option<Self> {
         let random = &SystemRandom::new();
-        Some(
-            match (method, PrivateKeyDer::from_pem_slice(&normalize(file))) {
-                (Method::Hmac(hash), _) if !file.is_empty() => {
-                    Self::Hmac(hmac::Key::new(hash, file))
-                }
-                (Method::Rsa(padding, _), Ok(key)) => {
-                    let pair = sig::RsaKeyPair::from_pkcs8(key.secret_der());
-                    Self::Rsa(
-                        pair.or_else(|_| sig::RsaKeyPair::from_der(key.secret_der()))
-                            .ok()?,
-                        padding,
-                    )
-                }
-                (Method::Ecdsa(curve, _), Ok(key @ PrivateKeyDer::Sec1(_))) => {
-                    // RFC 5915: the private key is field 2, and the public point ends the key.
-                    let (der, (_, fields)) = (key.secret_der(), parse_der(key.secret_der()).ok()?);
-                    let secret = fields.as_sequence().ok()?.get(1)?.as_slice().ok()?;
-                    let point = &der[der.len().checked_sub(1 + 2 * secret.len())?..];
-                    Self::Ecdsa(
-                        sig::EcdsaKeyPair::from_private_key_and_public_key(
-                            curve, secret, point, random,
-                        )
-                        .ok()?,
-                    )
-                }
-                (Method::Ecdsa(curve, _), Ok(key)) => Self::Ecdsa(
-                    sig::EcdsaKeyPair::from_pkcs8(curve, key.secret_der(), random).ok()?,
-                ),
-                (Method::P521, Ok(key)) => {
-                    Self::P521(p521::SecretKey::from_der(key.secret_der()).ok()?.into())
-                }
-                (Method::Ed25519, Ok(key)) => Self::Ed25519(
-                    sig::Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.secret_der()).ok()?,
-                ),
-                _ => return None,
-            },
-        )
+        let key = PrivateKeyDer::from_pem_slice(&normalize(file));
+        Some(match (method, key) {
+            (Method::Hmac(hash), _) if !file.is_empty() => Self::Hmac(hmac::Key::new(hash, file)),
+            (Method::Rsa(padding, _), Ok(key)) => {
+                let pair = sig::RsaKeyPair::from_pkcs8(key.secret_der());
+                let pair = pair.or_else(|_| sig::RsaKeyPair::from_der(key.secret_der()));
+                Self::Rsa(pair.ok()?, padding)
+            }
+            (Method::Ecdsa(curve, _), Ok(key @ PrivateKeyDer::Sec1(_))) => {
+                // RFC 5915: the private key is field 2, and the public point ends the key.
+                let (der, (_, fields)) = (key.secret_der(), parse_der(key.secret_der()).ok()?);
+                let secret = fields.as_sequence().ok()?.get(1)?.as_slice().ok()?;
+                let point = &der[der.len().checked_sub(1 + 2 * secret.len())?..];
+                let pair = sig::EcdsaKeyPair::from_private_key_and_public_key(
+                    curve, secret, point, random,
+                );
+                Self::Ecdsa(pair.ok()?)
+            }
+            (Method::Ecdsa(curve, _), Ok(key)) => {
+                Self::Ecdsa(sig::EcdsaKeyPair::from_pkcs8(curve, key.secret_der(), random).ok()?)
+            }
+            (Method::P521, Ok(key)) => {
+                Self::P521(p521::SecretKey::from_der(key.secret_der()).ok()?.into())
+            }
+            (Method::Ed25519, Ok(key)) => Self::Ed25519(
+                sig::Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.secret_der()).ok()?,
+            ),
+            _ => return None,
+        })
     }
 
     fn public_key(&self) -> Option<Vec<u8>> {

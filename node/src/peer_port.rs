@@ -36,11 +36,8 @@ pub(crate) fn listen(
         plaintext: Vec::new(),
         dialer: Dialer::real(tls),
     };
-    let (all, mut bound, mut urls) = (
-        [&config.listen_peer, also_plaintext].concat(),
-        vec![],
-        vec![],
-    );
+    let all = [&config.listen_peer, also_plaintext].concat();
+    let (mut bound, mut urls) = (Vec::new(), Vec::new());
     for (at, &address) in all.iter().enumerate() {
         let failed = |source| RunError::ListenPeer { address, source };
         let listener = RealNetwork::bind(address, &all, config.reuses_ports).map_err(failed)?;

@@ -71,11 +71,8 @@ impl Lease {
 
     /// Revokes the lease, and waits until its keys are deleted.
     pub async fn revoke(self) -> Result<(), Status> {
-        self.client
-            .call(Terms::default())
-            .revoke(self.id)
-            .await
-            .map(drop)
+        let call = self.client.call(Terms::default());
+        call.revoke(self.id).await.map(drop)
     }
 }
 

@@ -8,6 +8,7 @@ use crate::config::{
 };
 use quorate_api::host::is_host;
 use quorate_base::feature_level::FeatureLevel;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Longest election timeout, ms (as in etcd).
@@ -25,20 +26,13 @@ pub(super) fn build(raw: &Raw, dials_tls: bool) -> Result<NodeConfig, UsageError
     if raw.is_set("listen-client-urls") && !raw.is_set("advertise-client-urls") {
         return Err(UsageError::invalid(
             "--advertise-client-urls is required with --listen-client-urls; set it to the URLs \
-             that clients use to reach this member"
-                .to_owned(),
+             that clients use to reach this member",
         ));
     }
-    let or = |flag: &str, other: &str| {
-        if raw.is_set(flag) {
-            raw.text(flag).to_owned()
-        } else {
-            raw.text(other).to_owned()
-        }
-    };
+    let or = |flag: &str, other: &str| raw.text(if raw.is_set(flag) { flag } else { other });
     let advertise_peer = or("initial-advertise-peer-urls", "listen-peer-urls");
     let advertise_client = or("advertise-client-urls", "listen-client-urls");
-    let advertise_peer_urls = urls::list("initial-advertise-peer-urls", &advertise_peer)?;
+    let advertise_peer_urls = urls::list("initial-advertise-peer-urls", advertise_peer)?;
     let start = if raw.bool("managed")? {
         managed(raw)?
     } else {
@@ -72,7 +66,7 @@ pub(super) fn build(raw: &Raw, dials_tls: bool) -> Result<NodeConfig, UsageError
             "" => Vec::new(),
             text => urls::listen_addresses("listen-client-http-urls", text)?,
         },
-        advertise_client_urls: urls::list("advertise-client-urls", &advertise_client)?,
+        advertise_client_urls: urls::list("advertise-client-urls", advertise_client)?,
         listen_peer: urls::listen_addresses_with("listen-peer-urls", listened, has_tls)?,
         advertise_peer_urls,
         listen_admin: match raw.text("listen-admin") {
@@ -111,7 +105,7 @@ fn discovery(raw: &Raw) -> Result<Option<Discovery>, UsageError> {
             return Ok(Some(Discovery { domain, name }));
         }
     };
-    Err(UsageError::invalid(why.to_owned()))
+    Err(UsageError::invalid(why))
 }
 
 fn comparing(raw: &Raw) -> Result<Comparing, UsageError> {
@@ -130,15 +124,13 @@ fn managed(raw: &Raw) -> Result<Start, UsageError> {
     if raw.is_set("initial-cluster") {
         return Err(UsageError::invalid(
             "--managed and --initial-cluster are mutually exclusive: a managed node receives its \
-             membership through the admin service"
-                .to_owned(),
+             membership through the admin service",
         ));
     }
     if raw.text("listen-admin").is_empty() {
         return Err(UsageError::invalid(
             "--managed needs --listen-admin=host:port: a managed node bootstraps or joins a \
-             cluster only through the admin service"
-                .to_owned(),
+             cluster only through the admin service",
         ));
     }
     Ok(Start::Managed)
@@ -154,16 +146,9 @@ pub fn initial_member(
     initial_cluster: Option<&str>,
     token: &str,
 ) -> Result<NodeConfig, UsageError> {
-    let given = [
-        ("initial-cluster", initial_cluster),
-        ("initial-cluster-token", Some(token)),
-    ];
-    let raw = Raw::of(
-        given
-            .into_iter()
-            .filter_map(|(flag, text)| Some((flag, text?.to_owned())))
-            .collect(),
-    );
+    let mut given = BTreeMap::from([("initial-cluster-token", token.to_owned())]);
+    given.extend(initial_cluster.map(|it| ("initial-cluster", it.to_owned())));
+    let raw = Raw::of(given);
     let advertise_peer_urls = urls::list("initial-advertise-peer-urls", peer_urls)?;
     Ok(NodeConfig {
         start: static_start(&raw, own_name, &advertise_peer_urls)?,
@@ -200,10 +185,8 @@ fn static_start(raw: &Raw, name: &str, advertised: &[String]) -> Result<Start, U
         )));
     }
     for url in advertised {
-        if !initial_cluster
-            .iter()
-            .any(|member| member.name == name && &member.peer_url == url)
-        {
+        let is_own = |member: &InitialMember| member.name == name && member.peer_url == *url;
+        if !initial_cluster.iter().any(is_own) {
             return Err(UsageError::invalid(format!(
                 "--initial-advertise-peer-urls has {url}, which --initial-cluster does not list \
                  for {name}; use the same URLs in both flags"
@@ -219,7 +202,7 @@ fn static_start(raw: &Raw, name: &str, advertised: &[String]) -> Result<Start, U
 }
 
 fn initial_cluster(text: &str) -> Result<Vec<InitialMember>, UsageError> {
-    let mut members = Vec::new();
+    let mut members: Vec<InitialMember> = Vec::new();
     for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
         let Some((member, url)) = pair.trim().split_once('=') else {
             return Err(UsageError::invalid(format!(
@@ -228,10 +211,7 @@ fn initial_cluster(text: &str) -> Result<Vec<InitialMember>, UsageError> {
         };
         let url = url.trim();
         urls::check("initial-cluster", url)?;
-        let duplicate = members
-            .iter()
-            .any(|known: &InitialMember| known.peer_url == url);
-        if duplicate {
+        if members.iter().any(|known| known.peer_url == url) {
             return Err(UsageError::invalid(format!(
                 "--initial-cluster lists {url} twice; each member needs a unique URL"
             )));
@@ -335,8 +315,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     if raw.bool("await-auth")? && config.listen_admin.is_none() {
         return Err(UsageError::invalid(
             "--await-auth needs --listen-admin=host:port, because it waits for auth to be enabled \
-             through the admin service"
-                .to_owned(),
+             through the admin service",
         ));
     }
     config.cors = urls::origins("cors", raw.text("cors"))?;
@@ -358,7 +337,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     config.gateway = raw.bool("enable-grpc-gateway")?;
     if !config.gateway && raw.is_set("console") && raw.text("console") != "off" {
         return Err(UsageError::invalid(
-            "--console needs the JSON gateway; remove --enable-grpc-gateway=false".to_owned(),
+            "--console needs the JSON gateway; remove --enable-grpc-gateway=false",
         ));
     }
     config.strict_reconfig_check = raw.bool("strict-reconfig-check")?;

@@ -8,6 +8,7 @@ use super::read::Raw;
 use crate::config::AutoCompaction;
 use quorate_api::text::excerpt;
 use quorate_api::units::duration_ms;
+use std::fmt::Display;
 
 /// The minimum periodic retention, in ms. It limits the compactor to ten checks per second.
 pub(super) const RETENTION_MS_MIN: u64 = 1_000;
@@ -25,10 +26,7 @@ pub(super) fn auto_compaction(raw: &Raw) -> Result<AutoCompaction, UsageError> {
         return refuse(text, format!("is longer than {TEXT_BYTES_MAX} bytes"));
     }
     if text.starts_with('-') {
-        return refuse(
-            text,
-            "is negative; use 0 to disable auto-compaction".to_owned(),
-        );
+        return refuse(text, "is negative; use 0 to disable auto-compaction");
     }
     match raw.text("auto-compaction-mode") {
         "periodic" => periodic(text),
@@ -44,9 +42,7 @@ fn periodic(text: &str) -> Result<AutoCompaction, UsageError> {
     };
     match ms {
         Some(0) => Ok(AutoCompaction::Off),
-        Some(ms) if ms < RETENTION_MS_MIN => {
-            refuse(text, "is too short; the minimum is 1s".to_owned())
-        }
+        Some(ms) if ms < RETENTION_MS_MIN => refuse(text, "is too short; the minimum is 1s"),
         Some(ms) if ms > RETENTION_MS_MAX => refuse(
             text,
             format!(
@@ -57,8 +53,7 @@ fn periodic(text: &str) -> Result<AutoCompaction, UsageError> {
         None => refuse(
             text,
             "is not a duration such as 30m, 1h30m or 24h. A number without a unit means hours, and \
-             0 disables auto-compaction"
-                .to_owned(),
+             0 disables auto-compaction",
         ),
     }
 }
@@ -70,8 +65,7 @@ fn revision(text: &str) -> Result<AutoCompaction, UsageError> {
         None => refuse(
             text,
             "is not a number of revisions. With --auto-compaction-mode=revision, use a number such \
-             as 10000, or 0 to disable auto-compaction"
-                .to_owned(),
+             as 10000, or 0 to disable auto-compaction",
         ),
     }
 }
@@ -83,7 +77,7 @@ fn whole_number(text: &str) -> Option<u64> {
     is_number.then(|| digits.parse().unwrap_or(u64::MAX))
 }
 
-fn refuse(text: &str, why: String) -> Result<AutoCompaction, UsageError> {
+fn refuse(text: &str, why: impl Display) -> Result<AutoCompaction, UsageError> {
     Err(UsageError::invalid(format!(
         "--auto-compaction-retention {:?} {why}",
         excerpt(text)

@@ -18,9 +18,9 @@ impl UsageError {
         }
     }
 
-    pub(super) fn invalid(message: String) -> Self {
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
         Self {
-            message,
+            message: message.into(),
             exit_code: 1,
         }
     }

@@ -215,10 +215,8 @@ pub fn parse_options(
         memory_limit: memory_limit(&raw)?,
         disk_timeout_ms: disk_timeout_ms(&raw)?,
     };
-    Ok(ControlFlow::Continue((
-        options,
-        observing::log(called_as, raw)?,
-    )))
+    let log = observing::log(called_as, raw)?;
+    Ok(ControlFlow::Continue((options, log)))
 }
 
 const fn default_format(called_as: CalledAs) -> Format {
@@ -229,17 +227,11 @@ const fn default_format(called_as: CalledAs) -> Format {
 }
 
 fn memory_limit(raw: &read::Raw) -> Result<Option<u64>, UsageError> {
-    match raw.text("memory-limit") {
-        "" => Ok(None),
-        text => (units::bytes(text)
-            .filter(|bytes| *bytes >= Limits::MEMORY_BYTES_MIN)
-            .map(Some))
-        .ok_or_else(|| {
-            raw.invalid(
-                "memory-limit",
-                "is not a size of at least 128Mi, such as 2Gi",
-            )
-        }),
+    let flag = "memory-limit";
+    match units::bytes(raw.text(flag)) {
+        _ if raw.text(flag).is_empty() => Ok(None),
+        Some(bytes) if bytes >= Limits::MEMORY_BYTES_MIN => Ok(Some(bytes)),
+        _ => Err(raw.invalid(flag, "is not a size of at least 128Mi, such as 2Gi")),
     }
 }
 

@@ -60,21 +60,13 @@ fn tracing(raw: &Raw) -> Result<Tracing, UsageError> {
 /// are not rejected.
 fn without_their_switch(raw: &Raw) -> Result<Vec<String>, UsageError> {
     let mut warnings = Vec::new();
+    let enable_tracing = "enable-distributed-tracing";
     for (switch, flag) in [
         ("enable-log-rotation", "log-rotation-config-json"),
-        ("enable-distributed-tracing", "distributed-tracing-address"),
-        (
-            "enable-distributed-tracing",
-            "distributed-tracing-service-name",
-        ),
-        (
-            "enable-distributed-tracing",
-            "distributed-tracing-instance-id",
-        ),
-        (
-            "enable-distributed-tracing",
-            "distributed-tracing-sampling-rate",
-        ),
+        (enable_tracing, "distributed-tracing-address"),
+        (enable_tracing, "distributed-tracing-service-name"),
+        (enable_tracing, "distributed-tracing-instance-id"),
+        (enable_tracing, "distributed-tracing-sampling-rate"),
     ] {
         if raw.is_set(flag) && !raw.bool(switch)? {
             warnings.push(format!("--{flag} has no effect without --{switch}"));
@@ -109,7 +101,7 @@ pub(super) fn log(called_as: CalledAs, mut raw: Raw) -> Result<LogConfig, UsageE
     let is_rotated = raw.bool("enable-log-rotation")?;
     if is_rotated && !outputs.iter().any(|it| matches!(it, LogOutput::File(_))) {
         let why = "--enable-log-rotation needs a file in --log-outputs";
-        return Err(UsageError::invalid(why.to_owned()));
+        return Err(UsageError::invalid(why));
     }
     Ok(LogConfig {
         level: hot::log_level(&raw)?,

@@ -22,12 +22,8 @@ impl Machine for System {
 
     fn source_address(&self, peer: IpAddr) -> Option<IpAddr> {
         // Connecting a UDP socket selects a route and sends nothing.
-        let socket = UdpSocket::bind(if peer.is_ipv4() {
-            "0.0.0.0:0"
-        } else {
-            "[::]:0"
-        })
-        .ok()?;
+        let any = if peer.is_ipv4() { "0.0.0.0" } else { "::" };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
         socket.connect(SocketAddr::new(peer, 1)).ok()?;
         Some(socket.local_addr().ok()?.ip())
     }
@@ -58,25 +54,19 @@ pub(super) fn derive(
     if peers.iter().all(|(host, _)| host == first) && machine.is_local(first) {
         return Some(first.clone());
     }
-    if peers
-        .iter()
-        .all(|(host, _)| host == "localhost" || host == "127.0.0.1")
-    {
+    let is_loopback = |host: &str| matches!(host, "localhost" | "127.0.0.1");
+    if peers.iter().all(|(host, _)| is_loopback(host)) {
         return Some("localhost".to_owned());
     }
     if let Ok(peer) = first.trim_matches(['[', ']']).parse() {
-        return match machine
-            .source_address(peer)
-            .filter(|ip| ours.is_empty() && !ip.is_loopback())?
-        {
+        let source = machine.source_address(peer);
+        return match source.filter(|ip| ours.is_empty() && !ip.is_loopback())? {
             IpAddr::V4(ip) => Some(ip.to_string()),
             IpAddr::V6(ip) => Some(format!("[{ip}]")),
         };
     }
-    let (domain, hostname) = (
-        first.find('.').map_or("", |dot| &first[dot..]),
-        machine.hostname(),
-    );
+    let domain = first.find('.').map_or("", |dot| &first[dot..]);
+    let hostname = machine.hostname();
     let names = [id, hostname.split('.').next().unwrap_or_default()];
     let mut names = names.into_iter().map(|name| format!("{name}{domain}"));
     names.find(|name| machine.is_local(name))

@@ -87,12 +87,8 @@ impl Raw {
     }
 
     pub(super) fn duration_ms(&self, name: &str) -> Result<u64, UsageError> {
-        units::duration_ms(self.text(name)).ok_or_else(|| {
-            self.invalid(
-                name,
-                &format!("is not a duration such as {DURATION_EXAMPLES}"),
-            )
-        })
+        let why = || format!("is not a duration such as {DURATION_EXAMPLES}");
+        units::duration_ms(self.text(name)).ok_or_else(|| self.invalid(name, &why()))
     }
 
     pub(super) fn bool(&self, name: &str) -> Result<bool, UsageError> {
@@ -229,7 +225,7 @@ pub(super) fn check_served(raw: &mut Raw) -> Result<(), UsageError> {
         let harmless = value == flag.default || flag.name == "proxy" && value == "false";
         match flag.mark {
             Mark::Served => {}
-            Mark::Accepted if harmless => {}
+            _ if harmless => {}
             Mark::Accepted if flag.name.ends_with("password") => {
                 warnings.push(format!("--{} has no effect on this server", flag.name));
             }
@@ -239,7 +235,6 @@ pub(super) fn check_served(raw: &mut Raw) -> Result<(), UsageError> {
                     flag.name
                 ));
             }
-            Mark::NotServed | Mark::Removed if harmless => {}
             Mark::NotServed | Mark::Removed => {
                 return Err(UsageError::invalid(format!(
                     "--{}={value} is not supported by this version; remove the flag",

@@ -37,8 +37,7 @@ pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>
         Request::Run(_, log) => Ok(log.warnings),
         // Reached if a setting spells `--help` or `--version` in a way that is not reserved.
         Request::Print(_) => Err(UsageError::invalid(
-            "a setting would print the help or the version instead of starting the node; remove it"
-                .to_owned(),
+            "a setting would print the help or the version instead of starting the node; remove it",
         )),
     }
 }

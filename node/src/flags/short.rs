@@ -68,21 +68,12 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     };
     let own = node(&host, port);
     let nodes = nodes(&own, &peers)?;
+    let member = |node: &String| {
+        let name = if *node == own { &id } else { node }.clone();
+        peer_url(node).map(|peer_url| InitialMember { name, peer_url })
+    };
     let start = Start::Static {
-        initial_cluster: nodes
-            .iter()
-            .map(|node| {
-                let name = if *node == own {
-                    id.clone()
-                } else {
-                    node.clone()
-                };
-                Ok(InitialMember {
-                    name,
-                    peer_url: peer_url(node)?,
-                })
-            })
-            .collect::<Result<_, UsageError>>()?,
+        initial_cluster: nodes.iter().map(member).collect::<Result<_, _>>()?,
         state: InitialState::New,
         token: raw.text("initial-cluster-token").to_owned(),
     };

@@ -103,8 +103,7 @@ pub(super) fn settings(raw: &Raw) -> Result<Settings, UsageError> {
     if !raw.text("listen-admin").is_empty() && peer.is_some() && admin.is_none() {
         return refuse(
             "--listen-admin would be plaintext, although --peer-cert-file enables TLS between \
-             members; set --admin-cert-file, --admin-key-file and --admin-trusted-ca-file"
-                .to_owned(),
+             members; set --admin-cert-file, --admin-key-file and --admin-trusted-ca-file",
         );
     }
     Ok(Settings {
@@ -244,8 +243,7 @@ fn common(raw: &Raw) -> Result<Common, UsageError> {
     if !names.is_empty() && version_min == Version::Tls13 {
         return refuse(
             "--cipher-suites cannot be combined with --tls-min-version=TLS1.3, whose cipher suites \
-             are not configurable; remove one of the two flags"
-                .to_owned(),
+             are not configurable; remove one of the two flags",
         );
     }
     let suite = |name: &String| {
@@ -283,10 +281,8 @@ fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     let Some(mut tls) = files else {
         return Ok(None);
     };
-    let (auth, optional) = (
-        raw.bool("client-cert-auth")?,
-        raw.bool("client-cert-optional")?,
-    );
+    let auth = raw.bool("client-cert-auth")?;
+    let optional = raw.bool("client-cert-optional")?;
     for (asked, flag) in [
         (auth, "client-cert-auth"),
         (optional, "client-cert-optional"),
@@ -305,8 +301,7 @@ fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     if auth && optional {
         return refuse(
             "--client-cert-auth and --client-cert-optional are mutually exclusive; remove one of \
-             them"
-                .to_owned(),
+             them",
         );
     }
     // As in etcd, setting a trusted CA is enough to require client certificates.
@@ -323,8 +318,7 @@ fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
 }
 
 fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
-    let files = files(raw, &PEER, common)?;
-    let Some(mut tls) = files else {
+    let Some(mut tls) = files(raw, &PEER, common)? else {
         return Ok(None);
     };
     if matches!(tls.own, Own::SelfSigned { .. }) && tls.trusted_ca_file.is_none() {
@@ -341,8 +335,7 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     if matches!(tls.own, Own::SelfSigned { .. }) {
         return refuse(
             "--peer-auto-tls cannot be combined with --peer-trusted-ca-file: that CA would reject \
-             the self-signed certificates; set --peer-cert-file and --peer-key-file"
-                .to_owned(),
+             the self-signed certificates; set --peer-cert-file and --peer-key-file",
         );
     }
     tls.callers = Callers::Required;
@@ -354,8 +347,7 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
         (None, None) => None,
         _ => {
             return refuse(
-                "--peer-client-cert-file and --peer-client-key-file must be set together"
-                    .to_owned(),
+                "--peer-client-cert-file and --peer-client-key-file must be set together",
             );
         }
     };
@@ -367,8 +359,7 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
         _ => {
             return refuse(
                 "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive; \
-                 remove one of them"
-                    .to_owned(),
+                 remove one of them",
             );
         }
     };
@@ -381,8 +372,7 @@ fn admin(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     };
     if raw.text("listen-admin").is_empty() {
         return refuse(
-            "--admin-cert-file needs --listen-admin; set it, or remove the admin TLS flags"
-                .to_owned(),
+            "--admin-cert-file needs --listen-admin; set it, or remove the admin TLS flags",
         );
     }
     require_ca(&ADMIN, &tls)?;
@@ -487,6 +477,6 @@ fn file(raw: &Raw, flag: &str) -> Option<PathBuf> {
     (!text.is_empty()).then(|| PathBuf::from(text))
 }
 
-fn refuse<T>(message: String) -> Result<T, UsageError> {
+fn refuse<T>(message: impl Into<String>) -> Result<T, UsageError> {
     Err(UsageError::invalid(message))
 }

@@ -87,10 +87,8 @@ fn is_jwt_option(option: &str) -> bool {
 
 fn retention(raw: &mut Raw) {
     let flag = "auto-compaction-retention";
-    let (text, is_periodic) = (
-        raw.text(flag),
-        raw.text("auto-compaction-mode") == "periodic",
-    );
+    let text = raw.text(flag);
+    let is_periodic = raw.text("auto-compaction-mode") == "periodic";
     let hours = text.parse::<u64>().ok().filter(|_| is_periodic);
     match hours
         .map(|it| it.saturating_mul(3_600_000))
@@ -121,18 +119,15 @@ fn initial_cluster(raw: &mut Raw) {
     if !raw.is_set("initial-cluster") {
         return;
     }
-    let (flag, own) = (
-        "initial-advertise-peer-urls",
-        format!("{}=", raw.text("name")),
-    );
+    let flag = "initial-advertise-peer-urls";
+    let own = format!("{}=", raw.text("name"));
     let members = raw.list("initial-cluster");
     let listed = members.iter().filter_map(|it| it.strip_prefix(&own));
     let listed = Vec::from_iter(listed.map(str::to_owned));
-    let advertised = raw.list(if raw.is_set(flag) {
-        flag
-    } else {
-        "listen-peer-urls"
-    });
+    let advertised = match raw.is_set(flag) {
+        true => raw.list(flag),
+        false => raw.list("listen-peer-urls"),
+    };
     if !listed.is_empty() && advertised.iter().all(|url| listed.contains(url)) {
         return;
     }
@@ -153,10 +148,8 @@ fn initial_cluster(raw: &mut Raw) {
 fn is_same_place(advertised: &str, listed: &str) -> bool {
     let places = |url: &str| {
         let (scheme, authority) = url.split_once("://")?;
-        Some((
-            scheme.to_owned(),
-            Vec::from_iter(authority.to_socket_addrs().ok()?),
-        ))
+        let addresses = Vec::from_iter(authority.to_socket_addrs().ok()?);
+        Some((scheme.to_owned(), addresses))
     };
     places(advertised)
         .zip(places(listed))

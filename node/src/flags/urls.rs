@@ -103,11 +103,9 @@ pub(super) fn listen_addresses(flag: &str, text: &str) -> Result<Vec<SocketAddr>
             continue;
         }
         let (host, port) = host_and_port(flag, &url)?;
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let host = if host == "localhost" {
-            "127.0.0.1"
-        } else {
-            host
+        let host = match host.trim_start_matches('[').trim_end_matches(']') {
+            "localhost" => "127.0.0.1",
+            host => host,
         };
         let ip = host.parse().map_err(|_| {
             UsageError::invalid(format!(

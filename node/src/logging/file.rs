@@ -97,10 +97,8 @@ fn tidy(path: &Path, newest: &Path, rotation: Rotation, now_ms: u64) -> io::Resu
         let file = entry?.path();
         let name = file.to_str().and_then(|it| it.strip_prefix(&prefix));
         let when = name.map(|name| name.trim_end_matches(".gz").to_owned());
-        older.extend(
-            when.filter(|it| shape(it) == shape(&stamp(0)))
-                .zip(Some(file)),
-        );
+        let when = when.filter(|it| shape(it) == shape(&stamp(0)));
+        older.extend(when.map(|when| (when, file)));
     }
     older.sort();
     let oldest = stamp(now_ms.saturating_sub(u64::from(rotation.days_max) * DAY_MS));

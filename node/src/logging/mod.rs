@@ -9,9 +9,8 @@ mod file;
 
 use crate::flags::{LogConfig, LogOutput};
 use file::LogFile;
-use std::fmt;
-use std::io;
 use std::sync::{Mutex, OnceLock};
+use std::{fmt, io};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::EnvFilter;
@@ -96,10 +95,8 @@ where
         fields.insert("ts".into(), time.into());
         let line = metadata.line().unwrap_or_default();
         let file = metadata.file().unwrap_or_default();
-        fields.insert(
-            "caller".into(),
-            format!("{}:{line}", short_path(file)).into(),
-        );
+        let caller = format!("{}:{line}", short_path(file));
+        fields.insert("caller".into(), caller.into());
         event.record(&mut Fields(&mut fields));
         writeln!(writer, "{}", serde_json::Value::Object(fields))
     }

@@ -28,8 +28,7 @@ mod pieces;
 #[cfg(test)]
 mod tests;
 
-use crate::service::Open;
-use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
+use crate::service::{LONG_ANSWER_THREADS_MAX, Open, Service};
 use conn::connection::{self, Connection, Surface};
 use conn::connection_limit::{ConnectionLimit, Permit};
 pub use conn::listeners::ServeError;
@@ -42,12 +41,11 @@ pub use context::{Config, Context};
 pub use grpc::admin::admin_server;
 use quorate_member::tls::{self, Port};
 use socket2::{SockRef, TcpKeepalive};
-use std::io;
 use std::net::SocketAddr;
 use std::os::unix::net as unix;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};

@@ -42,11 +42,11 @@ fn decode_with(text: &str, plus_is_space: bool) -> Result<Vec<u8>, Malformed> {
     while let Some(&byte) = bytes.get(position) {
         match byte {
             b'%' => {
-                let digit = |offset| bytes.get(position + offset).copied().and_then(hex);
+                let digit = |offset: usize| char::from(*bytes.get(position + offset)?).to_digit(16);
                 let (Some(high), Some(low)) = (digit(1), digit(2)) else {
                     return Err(Malformed { position });
                 };
-                decoded.push(high << 4 | low);
+                decoded.push((high << 4 | low) as u8);
                 position += 3;
                 continue;
             }
@@ -56,15 +56,6 @@ fn decode_with(text: &str, plus_is_space: bool) -> Result<Vec<u8>, Malformed> {
         position += 1;
     }
     Ok(decoded)
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -140,13 +140,12 @@ impl Call<'_> {
         change: MemberChange,
         done: impl Fn(&MembershipView) -> bool,
     ) -> Result<Changed, AdminError> {
+        let changed = |view: MembershipView, already| Changed {
+            config_index: view.index,
+            already,
+        };
         let error = match self.change(change).await {
-            Ok(view) => {
-                return Ok(Changed {
-                    config_index: view.index,
-                    already: false,
-                });
-            }
+            Ok(view) => return Ok(changed(view, false)),
             Err(error) => error,
         };
         let may_be_done = matches!(
@@ -161,10 +160,7 @@ impl Call<'_> {
             && let Ok(view) = self.membership(true).await
             && done(&view)
         {
-            return Ok(Changed {
-                config_index: view.index,
-                already: true,
-            });
+            return Ok(changed(view, true));
         }
         Err(error)
     }

@@ -196,13 +196,9 @@ impl Call<'_> {
 
     /// Returns the store revision and the auth status, like etcd's `AuthStatus`.
     pub async fn auth_status(self) -> Result<(Revision, AuthStatus), Status> {
-        let Client {
-            credentials,
-            has_bad_token,
-            ..
-        } = self.client;
+        let credentials = self.client.credentials.as_ref();
         let has_token =
-            *has_bad_token || credentials.as_ref().is_some_and(|it| it.revision.is_some());
+            self.client.has_bad_token || credentials.is_some_and(|it| it.revision.is_some());
         let (revision, auth) = self.read_auth(Request::AuthStatus { has_token }).await?;
         Ok((revision, auth.status))
     }

@@ -23,7 +23,6 @@ use quorate_kv::{Caller, Identity, Reader};
 use quorate_member::metrics::Metrics;
 use quorate_member::{Handle, Limits, MemberStatus, Phase, RequestError};
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -94,13 +93,12 @@ impl Config {
     pub fn of(node: &NodeConfig, mut limits: Limits) -> Self {
         // The largest request must fit even as JSON, and a connection may hold only half the
         // budget.
-        limits.received_bytes = limits
-            .received_bytes
-            .max(4 * node.max_request_bytes.min(REQUEST_BYTES_MAX));
+        let request_bytes_max = node.max_request_bytes.min(REQUEST_BYTES_MAX);
+        limits.received_bytes = limits.received_bytes.max(4 * request_bytes_max);
         Self {
             epoch: node.epoch,
             max_txn_ops: node.max_txn_ops,
-            request_bytes_max: node.max_request_bytes.min(REQUEST_BYTES_MAX),
+            request_bytes_max,
             history_authors: node.history_authors,
             contact_ms_max: 2 * node.election_ms,
             limits,

@@ -100,14 +100,7 @@ impl Call<'_> {
             // Watch only our own key and its predecessor, so that a release wakes a single waiter.
             let stream = self.watch()?;
             for kv in found.kvs {
-                let start = Revision(found.revision.0 + 1);
-                stream
-                    .create(Watch {
-                        start,
-                        no_put: true,
-                        ..Watch::new(Interval::Key(kv.key))
-                    })
-                    .await?;
+                stream.create(deletion(kv.key, found.revision)).await?;
             }
             next_change(&stream).await?;
         }
@@ -128,14 +121,9 @@ impl Call<'_> {
             {
                 return Ok(());
             }
-            let (stream, start) = (call.watch()?, Revision(found.revision.0 + 1));
-            stream
-                .create(Watch {
-                    start,
-                    no_put: true,
-                    ..Watch::new(key.clone())
-                })
-                .await?;
+            let stream = call.watch()?;
+            let watch = deletion(claim.key.clone(), found.revision);
+            stream.create(watch).await?;
             next_change(&stream).await?;
         }
     }
@@ -265,6 +253,15 @@ fn by_creation(name: &[u8], sort_order: SortOrder) -> RangeRequest {
         sort_order,
         sort_target: SortTarget::Create,
         ..RangeRequest::new(queue(name))
+    }
+}
+
+/// Returns a watch that reports only a deletion of `key` after this revision.
+fn deletion(key: Bytes, after: Revision) -> Watch {
+    Watch {
+        start: Revision(after.0 + 1),
+        no_put: true,
+        ..Watch::new(Interval::Key(key))
     }
 }
 

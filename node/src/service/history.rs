@@ -16,12 +16,8 @@ impl Call<'_> {
 
     /// Returns the oldest revision that can be watched, or `None` while the store is not open.
     pub(crate) fn compact_revision(self) -> Option<Revision> {
-        Some(
-            self.client
-                .reader(Request::RevisionAt)
-                .ok()?
-                .compact_revision(),
-        )
+        let reader = self.client.reader(Request::RevisionAt).ok()?;
+        Some(reader.compact_revision())
     }
 
     /// Returns the latest revision at a time, which is given in ms since 1970.
@@ -75,10 +71,8 @@ impl Call<'_> {
             .await?;
         // Use a blocking thread, because each change is read from disk.
         let changes = move || {
-            Ok((
-                reader.history(interval.start(), limit)?,
-                reader.compact_revision().max(Revision(0)),
-            ))
+            let changes = reader.history(interval.start(), limit)?;
+            Ok((changes, reader.compact_revision().max(Revision(0))))
         };
         self.client.offload(changes).await
     }

@@ -61,7 +61,7 @@ impl Call<'_> {
         let reader = self.client.fresh_reader(Request::Children).await?;
         let visible = reader.granted(self.client.credentials.as_ref())?.reads;
         let list = move || Ok(reader.children(&browse, &delimiter, &visible)?);
-        entered.scope.outbound(self.offload(list).await?)
+        entered.scope.outbound(self.client.offload(list).await?)
     }
 
     /// Returns one page of the keys that contain `text`. With `in_values`, values match too.
@@ -106,7 +106,8 @@ impl Call<'_> {
         let _room = self.enter(Request::Browse).await?;
         let reader = self.client.fresh_reader(Request::Browse).await?;
         let granted = reader.granted(self.client.credentials.as_ref())?;
-        self.offload(move || look(&reader, &granted.reads)).await
+        let work = move || look(&reader, &granted.reads);
+        self.client.offload(work).await
     }
 
     /// Returns one page of leases starting at `from`, and the next page's start. Root sees all
@@ -120,7 +121,7 @@ impl Call<'_> {
         let reader = client.fresh_reader(Request::Browse).await?;
         let (caller, state) = (client.clone(), Arc::clone(&reader));
         let list = move || visible_leases(&caller, &state, from);
-        let mut leases = self.offload(list).await?;
+        let mut leases = client.offload(list).await?;
         // The next page's start must also be a lease that this user may see, because any user who
         // knows the ID of a lease without keys can revoke it.
         let next = leases.drain(leases.len().min(LEASES_MAX)..).next();
@@ -147,9 +148,8 @@ impl Call<'_> {
         let found = found
             .await?
             .ok_or_else(|| Status::new(Code::NotFound, "quorate: no such key"))?;
-        let (rendered, _reserved) = self
-            .offload(move || Ok((lay_out(&found)?, reserved)))
-            .await?;
+        let work = move || Ok((lay_out(&found)?, reserved));
+        let (rendered, _reserved) = self.client.offload(work).await?;
         Ok(rendered)
     }
 
@@ -181,13 +181,6 @@ impl Call<'_> {
         let service = &self.client.service;
         Ok((service.config.slow_request_ms, service.timers.slow()))
     }
-
-    async fn offload<T: Send + 'static>(
-        self,
-        work: impl FnOnce() -> Result<T, Status> + Send + 'static,
-    ) -> Result<T, Status> {
-        self.client.offload(work).await
-    }
 }
 
 impl Service {
@@ -214,10 +207,8 @@ fn visible_leases(
     let may = |request: Request<'_>| client.authorize(reader, request).is_ok();
     let may_read = |key: &Bytes| may(Request::Changes(&Interval::Key(key.clone())));
     let visible = |id| {
-        let (ttl, keys) = (
-            reader.lease(id)?.ttl,
-            reader.first_lease_keys(id, LEASE_KEYS_SHOWN),
-        );
+        let ttl = reader.lease(id)?.ttl;
+        let keys = reader.first_lease_keys(id, LEASE_KEYS_SHOWN);
         let may_read_all = || {
             may(Request::TimeToLive {
                 id,
@@ -239,11 +230,8 @@ fn visible_leases(
     let pages = std::iter::successors(Some(page(from)), |ids| {
         Some(page(LeaseId(ids.last()?.0.checked_add(1)?)))
     });
-    Ok(pages
-        .flatten()
-        .filter_map(visible)
-        .take(LEASES_MAX + 1)
-        .collect())
+    let leases = pages.flatten().filter_map(visible);
+    Ok(leases.take(LEASES_MAX + 1).collect())
 }
 
 /// Returns the lock or election entry for a leased key, or `None` for any other or deleted key.

@@ -72,15 +72,11 @@ impl Call<'_> {
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, first_key(&txn));
         count_ops(service, &txn);
         let (kind, answer) = if txn.is_read_only() {
-            (
-                Timed::ReadonlyTxn,
-                read_txn(self, &entered.scope, &mut stopwatch, txn).await,
-            )
+            let answer = read_txn(self, &entered.scope, &mut stopwatch, txn).await;
+            (Timed::ReadonlyTxn, answer)
         } else {
-            (
-                Timed::Txn,
-                write_txn(self, &entered.scope, &mut stopwatch, txn).await,
-            )
+            let answer = write_txn(self, &entered.scope, &mut stopwatch, txn).await;
+            (Timed::Txn, answer)
         };
         stopwatch.stop(kind, &answer);
         answer
@@ -202,11 +198,8 @@ async fn write_delete(
         stopwatch.enter(Phase::Room);
         room = call.room_for_write(scope, &delete).await?;
     }
-    let applied = propose(
-        call.client,
-        charged(call, scope, stopwatch, Op::DeleteRange(delete)),
-    )
-    .await?;
+    let op = charged(call, scope, stopwatch, Op::DeleteRange(delete));
+    let applied = propose(call.client, op).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::DeleteRange(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -361,8 +354,6 @@ fn count_ops(service: &Service, txn: &Txn) {
 /// Returns the internal error for a state machine response that does not match its command, which
 /// is a bug.
 pub(super) fn mismatch(got: &impl std::fmt::Debug) -> Status {
-    Status::new(
-        Code::Internal,
-        format!("quorate: unexpected response from the state machine: {got:?}"),
-    )
+    let text = format!("quorate: unexpected response from the state machine: {got:?}");
+    Status::new(Code::Internal, text)
 }

@@ -230,10 +230,8 @@ impl Call<'_> {
         // Hashing visits every key, so it runs on a blocking thread.
         let hash = move || {
             let started_ns = service.clock.monotonic_ns();
-            let (hashed, of) = (
-                reader.hash_kv(revision.unwrap_or(Revision(0)))?,
-                &service.metrics.server,
-            );
+            let hashed = reader.hash_kv(revision.unwrap_or(Revision(0)))?;
+            let of = &service.metrics.server;
             let timer = revision.map_or(&of.hash_duration, |_| &of.hash_rev_duration);
             timer.observe(service.clock.seconds_since(started_ns));
             Ok((reader.revision(), hashed))

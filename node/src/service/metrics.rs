@@ -130,12 +130,9 @@ fn picture(service: &Service, standing: &Standing) {
         .feature_level
         .set(member.versions.feature_level.0.into());
     metrics.has_leader.set(i64::from(member.leader != 0));
-    metrics
-        .is_leader
-        .set(i64::from(member.role == Role::Leader));
-    metrics
-        .is_learner
-        .set(i64::from(member.role == Role::Learner));
+    let has_role = |role: Role| i64::from(member.role == role);
+    metrics.is_leader.set(has_role(Role::Leader));
+    metrics.is_learner.set(has_role(Role::Learner));
     metrics.proposals_committed.set(signed(member.commit));
     metrics.proposals_applied.set(signed(member.applied));
     metrics.raft_term.set(signed(member.term));
@@ -151,17 +148,13 @@ fn picture(service: &Service, standing: &Standing) {
     let unsent = service.admission.unsent.held();
     metrics.unsent_bytes.set(signed(unsent as u64));
     for role in [Role::Follower, Role::Candidate, Role::Leader, Role::Learner] {
-        metrics
-            .raft_role
-            .with_label_values(&[role.as_str()])
-            .set(i64::from(role == member.role));
+        let gauge = metrics.raft_role.with_label_values(&[role.as_str()]);
+        gauge.set(has_role(role));
     }
     if member.member_id != 0 {
-        service.metrics.network.know(&hex(member.member_id));
-        metrics
-            .server_id
-            .with_label_values(&[&hex(member.member_id)])
-            .set(1);
+        let id = hex(member.member_id);
+        service.metrics.network.know(&id);
+        metrics.server_id.with_label_values(&[&id]).set(1);
     }
     if let Some(stored) = &standing.stored {
         metrics.cluster_version.with_label_values(&["3.7"]).set(1);
@@ -196,14 +189,10 @@ fn membership(metrics: &ServerMetrics, member: &MemberStatus) {
     let learners = member.members.iter().filter(|member| member.learner);
     let learners = learners.count() as u64;
     let voters = member.members.len() as u64 - learners;
-    metrics
-        .members
-        .with_label_values(&["voter"])
-        .set(signed(voters));
-    metrics
-        .members
-        .with_label_values(&["learner"])
-        .set(signed(learners));
+    for (role, count) in [("voter", voters), ("learner", learners)] {
+        let gauge = metrics.members.with_label_values(&[role]);
+        gauge.set(signed(count));
+    }
 }
 
 fn hex(id: u64) -> String {

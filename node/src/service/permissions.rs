@@ -1,8 +1,7 @@
 //! Authorization. A caller's permissions are checked here, before anything is read or proposed.
 
 use super::call::{ApiVersion, Call, Client};
-use super::errors;
-use super::errors::Status;
+use super::errors::{self, Status};
 use super::keyspace::Scope;
 use super::overload::Admitted;
 use quorate_kv::keyspace::Keyspace;

@@ -59,10 +59,8 @@ impl Service {
             self.clock.timer(INTERVAL).await;
             let now = self.reading();
             let seconds = (now.monotonic_ms - before.monotonic_ms).max(1) as f32 / 1000.0;
-            let (reads, writes) = (
-                added(&before.reads, &now.reads),
-                added(&before.writes, &now.writes),
-            );
+            let reads = added(&before.reads, &now.reads);
+            let writes = added(&before.writes, &now.writes);
             let revisions = now.revision.zip(before.revision);
             let [_, watchers, ..] = self.hub.lock().counts();
             let point = Point {

@@ -61,10 +61,8 @@ impl Call<'_> {
         if service.member().leader != 0 {
             service.handle.read_barrier().await?;
         }
-        let (reader, began_ns) = (
-            self.client.reader(Request::Snapshot)?,
-            service.clock.monotonic_ns(),
-        );
+        let reader = self.client.reader(Request::Snapshot)?;
+        let began_ns = service.clock.monotonic_ns();
         let source = match format.unwrap_or(service.config.snapshot_format) {
             Format::Etcd => export(service, reader)?,
             Format::Quorate => match self.native(&reader).await {

@@ -102,9 +102,7 @@ impl Bucket for Store {
     fn size(&self, name: &str) -> Result<u64, BucketError> {
         let path = self.path(name)?;
         if path.is_root() {
-            return Err(BucketError::NotFound(
-                "a bucket is not an object".to_owned(),
-            ));
+            return Err(BucketError::NotFound("a bucket is not an object".into()));
         }
         self.run(async move |it| Ok(within(TIMEOUT, it.store.head(&path)).await?.size))
     }
@@ -116,10 +114,8 @@ impl Bucket for Store {
         before: Option<&str>,
     ) -> Result<Vec<Object>, BucketError> {
         let bound = |name: &str| self.path(&format!("{folder}/{name}"));
-        let (after, before) = (
-            after.map(bound).transpose()?,
-            before.map(bound).transpose()?,
-        );
+        let after = after.map(bound).transpose()?;
+        let before = before.map(bound).transpose()?;
         let folder = self.path(folder)?;
         self.run(async move |bucket| {
             let mut listing = match &after {
@@ -131,14 +127,11 @@ impl Bucket for Store {
                 within(TIMEOUT, async { listing.next().await.transpose() }).await?
             {
                 if before.as_ref().is_none_or(|before| meta.location < *before) {
+                    let modified_ms = meta.last_modified.timestamp_millis();
                     objects.push(Object {
                         name: bucket.name(&meta.location),
                         bytes: meta.size,
-                        modified_ms: meta
-                            .last_modified
-                            .timestamp_millis()
-                            .try_into()
-                            .unwrap_or(0),
+                        modified_ms: modified_ms.try_into().unwrap_or(0),
                     });
                 }
             }
@@ -151,11 +144,8 @@ impl Bucket for Store {
             let listing = bucket.store.list_with_delimiter(Some(&bucket.root));
             let listed = within(TIMEOUT, listing).await?;
             let objects = listed.objects.iter().map(|meta| &meta.location);
-            let names = listed
-                .common_prefixes
-                .iter()
-                .chain(objects)
-                .map(|path| bucket.name(path));
+            let paths = listed.common_prefixes.iter().chain(objects);
+            let names = paths.map(|path| bucket.name(path));
             Ok(names.filter(|name| !name.is_empty()).collect())
         })
     }

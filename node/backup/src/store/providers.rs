@@ -36,10 +36,8 @@ pub(super) fn build(
         Provider::Directory => return directory(location),
     };
     let store = store.map_err(|error| format!("the credentials are invalid: {error}"))?;
-    Ok((
-        store,
-        Path::parse(&location.path).map_err(|error| error.to_string())?,
-    ))
+    let root = Path::parse(&location.path).map_err(|error| error.to_string())?;
+    Ok((store, root))
 }
 
 /// Returns the store for a directory archive. Its parent must exist, or an unmounted volume would
@@ -53,10 +51,8 @@ pub(super) fn directory(location: &Location) -> Result<(Arc<dyn ObjectStore>, Pa
         format!("the directory /{parent} does not exist or is not accessible. Create or mount it")
     })?;
     let store = store.with_fsync(true).with_automatic_cleanup(true);
-    Ok((
-        Arc::new(store),
-        Path::parse(name).map_err(|error| error.to_string())?,
-    ))
+    let root = Path::parse(name).map_err(|error| error.to_string())?;
+    Ok((Arc::new(store), root))
 }
 
 /// Returns a short retry policy for one request. Uploads and restores add their own longer retries.
@@ -189,10 +185,8 @@ fn azure(location: &Location, secrets: &Secrets) -> Result<MicrosoftAzureBuilder
             builder = builder.with_config(key, value);
         }
     }
-    if builder
-        .get_config_value(&AzureConfigKey::AccountName)
-        .is_none()
-    {
+    let account = builder.get_config_value(&AzureConfigKey::AccountName);
+    if account.is_none() {
         return Err(format!(
             "ambient credentials need the storage account. Set the environment variable {}, in a \
              KvCluster with spec.env",

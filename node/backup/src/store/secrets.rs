@@ -111,10 +111,8 @@ fn check(provider: Provider, entries: &BTreeMap<&'static str, String>) -> Result
         Provider::Azure => &[&[AZURE_ACCOUNT], &[AZURE_KEY, AZURE_SAS]],
         Provider::Directory => &[],
     };
-    if let Some(names) = needed
-        .iter()
-        .find(|names| !names.iter().any(|it| entries.contains_key(it)))
-    {
+    let has_one_of = |names: &[&str]| names.iter().any(|it| entries.contains_key(*it));
+    if let Some(names) = needed.iter().find(|names| !has_one_of(names)) {
         let lines = Vec::from_iter(needed.iter().map(|it| format!("{}=VALUE", it[0])));
         let (missing, lines) = (names.join(" or "), lines.join(" and "));
         return Err(format!(

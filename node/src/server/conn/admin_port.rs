@@ -12,7 +12,6 @@ use crate::server::context::Context;
 use crate::server::grpc::admin::admin_server;
 use crate::service::Client;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;

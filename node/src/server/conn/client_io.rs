@@ -85,12 +85,8 @@ impl<S: AsyncWrite + Unpin> ClientIo<S> {
     fn poll_unsent(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.sent < self.unsent.len() {
             let rest = &self.unsent[self.sent..];
-            let written = ready!(write_unless_evicted(
-                &mut self.inner,
-                &mut self.sending,
-                task,
-                rest
-            ))?;
+            let write = write_unless_evicted(&mut self.inner, &mut self.sending, task, rest);
+            let written = ready!(write)?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }

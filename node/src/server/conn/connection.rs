@@ -17,11 +17,9 @@ use crate::server::grpc;
 use crate::server::grpc::frame::{send, send_patiently, while_open};
 use crate::server::grpc::methods::Rpc;
 use crate::server::grpc::streams::{Answers, Requests, Streamed};
-use crate::server::http::console;
-use crate::server::http::gateway;
 use crate::server::http::reply::Payload;
-use crate::server::http::routes;
-use crate::server::http::routes::BodyError;
+use crate::server::http::routes::{self, BodyError};
+use crate::server::http::{console, gateway};
 use crate::service::budget::{Held, SMALL_BYTES, Share, Transfer};
 use crate::service::{Client, Open, Status};
 use bytes::{Bytes, BytesMut};
@@ -39,7 +37,7 @@ use quorate_kv::Caller;
 use std::borrow::Cow;
 use std::convert::Infallible;
 use std::fmt::Display;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -148,10 +146,8 @@ impl Connection {
         metadata: HeaderMap,
         requests: Requests,
     ) -> Result<Answers, Status> {
-        let (context, client) = (
-            Arc::clone(&self.context),
-            self.client_of(&metadata).await.into_owned(),
-        );
+        let context = Arc::clone(&self.context);
+        let client = self.client_of(&metadata).await.into_owned();
         Streamed { context, client }
             .open(rpc, &metadata, requests)
             .await
@@ -172,12 +168,11 @@ impl Drop for Unfinished<'_> {
 }
 
 /// Serves a connection until it closes. On eviction or shutdown, started requests are finished.
-pub async fn serve<S>(connection: Connection, io: S, permit: Permit)
+pub async fn serve<S>(connection: Connection, mut io: S, permit: Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let _open = Open::new(connection.context.metrics.server.connections.clone());
-    let mut io = io;
     // A client that disconnects or stays silent is dropped without a response.
     let found = tokio::select! {
         found = timeout(HEAD_TIMEOUT, sniff(&mut io)) => found,
@@ -259,19 +254,14 @@ fn http2_settings(streams: u32) -> h2::server::Builder {
     builder
 }
 
-async fn http2<S>(connection: &Connection, io: S, permit: &Permit)
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let builder = http2_settings(connection.context.config.max_concurrent_streams);
+async fn http2(connection: &Connection, io: impl AsyncRead + AsyncWrite + Unpin, permit: &Permit) {
+    let config = &connection.context.config;
+    let builder = http2_settings(config.max_concurrent_streams);
     let handshake = timeout(HEAD_TIMEOUT, builder.handshake::<_, Bytes>(io)).await;
     let Ok(Ok(mut http)) = handshake else {
         return;
     };
-    let mut silent = pin!(ping_timed_out(
-        http.ping_pong(),
-        connection.context.config.pings
-    ));
+    let mut silent = pin!(ping_timed_out(http.ping_pong(), config.pings));
     let mut exchanges = FuturesUnordered::new();
     let mut closing = pin!(permit.closing().cancelled());
     let mut is_closing = false;
@@ -338,10 +328,8 @@ async fn ping_timed_out(pings: Option<PingPong>, times: Option<(Duration, Durati
     };
     loop {
         tokio::time::sleep(interval).await;
-        if !matches!(
-            timeout(patience, pings.ping(Ping::opaque())).await,
-            Ok(Ok(_))
-        ) {
+        let pong = timeout(patience, pings.ping(Ping::opaque())).await;
+        if !matches!(pong, Ok(Ok(_))) {
             return;
         }
     }
@@ -357,11 +345,8 @@ async fn exchange(
     if grpc::is_grpc(&head.headers) && connection.surface != Surface::Http {
         return grpc::serve(connection, head, body, respond).await;
     }
-    let answer = Box::pin(plain(
-        connection,
-        &head,
-        Either::Right(RequestBody::new(body)),
-    ));
+    let body = Either::Right(RequestBody::new(body));
+    let answer = Box::pin(plain(connection, &head, body));
     let (head, payload) = tokio::select! {
         biased;
         answer = answer => answer.into_parts(),

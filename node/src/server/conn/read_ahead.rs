@@ -28,10 +28,8 @@ pub fn read_ahead(
     BoxStream<'static, Result<Bytes, h2::Error>>,
     impl Future<Output = Infallible>,
 ) {
-    let (buffer, mut window) = (
-        Arc::new(Mutex::new(Buffer::default())),
-        body.flow_control().clone(),
-    );
+    let buffer = Arc::new(Mutex::new(Buffer::default()));
+    let mut window = body.flow_control().clone();
     let filled = Arc::clone(&buffer);
     let receive = poll_fn(move |task| {
         let mut buffer = filled.lock();

@@ -508,10 +508,7 @@ fn id_of(field: &str, id: u64) -> Result<u64, tonic::Status> {
 }
 
 fn invalid(what: &str, remedy: &str) -> tonic::Status {
-    tonic::Status::new(
-        Code::InvalidArgument,
-        format!("{what}: {remedy}. Nothing was changed."),
-    )
+    tonic::Status::invalid_argument(format!("{what}: {remedy}. Nothing was changed."))
 }
 
 #[cfg(test)]

@@ -74,10 +74,8 @@ async fn change(call: Call<'_>, rpc: AuthRpc, message: Bytes) -> Result<AuthOp, 
             let request: pb::AuthUserAddRequest = decode(message)?;
             let (user, mut hash) = (request.name, None);
             if !request.options.is_some_and(|options| options.no_password) {
-                hash = Some(
-                    call.hash_password(password(request.password, &request.hashed_password)?)
-                        .await?,
-                );
+                let password = password(request.password, &request.hashed_password)?;
+                hash = Some(call.hash_password(password).await?);
             }
             AuthOp::AddUser { user, hash }
         }
@@ -118,17 +116,13 @@ async fn change(call: Call<'_>, rpc: AuthRpc, message: Bytes) -> Result<AuthOp, 
         }
         AuthRpc::RoleRevokePermission => {
             let request: pb::AuthRoleRevokePermissionRequest = decode(message)?;
-            let (role, interval) = (
-                request.role,
-                Interval::from_wire(request.key, request.range_end),
-            );
+            let role = request.role;
+            let interval = Interval::from_wire(request.key, request.range_end);
             AuthOp::Forbid { role, interval }
         }
         _ => {
-            return Err(Status::new(
-                Code::Internal,
-                "quorate: internal error: this method does not change users or roles",
-            ));
+            let text = "quorate: internal error: this method does not change users or roles";
+            return Err(Status::new(Code::Internal, text));
         }
     })
 }

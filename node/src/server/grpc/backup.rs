@@ -53,10 +53,8 @@ pub fn state((url, report): (String, Report)) -> pb::State {
         .bases
         .map(|(first, newest)| (first.at, newest.at))
         .unzip();
-    let (first, last) = (
-        first.unwrap_or_default(),
-        report.end.map(|(_, end)| end).unwrap_or_default(),
-    );
+    let (timeline, last) = report.end.unzip();
+    let (first, last) = (first.unwrap_or_default(), last.unwrap_or_default());
     let health = match report.health {
         Health::Unknown => pb::Health::Unspecified,
         Health::Ok => pb::Health::Ok,
@@ -72,10 +70,7 @@ pub fn state((url, report): (String, Report)) -> pb::State {
         from_leader: true,
         health: health.into(),
         problem: report.problem.unwrap_or_default(),
-        timeline: report
-            .end
-            .map(|(name, _)| name.to_string())
-            .unwrap_or_default(),
+        timeline: timeline.map(|it| it.to_string()).unwrap_or_default(),
         first_revision: first.revision.cast_signed(),
         first_unix_ms: first.unix_ms,
         last_revision: last.revision.cast_signed(),
@@ -84,7 +79,7 @@ pub fn state((url, report): (String, Report)) -> pb::State {
         lag_ms: report.lag_ms,
         gap: report.gap.unwrap_or_default(),
         prune_problem: report.prune_problem.unwrap_or_default(),
-        encrypted: report.end.is_some_and(|(name, _)| name.is_encrypted),
+        encrypted: timeline.is_some_and(|it| it.is_encrypted),
     }
 }
 

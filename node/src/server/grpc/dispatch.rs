@@ -2,16 +2,9 @@
 //!
 //! Must not know: the frame format, what a call means.
 
-use super::auth;
-use super::backup;
-use super::convert;
-use super::health;
-use super::inspect;
-use super::keyspace;
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
-use super::txn_wire;
-use super::upgrade;
+use super::{auth, backup, convert, health, inspect, keyspace, txn_wire, upgrade};
 use crate::server::context::Context;
 use crate::service::{Call, Claim, Code, MembershipView, Service, Status};
 use bytes::Bytes;
@@ -107,10 +100,8 @@ pub async fn answer(
 }
 
 fn not_unary() -> Result<Bytes, Status> {
-    Err(Status::new(
-        Code::Internal,
-        "quorate: internal error: this method is not a unary call",
-    ))
+    let text = "quorate: internal error: this method is not a unary call";
+    Err(Status::new(Code::Internal, text))
 }
 
 /// Serves etcd's Cluster service. As in etcd, every response header has revision 0.
@@ -136,26 +127,20 @@ async fn cluster(
         Rpc::MemberRemove => {
             let request: pb::MemberRemoveRequest = decode(message)?;
             let view = call.member_remove(request.id).await?;
-            encode(&pb::MemberRemoveResponse {
-                header: header(),
-                members: members(&view),
-            })
+            let (header, members) = (header(), members(&view));
+            encode(&pb::MemberRemoveResponse { header, members })
         }
         Rpc::MemberUpdate => {
             let request: pb::MemberUpdateRequest = decode(message)?;
             let view = call.member_update(request.id, request.peer_urls).await?;
-            encode(&pb::MemberUpdateResponse {
-                header: header(),
-                members: members(&view),
-            })
+            let (header, members) = (header(), members(&view));
+            encode(&pb::MemberUpdateResponse { header, members })
         }
         Rpc::MemberPromote => {
             let request: pb::MemberPromoteRequest = decode(message)?;
             let view = call.member_promote(request.id).await?;
-            encode(&pb::MemberPromoteResponse {
-                header: header(),
-                members: members(&view),
-            })
+            let (header, members) = (header(), members(&view));
+            encode(&pb::MemberPromoteResponse { header, members })
         }
         Rpc::MemberList => {
             let request: pb::MemberListRequest = decode(message)?;
@@ -179,10 +164,8 @@ async fn maintenance(
     match rpc {
         Rpc::Alarm => {
             let (revision, alarms) = alarm(call, decode(message)?).await?;
-            encode(&pb::AlarmResponse {
-                header: header(revision),
-                alarms,
-            })
+            let header = header(revision);
+            encode(&pb::AlarmResponse { header, alarms })
         }
         Rpc::Downgrade => {
             let request: pb::DowngradeRequest = decode(message)?;
@@ -191,10 +174,8 @@ async fn maintenance(
                 .downgrade((!cancels).then_some(&request.version))
                 .await?;
             let version = ETCD_CLUSTER_VERSION.trim_end_matches(".0").to_owned();
-            encode(&pb::DowngradeResponse {
-                header: header(revision),
-                version,
-            })
+            let header = header(revision);
+            encode(&pb::DowngradeResponse { header, version })
         }
         Rpc::Status => {
             let _: pb::StatusRequest = decode(message)?;
@@ -208,10 +189,8 @@ async fn maintenance(
         Rpc::Hash => {
             let _: pb::HashRequest = decode(message)?;
             let (revision, hashed) = call.hash_kv(None).await?;
-            encode(&pb::HashResponse {
-                header: header(revision),
-                hash: hashed.hash,
-            })
+            let (header, hash) = (header(revision), hashed.hash);
+            encode(&pb::HashResponse { header, hash })
         }
         Rpc::HashKv => {
             let request: pb::HashKvRequest = decode(message)?;
@@ -337,10 +316,8 @@ async fn lease(
             let _: pb::LeaseLeasesRequest = decode(message)?;
             let (revision, ids) = call.leases().await?;
             let leases = ids.iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
-            encode(&pb::LeaseLeasesResponse {
-                header: header(revision),
-                leases,
-            })
+            let header = header(revision);
+            encode(&pb::LeaseLeasesResponse { header, leases })
         }
         _ => not_unary(),
     }
@@ -358,10 +335,8 @@ async fn election(
         Rpc::Lock => {
             let v3lockpb::LockRequest { name, lease } = decode(message)?;
             let (revision, claim) = call.campaign(&name, LeaseId(lease), Bytes::new()).await?;
-            encode(&v3lockpb::LockResponse {
-                header: header(revision),
-                key: claim.key,
-            })
+            let (header, key) = (header(revision), claim.key);
+            encode(&v3lockpb::LockResponse { header, key })
         }
         Rpc::Unlock => {
             let v3lockpb::UnlockRequest { key } = decode(message)?;
@@ -377,10 +352,8 @@ async fn election(
                 rev: claim.revision.0,
                 lease: claim.lease.0,
             });
-            encode(&v3electionpb::CampaignResponse {
-                header: header(revision),
-                leader,
-            })
+            let header = header(revision);
+            encode(&v3electionpb::CampaignResponse { header, leader })
         }
         Rpc::Proclaim => {
             let v3electionpb::ProclaimRequest { leader, value } = decode(message)?;
@@ -396,10 +369,8 @@ async fn election(
             let v3electionpb::LeaderRequest { name } = decode(message)?;
             let (revision, kv) = call.leader(&name).await?;
             let kv = kv.ok_or_else(|| Status::new(Code::Unknown, "election: no leader"))?;
-            encode(&v3electionpb::LeaderResponse {
-                header: header(revision),
-                kv: Some(convert::key_value(kv)),
-            })
+            let (header, kv) = (header(revision), Some(convert::key_value(kv)));
+            encode(&v3electionpb::LeaderResponse { header, kv })
         }
         _ => not_unary(),
     }
@@ -407,12 +378,10 @@ async fn election(
 
 fn claim(leader: Option<v3electionpb::LeaderKey>) -> Result<Claim, Status> {
     let missing = || Status::new(Code::Unknown, "\"leader\" field must be provided");
-    let v3electionpb::LeaderKey {
-        key, rev, lease, ..
-    } = leader.ok_or_else(missing)?;
+    let leader = leader.ok_or_else(missing)?;
     Ok(Claim {
-        key,
-        revision: Revision(rev),
-        lease: LeaseId(lease),
+        key: leader.key,
+        revision: Revision(leader.rev),
+        lease: LeaseId(leader.lease),
     })
 }

@@ -47,10 +47,8 @@ pub fn read_messages(
     headers: &HeaderMap,
     pieces: BoxStream<'static, Result<Bytes, h2::Error>>,
 ) -> impl Stream<Item = Result<Bytes, Status>> + use<> {
-    let (bytes_max, encoding) = (
-        connection.context.receive_bytes_max(),
-        check_encoding(headers),
-    );
+    let bytes_max = connection.context.receive_bytes_max();
+    let encoding = check_encoding(headers);
     let share = Arc::clone(&connection.client.received);
     let frames = split(pieces, &share, move |so_far| {
         Ok(announced(so_far, bytes_max)?.filter(|len| *len <= so_far.len()))
@@ -139,10 +137,8 @@ fn announced(so_far: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
 fn check_length(start: &[u8], so_far: usize, bytes_max: usize) -> Result<usize, Status> {
     let len = announced(start, bytes_max)?.unwrap_or(FRAME_HEADER_BYTES + bytes_max);
     if so_far > len {
-        return Err(Status::new(
-            Code::Internal,
-            "grpc: the unary request has extra bytes after its message",
-        ));
+        let text = "grpc: the unary request has extra bytes after its message";
+        return Err(Status::new(Code::Internal, text));
     }
     Ok(len)
 }
@@ -150,20 +146,16 @@ fn check_length(start: &[u8], so_far: usize, bytes_max: usize) -> Result<usize, 
 fn strip_frame(mut frame: Bytes, bytes_max: usize) -> Result<(bool, Bytes), Status> {
     let frame_bytes = check_length(&frame, frame.len(), bytes_max)?;
     let Some(&flag) = frame.first().filter(|_| frame.len() >= FRAME_HEADER_BYTES) else {
-        return Err(Status::new(
-            Code::Internal,
-            "grpc: the request ended before a complete message header",
-        ));
+        let text = "grpc: the request ended before a complete message header";
+        return Err(Status::new(Code::Internal, text));
     };
     if flag > 1 {
         let text = format!("grpc: received unexpected payload format {flag}");
         return Err(Status::new(Code::Internal, text));
     }
     if frame.len() < frame_bytes {
-        return Err(Status::new(
-            Code::Internal,
-            "grpc: the request ended in the middle of a message",
-        ));
+        let text = "grpc: the request ended in the middle of a message";
+        return Err(Status::new(Code::Internal, text));
     }
     Ok((flag == 1, frame.split_off(FRAME_HEADER_BYTES)))
 }
@@ -288,15 +280,12 @@ async fn send_some(
     let capacity = transfer
         .unless_evicted(poll_fn(|task| stream.poll_capacity(task)))
         .await?;
-    Some(
-        capacity
-            .unwrap_or(Err(Reason::CANCEL.into()))
-            .and_then(|len| {
-                let piece = bytes.split_to(len.min(bytes.len()));
-                transfer.moved(piece.len());
-                stream.send_data(piece, false)
-            }),
-    )
+    let capacity = capacity.unwrap_or(Err(Reason::CANCEL.into()));
+    Some(capacity.and_then(|len| {
+        let piece = bytes.split_to(len.min(bytes.len()));
+        transfer.moved(piece.len());
+        stream.send_data(piece, false)
+    }))
 }
 
 fn reset(stream: &mut SendStream<Bytes>, reason: Reason) -> Result<(), h2::Error> {

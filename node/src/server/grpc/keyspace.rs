@@ -56,11 +56,8 @@ pub async fn list(call: Call<'_>, request: pb::ListRequest) -> Result<pb::ListRe
 
 /// Serves the Keyspace service's `Set` call.
 pub async fn set(call: Call<'_>, request: pb::SetRequest) -> Result<pb::SetResponse, Status> {
-    let routes = match request
-        .routes
-        .map(|it| route_change(&request.name, it))
-        .transpose()
-    {
+    let routes = request.routes.map(|it| route_change(&request.name, it));
+    let routes = match routes.transpose() {
         Ok(routes) => routes.map(Arc::new),
         Err(why) => return Err(call.invalid_change(why).await),
     };
@@ -108,14 +105,10 @@ fn route_change(name: &str, change: pb::RouteChange) -> Result<RouteChange, Stri
             .map(span)
             .collect(),
     };
+    let partitions = message.partitions.into_iter().enumerate();
     let table = Table {
         own: message.partition,
-        partitions: message
-            .partitions
-            .into_iter()
-            .enumerate()
-            .map(partition)
-            .collect(),
+        partitions: partitions.map(partition).collect(),
     };
     let commits = change.commit;
     Ok(RouteChange { table, commits })

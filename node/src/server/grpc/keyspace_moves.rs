@@ -47,10 +47,8 @@ fn read(
             let (page, next);
             (page, modified, next) =
                 reader.export_keys(keyspace, Changes { since, revision }, bounds)?;
-            (
-                page,
-                Some(next.map_or(Position::Lease(i64::MIN), Position::Key)),
-            )
+            let next = next.map_or(Position::Lease(i64::MIN), Position::Key);
+            (page, Some(next))
         }
         Some(Position::Lease(from)) => {
             let (page, next) = reader.export_leases(keyspace, LeaseId(from));

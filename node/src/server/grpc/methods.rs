@@ -5,8 +5,7 @@
 use crate::service::{Code, Status};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use quorate_member::metrics::{MethodMetrics, ServerMetrics};
-use std::sync::Arc;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 pub static DESCRIPTORS: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(quorate_api::DESCRIPTORS).expect("they are generated"));

@@ -81,29 +81,16 @@ pub async fn serve(
     let mut span = spans.and_then(|it| it.begin(path, &head.headers, context.service.unix_ms()));
     let ended = match method.kind {
         Kind::Unary => {
-            unary(
-                connection,
-                method,
-                head.headers,
-                body,
-                &mut respond,
-                &mut span,
-            )
-            .await
+            let headers = head.headers;
+            unary(connection, method, headers, body, &mut respond, &mut span).await
         }
         _ if method.rpc == Rpc::Reflection => {
             let code = Box::pin(reflection::serve(connection, head, body, respond)).await;
             return counted.end(code);
         }
         _ => {
-            Box::pin(streamed(
-                connection,
-                method,
-                head.headers,
-                body,
-                &mut respond,
-            ))
-            .await
+            let headers = head.headers;
+            Box::pin(streamed(connection, method, headers, body, &mut respond)).await
         }
     };
     let status = ended.unwrap_or_else(|status| {
@@ -150,16 +137,11 @@ pub async fn call(
     // Free the headers early. Decoded, they can be many times their wire size, and calls can be
     // slow.
     drop(headers);
-    let service = &connection.context.service;
+    let context = &connection.context;
     let frames = {
-        let mut answer = pin!(dispatch::answer(
-            &connection.context,
-            call,
-            rpc,
-            message.bytes
-        ));
+        let mut answer = pin!(dispatch::answer(context, call, rpc, message.bytes));
         match timeout {
-            Some(timeout) => service.within(timeout, answer.as_mut()).await,
+            Some(timeout) => context.service.within(timeout, answer.as_mut()).await,
             None => answer.await,
         }?
     };
@@ -244,13 +226,9 @@ async fn send_pieces(
     mut pieces: pieces::Pieces,
     mut transfer: Option<&mut Transfer>,
 ) -> Result<(), Status> {
+    let metrics = &connection.context.metrics.server;
     while let Some(piece) = pieces.try_next().await? {
-        connection
-            .context
-            .metrics
-            .server
-            .client_sent_bytes
-            .inc_by(piece.len() as u64);
+        metrics.client_sent_bytes.inc_by(piece.len() as u64);
         let sent = match &mut transfer {
             Some(transfer) => send_patiently(stream, transfer, piece).await,
             None => send(stream, &connection.client.unsent, piece).await,
@@ -290,10 +268,8 @@ async fn respond_to(
     respond: &mut SendResponse<Bytes>,
 ) -> Result<Status, Status> {
     let metrics = &connection.context.metrics.server;
-    let (received, bytes) = (
-        method.counters.received.clone(),
-        metrics.client_received_bytes.clone(),
-    );
+    let received = method.counters.received.clone();
+    let bytes = metrics.client_received_bytes.clone();
     let requests = requests.inspect_ok(move |message| {
         received.inc();
         bytes.inc_by(message.len() as u64);
@@ -309,11 +285,8 @@ async fn respond_to(
     let unreceived = failures("receive");
     let requests = requests.inspect_err(move |status| {
         // A cancellation by the client does not count as a failure.
-        if let Some(unreceived) = unreceived
-            .as_ref()
-            .filter(|_| status.code != Code::Cancelled)
-        {
-            unreceived.inc();
+        if status.code != Code::Cancelled {
+            unreceived.iter().for_each(|it| it.inc());
         }
     });
     let mut answers = connection
@@ -340,10 +313,8 @@ async fn respond_to(
             None => return Ok(Status::new(Code::Cancelled, "")),
         };
         metrics.client_sent_bytes.inc_by(frames.len() as u64);
-        method
-            .counters
-            .sent
-            .inc_by(messages(&frames).count() as u64);
+        let count = messages(&frames).count();
+        method.counters.sent.inc_by(count as u64);
         let sent = if frames.len() <= SMALL_BYTES / UNASKED_SENDS_MAX && turns.next() != Some(0) {
             stream.send_data(frames, false)
         } else {
@@ -390,12 +361,8 @@ async fn answer(connection: &Connection, respond: &mut SendResponse<Bytes>, fram
         return;
     };
     let sent = if frame.len() > SMALL_BYTES {
-        send(
-            &mut stream,
-            &connection.client.unsent,
-            connection.count(frame),
-        )
-        .await
+        let frame = connection.count(frame);
+        send(&mut stream, &connection.client.unsent, frame).await
     } else {
         stream.send_data(frame, false)
     };

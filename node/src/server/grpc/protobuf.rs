@@ -11,10 +11,8 @@ pub fn decode<M: prost::Message + Default>(message: Bytes) -> Result<M, Status> 
 }
 
 pub fn undecodable(error: prost::DecodeError) -> Status {
-    Status::new(
-        Code::Internal,
-        format!("grpc: error unmarshalling request: {error}"),
-    )
+    let text = format!("grpc: error unmarshalling request: {error}");
+    Status::new(Code::Internal, text)
 }
 
 pub fn encode<M: prost::Message>(message: &M) -> Result<Bytes, Status> {

@@ -90,12 +90,8 @@ impl Spans {
         channel: Channel,
         spans: Vec<Span>,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let Tracing {
-            service_name,
-            instance_id,
-            ..
-        } = &self.settings;
-        let mut attributes = vec![text("service.name", service_name)];
+        let mut attributes = vec![text("service.name", &self.settings.service_name)];
+        let instance_id = &self.settings.instance_id;
         attributes
             .extend((!instance_id.is_empty()).then(|| text("service.instance.id", instance_id)));
         let resource_spans = vec![otlp::ResourceSpans {
@@ -103,10 +99,8 @@ impl Spans {
             scope_spans: vec![otlp::ScopeSpans { spans }],
         }];
         let request = tonic::Request::new(otlp::ExportTraceServiceRequest { resource_spans });
-        let (mut grpc, codec) = (
-            tonic::client::Grpc::new(channel),
-            tonic_prost::ProstCodec::<_, ()>::default(),
-        );
+        let mut grpc = tonic::client::Grpc::new(channel);
+        let codec = tonic_prost::ProstCodec::<_, ()>::default();
         grpc.ready().await?;
         grpc.unary(request, PathAndQuery::from_static(EXPORT_PATH), codec)
             .await?;
@@ -134,11 +128,8 @@ impl Open {
                 said.extend([key("range_begin", &it.key), key("range_end", &it.range_end)]);
             }
             Rpc::Txn if let Ok(it) = super::txn_wire::decode(message.clone()) => {
-                said.extend(
-                    it.compare
-                        .first()
-                        .map(|first| key("compare_first_key", &first.key)),
-                );
+                let first = it.compare.first();
+                said.extend(first.map(|first| key("compare_first_key", &first.key)));
                 said.extend([
                     number("compare_len", it.compare.len() as i64),
                     number("success_len", it.success.len() as i64),
@@ -187,12 +178,8 @@ pub async fn export(spans: Option<&Spans>) {
 
 /// Parses the trace ID, the span ID and the sampled flag from the W3C `traceparent` header.
 fn parent(headers: &HeaderMap) -> Option<(u128, u64, bool)> {
-    let mut fields = headers
-        .get("traceparent")?
-        .to_str()
-        .ok()?
-        .split('-')
-        .skip(1);
+    let header = headers.get("traceparent")?.to_str().ok()?;
+    let mut fields = header.split('-').skip(1);
     let mut hex = || u128::from_str_radix(fields.next()?, 16).ok();
     Some((hex()?, hex()?.try_into().ok()?, hex()? & 1 == 1))
 }
@@ -209,10 +196,8 @@ fn text(name: &str, text: &str) -> KeyValue {
 }
 
 fn key(name: &str, key: &[u8]) -> KeyValue {
-    text(
-        name,
-        &String::from_utf8_lossy(&key[..key.len().min(KEY_BYTES_MAX)]),
-    )
+    let start = &key[..key.len().min(KEY_BYTES_MAX)];
+    text(name, &String::from_utf8_lossy(start))
 }
 
 fn number(name: &str, number: i64) -> KeyValue {

@@ -6,11 +6,9 @@
 //!
 //! Must not know: HTTP, what a call means.
 
-use super::convert;
-use super::health;
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
-use super::watch_wire;
+use super::{convert, health, watch_wire};
 use crate::server::context::Context;
 use crate::server::http::reply::{unless, when_woken};
 use crate::server::pieces::Answer;
@@ -60,10 +58,8 @@ impl Streamed {
         let stopped = this.context.dismissal();
         let whole = |frames: Frames| frames.map_ok(Answer::from).boxed();
         if rpc == Rpc::HealthWatch {
-            return Ok(unless(
-                whole(this.health(only(&mut requests).await?)),
-                stopped,
-            ));
+            let frames = this.health(only(&mut requests).await?);
+            return Ok(unless(whole(frames), stopped));
         }
         this.client.call(terms).await_start().await?;
         if rpc == Rpc::Snapshot {
@@ -86,10 +82,8 @@ impl Streamed {
             Rpc::RangeStream => whole(this.range(only(&mut requests).await?)?),
             Rpc::Observe => whole(this.observe(only(&mut requests).await?)),
             _ => {
-                return Err(Status::new(
-                    Code::Internal,
-                    "quorate: internal error: this method is not a streaming call",
-                ));
+                let text = "quorate: internal error: this method is not a streaming call";
+                return Err(Status::new(Code::Internal, text));
             }
         };
         let ended = future::select(stopped.boxed(), leader_lost.boxed());
@@ -159,10 +153,8 @@ impl Streamed {
     }
 
     fn range(self: Arc<Self>, request: pb::RangeRequest) -> Result<Frames, Status> {
-        let pages = Pages::new(
-            convert::range(request),
-            self.context.config.max_request_bytes,
-        )?;
+        let bytes_max = self.context.config.max_request_bytes;
+        let pages = Pages::new(convert::range(request), bytes_max)?;
         let answers = stream::try_unfold((self, pages), |(this, mut pages)| async {
             if pages.is_done() {
                 return Ok(None);
@@ -170,10 +162,8 @@ impl Streamed {
             let page = pages.next(this.call()).await?;
             let header = this.header(page.revision).filter(|_| pages.is_done());
             let range_response = Some(convert::range_result(page, header));
-            Ok(Some((
-                encode(&pb::RangeStreamResponse { range_response })?,
-                (this, pages),
-            )))
+            let frame = encode(&pb::RangeStreamResponse { range_response })?;
+            Ok(Some((frame, (this, pages))))
         });
         Ok(answers.boxed())
     }
@@ -204,10 +194,8 @@ impl Streamed {
             |(this, name, last)| async move {
                 let call = this.call();
                 let (revision, leader) = call.observe(&name, last.as_ref()).await?;
-                let (header, kv) = (
-                    this.header(revision),
-                    Some(convert::key_value(leader.clone())),
-                );
+                let header = this.header(revision);
+                let kv = Some(convert::key_value(leader.clone()));
                 let frame = encode(&v3electionpb::LeaderResponse { header, kv })?;
                 Ok(Some((frame, (this, name, Some(leader)))))
             },

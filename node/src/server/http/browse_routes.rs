@@ -102,20 +102,17 @@ pub async fn history(
     let mut limit = 1_000;
     for (name, value) in query(head)? {
         match name.as_str() {
-            "limit" => limit = number(&name, &value, 1, CHANGES_MAX as i64)?,
+            "limit" => limit = number(&name, &value, 1, CHANGES_MAX as i64)? as usize,
             _ => return Err(unknown_parameter(&name, "limit")),
         }
     }
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let (changes, compacted) = call.changes(key.into(), limit).await?;
     let changes = changes.iter().map(ChangeJson::from).collect();
-    Ok(reply::json(
-        StatusCode::OK,
-        &HistoryJson {
-            changes,
-            compact_revision: compacted.0,
-        },
-    ))
+    let body = HistoryJson {
+        changes,
+        compact_revision: compacted.0,
+    };
+    Ok(reply::json(StatusCode::OK, &body))
 }
 
 pub async fn revision_at(call: Call<'_>, moment: &[u8]) -> Result<Revision, Problem> {

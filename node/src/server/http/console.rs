@@ -5,11 +5,9 @@
 //! `cargo xtask console` builds the files that this module embeds.
 //! Must not know: what the page shows.
 
-use super::gateway;
-use super::info;
-use super::origin;
 use super::query::{get, number, query};
 use super::reply::{self, Payload, Problem};
+use super::{gateway, info, origin};
 use crate::config::Console;
 use crate::server::conn::connection::Connection;
 use crate::server::conn::receive::Pieces;

@@ -78,7 +78,7 @@ async fn unary(
     head: &request::Parts,
     body: Pieces,
 ) -> Result<Payload, Status> {
-    let (described, bytes_max) = (describe(method)?, json_bytes_max(connection));
+    let (described, bytes_max) = (describe(method), json_bytes_max(connection));
     let check = |_: &[u8], so_far| check_size(so_far, bytes_max).map(|()| bytes_max);
     let (json, held) = receive(connection, &head.headers, body, check).await?;
     let message = Message {
@@ -118,18 +118,11 @@ fn in_pieces(
         let described = DESCRIPTORS
             .get_message_by_name(name)
             .expect("etcd defines it");
-        to_json(
-            &described,
-            &[&protobuf::header(message.len())?[..], &message].concat(),
-            ["", ""],
-        )
+        let frame = [&protobuf::header(message.len())?[..], &message].concat();
+        to_json(&described, &frame, ["", ""])
     };
-    pieces::json(
-        client,
-        to_json(output, &outline.frames, around)?,
-        outline.lists,
-        array,
-    )
+    let text = to_json(output, &outline.frames, around)?;
+    pieces::json(client, text, outline.lists, array)
 }
 
 /// Serves a streaming call. Requests are concatenated JSON objects. Each response is one line, sent
@@ -140,12 +133,8 @@ async fn streamed(
     head: &request::Parts,
     body: Pieces,
 ) -> Result<Payload, Status> {
-    let answers = lines(
-        connection,
-        method,
-        metadata(&head.headers),
-        body.into_data_stream(),
-    );
+    let (metadata, pieces) = (metadata(&head.headers), body.into_data_stream());
+    let answers = lines(connection, method, metadata, pieces);
     // As in etcd, the HTTP status is not sent until the first response is ready.
     let mut answers = answers.await?.fuse();
     let answers = stream::iter(answers.try_next().await?.map(Ok)).chain(answers);
@@ -187,7 +176,7 @@ async fn open<E: Display + Send + 'static>(
     metadata: HeaderMap,
     pieces: impl Stream<Item = Result<Bytes, E>> + Unpin + Send + 'static,
 ) -> Result<pieces::Pieces, Status> {
-    let (described, bytes_max) = (describe(method)?, json_bytes_max(connection));
+    let (described, bytes_max) = (describe(method), json_bytes_max(connection));
     let (input, output, mut scan) = (described.input(), described.output(), ObjectScan::default());
     let objects = split(pieces, &connection.client.received, move |so_far| {
         let len = scan.first_len(so_far);
@@ -228,9 +217,9 @@ fn error_line(status: &Status) -> String {
     format!("{}\n", json!({"error": error(status)}))
 }
 
-fn describe(method: &Method) -> Result<MethodDescriptor, Status> {
+fn describe(method: &Method) -> MethodDescriptor {
     let found = method.descriptor();
-    Ok(found.expect("methods with a path in the gateway have descriptors"))
+    found.expect("methods with a path in the gateway have descriptors")
 }
 
 /// Returns the size limit of a JSON request: the gRPC limit plus the overhead of base64.

@@ -18,19 +18,14 @@ struct Version {
 }
 
 pub fn version(context: &Context) -> Response<Bytes> {
-    let joined = context.service.standing().stored.is_some();
+    let (etcdcluster, storage) = match context.service.standing().stored {
+        Some(_) => (ETCD_CLUSTER_VERSION, ETCD_STORAGE_VERSION),
+        None => ("not_decided", "unknown"),
+    };
     let body = Version {
         etcdserver: ETCD_VERSION,
-        etcdcluster: if joined {
-            ETCD_CLUSTER_VERSION
-        } else {
-            "not_decided"
-        },
-        storage: if joined {
-            ETCD_STORAGE_VERSION
-        } else {
-            "unknown"
-        },
+        etcdcluster,
+        storage,
         quorate: env!("CARGO_PKG_VERSION"),
     };
     reply::json(StatusCode::OK, &body)

@@ -71,10 +71,8 @@ pub fn to_json(
     [before, after]: [&str; 2],
 ) -> Result<Bytes, Status> {
     let failed = |error: &dyn std::error::Error| Status::new(Code::Internal, error.to_string());
-    let (mut json, options) = (
-        Vec::with_capacity(frames.len() / 3 * 4 + 1024),
-        SerializeOptions::new().use_proto_field_name(true),
-    );
+    let mut json = Vec::with_capacity(frames.len() / 3 * 4 + 1024);
+    let options = SerializeOptions::new().use_proto_field_name(true);
     for message in messages(frames) {
         let message =
             DynamicMessage::decode(descriptor.clone(), message).map_err(|e| failed(&e))?;

@@ -22,12 +22,8 @@ pub async fn probe(
     let rest = head.uri.path()[1 + kind.len()..].trim_start_matches('/');
     let options = Options::parse(head)?;
     let chosen: Vec<Check> = if rest.is_empty() {
-        let excluded = |check: &Check| options.exclude.iter().any(|name| name == check.name());
-        checks
-            .iter()
-            .copied()
-            .filter(|check| !excluded(check))
-            .collect()
+        let is_included = |check: &Check| options.exclude.iter().all(|name| name != check.name());
+        checks.iter().copied().filter(is_included).collect()
     } else {
         let known = checks.iter().copied().find(|check| check.name() == rest);
         let names: Vec<&str> = checks.iter().map(|check| check.name()).collect();

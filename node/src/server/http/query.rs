@@ -29,34 +29,25 @@ pub fn unknown_parameter(name: &str, known: &str) -> Problem {
 }
 
 pub fn flag(name: &str, value: &[u8]) -> Result<bool, Problem> {
-    match value {
-        b"" | b"true" | b"1" => Ok(true),
-        b"false" | b"0" => Ok(false),
-        _ => Err(Problem::bad(
-            format!(
-                "{name}={} is neither true nor false",
-                String::from_utf8_lossy(value)
-            ),
+    match &*String::from_utf8_lossy(value) {
+        "" | "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        other => Err(Problem::bad(
+            format!("{name}={other} is neither true nor false"),
             format!("Use {name}=true, or omit the parameter."),
         )),
     }
 }
 
 pub fn number(name: &str, value: &[u8], min: i64, max: i64) -> Result<i64, Problem> {
-    let parsed = std::str::from_utf8(value)
-        .ok()
-        .and_then(|text| text.parse().ok());
-    parsed
-        .filter(|number| (min..=max).contains(number))
-        .ok_or_else(|| {
-            Problem::bad(
-                format!(
-                    "{name}={} is not an integer in the allowed range",
-                    String::from_utf8_lossy(value)
-                ),
-                format!("Use an integer from {min} to {max}."),
-            )
-        })
+    let text = String::from_utf8_lossy(value);
+    match text.parse::<i64>() {
+        Ok(number) if (min..=max).contains(&number) => Ok(number),
+        _ => Err(Problem::bad(
+            format!("{name}={text} is not an integer in the allowed range"),
+            format!("Use an integer from {min} to {max}."),
+        )),
+    }
 }
 
 pub fn get<T>(

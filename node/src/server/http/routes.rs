@@ -6,14 +6,9 @@
 //! Must not know: gRPC, HTTP versions.
 
 use super::browse_routes::{children, history, revision_at};
-use super::console;
-use super::gateway;
-use super::info;
-use super::openapi;
-use super::probes;
 use super::query::{flag, get, malformed, number, query, unknown_parameter, wrong_method};
 use super::reply::{self, KeyValueJson, Payload, Problem, textual};
-use super::sse;
+use super::{console, gateway, info, openapi, probes, sse};
 use crate::server::conn::connection::{Connection, Surface, collect};
 use crate::server::conn::receive::{Pieces, Unreceived};
 use crate::server::counting::Counted;
@@ -40,6 +35,7 @@ const KEY_REMEDY: &str = "Send GET, PUT or DELETE to /key/NAME, and percent-enco
     not allowed in a path. To list keys, send GET /key?prefix=TEXT&limit=N.";
 const PUT_REMEDY: &str = "Send a JSON object with one field: {\"value\": \"text\"}, or \
     {\"value_base64\": \"…\"} for bytes that are not UTF-8.";
+const SIZE_REMEDY: &str = "Store a smaller value, or raise --max-request-bytes on every member.";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BodyError {
@@ -63,10 +59,8 @@ pub async fn answer(
     let (route, answer) = match admit(connection, head) {
         Ok(()) if connection.surface == Surface::Grpc => {
             let remedy = "Send HTTP requests to one of this member's --listen-client-http-urls.";
-            (
-                "refused",
-                Err(Problem::missing("this port serves gRPC only", remedy)),
-            )
+            let problem = Problem::missing("this port serves gRPC only", remedy);
+            ("refused", Err(problem))
         }
         Ok(()) if head.method == Method::OPTIONS && hosts.listed_origin(head).is_some() => {
             ("preflight", Ok(Response::new(Payload::Whole(Bytes::new()))))
@@ -84,13 +78,8 @@ pub async fn answer(
     };
     let mut response = answer.unwrap_or_else(|problem| problem.answering(head).map(Payload::Whole));
     hosts.share(head, response.headers_mut());
-    let status = response.status();
-    context
-        .metrics
-        .server
-        .http_requests
-        .with_label_values(&[route, status.as_str()])
-        .inc();
+    let (requests, status) = (&context.metrics.server.http_requests, response.status());
+    requests.with_label_values(&[route, status.as_str()]).inc();
     response
 }
 
@@ -152,10 +141,8 @@ async fn routed(
         return ("/console", console::answer(connection, head, body).await);
     }
     if let Some(route) = gateway::route(path).filter(|_| context.config.gateway) {
-        return (
-            "/v3",
-            Ok(gateway::answer(connection, head, route, body).await),
-        );
+        let answer = gateway::answer(connection, head, route, body).await;
+        return ("/v3", Ok(answer));
     }
     let client = connection.client_of(&head.headers).await;
     if path == "/watch" || path.starts_with("/watch/") {
@@ -169,10 +156,8 @@ async fn routed(
         "/metrics" => ("/metrics", get(head, || Ok(info::metrics(context)))),
         "/openapi.json" => {
             let document = openapi::document(&context.methods, context.config.gateway);
-            (
-                "/openapi.json",
-                get(head, || Ok(reply::json(StatusCode::OK, &document))),
-            )
+            let answer = get(head, || Ok(reply::json(StatusCode::OK, &document)));
+            ("/openapi.json", answer)
         }
         "/children" => ("/children", children(call, head).await),
         "/key" | "/key/" => return ("/key", list(&client, head).await),
@@ -285,13 +270,9 @@ async fn get_key(
     let revision = request.revision.0;
     let found = call.range(request, |result, _| {
         let pair = result.kvs.into_iter().next()?;
-        Some((
-            pair.mod_revision,
-            Found {
-                pair: pair.into(),
-                revision: result.revision.0,
-            },
-        ))
+        let (tag, revision) = (pair.mod_revision, result.revision.0);
+        let pair = KeyValueJson::from(pair);
+        Some((tag, Found { pair, revision }))
     });
     match found.await? {
         Some((tag, found)) => Ok(tagged(reply::json(StatusCode::OK, &found), tag)),
@@ -322,7 +303,7 @@ async fn put_key(
             status: StatusCode::PAYLOAD_TOO_LARGE,
             ..Problem::bad(
                 format!("the body is larger than the limit of {bytes_max} bytes"),
-                "Store a smaller value, or raise --max-request-bytes on every member.",
+                SIZE_REMEDY,
             )
         },
         BodyError::Unreceived(Unreceived::Broken(_)) => {
@@ -381,13 +362,9 @@ fn condition(head: &request::Parts, key: &Bytes) -> Result<Option<Compare>, Prob
             ));
         }
     };
-    let (interval, target) = (
-        Interval::Key(key.clone()),
-        CompareTarget::Mod(Revision(revision)),
-    );
     Ok(Some(Compare {
-        interval,
-        target,
+        interval: Interval::Key(key.clone()),
+        target: CompareTarget::Mod(Revision(revision)),
         result,
     }))
 }
@@ -414,18 +391,12 @@ async fn write(
         failure: Vec::new(),
     };
     let (revision, result) = call.txn(txn).await.map_err(|status| {
-        let too_large = status == errors::REQUEST_TOO_LARGE;
-        let problem = Problem::from(status);
-        if too_large {
-            Problem {
-                status: StatusCode::PAYLOAD_TOO_LARGE,
-                remedy: "Store a smaller value, or raise --max-request-bytes on every member."
-                    .to_owned(),
-                ..problem
-            }
-        } else {
-            problem
+        let mut problem = Problem::from(status);
+        if problem.cause == Some(errors::REQUEST_TOO_LARGE) {
+            problem.status = StatusCode::PAYLOAD_TOO_LARGE;
+            SIZE_REMEDY.clone_into(&mut problem.remedy);
         }
+        problem
     })?;
     let deleted = match result.responses.first() {
         Some(TxnOpResult::DeleteRange { result, .. }) => Some(result.deleted),
@@ -442,16 +413,14 @@ async fn write(
         }
     };
     let (key, key_base64) = textual(key);
-    let response = reply::json(
-        StatusCode::OK,
-        &Changed {
-            key,
-            key_base64,
-            deleted,
-            lease,
-            revision: revision.0,
-        },
-    );
+    let changed = Changed {
+        key,
+        key_base64,
+        deleted,
+        lease,
+        revision: revision.0,
+    };
+    let response = reply::json(StatusCode::OK, &changed);
     Ok(if deleted.is_some() {
         response
     } else {
@@ -495,13 +464,8 @@ async fn delete_key(
         interval: Interval::Key(key.clone()),
         prev_kv: false,
     };
-    write(
-        call,
-        &key,
-        condition(head, &key)?,
-        TxnOp::DeleteRange(delete),
-    )
-    .await
+    let condition = condition(head, &key)?;
+    write(call, &key, condition, TxnOp::DeleteRange(delete)).await
 }
 
 /// Serves `/key?prefix=…&limit=…&after=…`, which lists keys.

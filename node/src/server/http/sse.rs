@@ -73,10 +73,8 @@ pub async fn watch(
     let ended = ended.map(|it| it.factor_first().0);
     let payload = Payload::until_error(unless(messages.try_flatten().boxed(), ended), |status| {
         let code = quorate_member::metrics::CODES[status.code as usize];
-        format!(
-            "event: error\ndata: {}\n\n",
-            json!({"code": code, "message": status.message})
-        )
+        let data = json!({"code": code, "message": status.message});
+        format!("event: error\ndata: {data}\n\n")
     });
     let mut response = reply::typed(StatusCode::OK, "text/event-stream", "").map(|_| payload);
     response

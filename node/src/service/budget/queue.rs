@@ -50,10 +50,8 @@ impl Place<'_> {
     pub(super) fn claim(&mut self, bytes: Option<usize>) {
         let queue = self.queue;
         let next_ticket = || queue.last_ticket.fetch_add(1, Ordering::Relaxed);
-        let (ticket, mut claims) = (
-            *self.ticket.get_or_insert_with(next_ticket),
-            queue.claims.lock(),
-        );
+        let ticket = *self.ticket.get_or_insert_with(next_ticket);
+        let mut claims = queue.claims.lock();
         match bytes {
             Some(bytes) => claims.insert(ticket, bytes),
             None => claims.remove(&ticket),

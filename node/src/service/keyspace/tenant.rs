@@ -250,10 +250,8 @@ impl Scope {
             && bytes >= RESPONSE_BYTES_PER_REQUEST
         {
             let per_second = keyspace.settings.limits.requests_per_second;
-            let (amount, now_ns) = (
-                bytes / RESPONSE_BYTES_PER_REQUEST,
-                tenant.clock.monotonic_ns(),
-            );
+            let amount = bytes / RESPONSE_BYTES_PER_REQUEST;
+            let now_ns = tenant.clock.monotonic_ns();
             tenant.requests.lock().charge(amount, per_second, now_ns);
         }
     }
