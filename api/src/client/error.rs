@@ -161,6 +161,8 @@ impl Kind {
             _ if routes::is_transient(message) => Self::Moving,
             Some((kind, ..)) => *kind,
             None if message.starts_with("grpc: received message larger") => Self::TooLarge,
+            // etcd rejects a JWT in this way after any change to users or roles.
+            None if message == "etcdserver: revision of auth store is old" => Self::InvalidToken,
             None => Self::Other,
         }
     }

@@ -198,7 +198,7 @@ impl Client {
             .router
             .as_ref()
             .filter(|_| error.kind() == Kind::WrongPartition);
-        outdated.is_some_and(|cached| lock(cached).take().is_some())
+        outdated.map(|cached| *lock(cached) = None).is_some()
     }
 }
 

@@ -139,6 +139,7 @@ impl Client {
         if self.current().login().is_some() {
             let mut others = endpoints.clone();
             others.retain(|url| !self.options.endpoints.contains(url));
+            others.retain(|url| !uses_tls(&self.options_for(vec![url.clone()])));
             check_security(&self.options, &others)?;
         }
         let options = self.options_for(endpoints);
@@ -297,8 +298,8 @@ impl Client {
     /// Returns an error of the kind [`Kind::Compacted`], which makes the caller read again.
     fn history_replaced(&self) -> Error {
         self.refused(Status::out_of_range(
-            "etcdserver: mvcc: required revision has been compacted; the cluster was wiped, \
-             restored or replaced while it was being read",
+            "etcdserver: mvcc: required revision has been compacted; the cluster was wiped or \
+             restored, or the keyspace has moved",
         ))
     }
 

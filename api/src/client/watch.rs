@@ -69,7 +69,7 @@ impl Watch {
         loop {
             let Some((stream, _)) = &mut self.stream else {
                 tokio::time::sleep(REOPEN_PAUSE).await;
-                let probe = KeyRange::one(&self.request.key).request();
+                let probe = KeyRange::one(&KeyRange::from_key(&self.request.key).key).request();
                 let now = self.client.range(probe).await?.header.unwrap_or_default();
                 if now.cluster_id != self.seen.0 || now.revision < self.seen.1 {
                     return Err(self.client.history_replaced());

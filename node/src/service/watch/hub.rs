@@ -315,7 +315,7 @@ impl Hub {
         }
     }
 
-    /// Makes all live watchers fall behind that watch a key in `interval`.
+    /// Marks every live watcher of a key in `interval` as behind, so that it replays from the log.
     pub fn fall_behind_in(&mut self, interval: &Interval, from: Revision) {
         for group in self.groups.overlapping(interval) {
             self.group_falls_behind(group, from);

@@ -3,7 +3,7 @@
 //! `rows.rs` is the table, and `cargo xtask fix` writes it to `docs/internals/fault-matrix.md`.
 //! `cargo xtask faults` disables each guard in turn and checks that its tests fail.
 
-// The fault descriptions and the seed kinds are used only for the generated document.
+// Some fields of these rows are read only by the generator of `fault-matrix.md`.
 #[allow(dead_code, reason = "compiled again by examples/fault_matrix.rs")]
 mod rows;
 

@@ -186,7 +186,9 @@ async fn follow(source: &Store, copy: &mut Replica, printer: &Printer) -> Result
     };
     // Do not resume the watch, because the source may come back from a restore with other data.
     let once = source.client.api.clone().without_retries();
-    let mut watch = source.checked(once.watch(create).await)?;
+    let Ok(mut watch) = once.watch(create).await else {
+        return Ok(());
+    };
     let (mut ticks, mut told) = (tokio::time::interval(REPORT_INTERVAL), None);
     loop {
         let events = tokio::select! {
