@@ -473,7 +473,7 @@ fn check_warns_that_a_star_in_a_prefix_is_not_a_wildcard() {
 fn schedule_with_a_number_out_of_range_is_rejected() {
     let with = |it| {
         check(&format!(
-            "{HEAD}spec: {{backup: {{url: 's3://a', verifySchedule: '{it}'}}}}"
+            "{HEAD}spec: {{backup: {{url: 's3://a', credentials: {{ambient: true}}, verifySchedule: '{it}'}}}}"
         ))
     };
     assert!(
