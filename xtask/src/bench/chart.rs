@@ -30,7 +30,9 @@ fn heading(table: Table) -> &'static str {
         Table::Failover => "Median write gap when the leader stops",
         Table::Trials => "CPU per event or request",
         Table::Disk => "p99 latency of a client with all endpoints",
-        Table::Expiry | Table::Size | Table::Background => "Time to complete",
+        Table::Large => "Sustained rate",
+        Table::Counts => "Work per request",
+        Table::Expiry | Table::Size | Table::Background | Table::Pods => "Time to complete",
     }
 }
 

@@ -102,8 +102,18 @@ impl Measured {
 
     /// Runs a load generator against all members.
     pub fn run(program: &Path, cluster: &Cluster, args: &str) -> Result<Self> {
+        Self::run_with(program, cluster, args, |_| Ok(()))
+    }
+
+    /// Like [`Self::run`]. It calls `switch` with true after the setup, and with false at the end.
+    pub fn run_with(
+        program: &Path,
+        cluster: &Cluster,
+        args: &str,
+        mut switch: impl FnMut(bool) -> Result<()>,
+    ) -> Result<Self> {
         let resident = || -> Result<f64> {
-            let each = (0..3).map(|slot| cluster.resident_bytes(slot));
+            let each = (0..cluster.size()).map(|slot| cluster.resident_bytes(slot));
             Ok(each.sum::<Result<u64>>()? as f64)
         };
         let idle_bytes = resident()?;
@@ -117,6 +127,7 @@ impl Measured {
         let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
         let mut hear = || -> Result<(String, f64, f64)> {
             let line = lines.next().context("the load generator failed")??;
+            switch(!line.starts_with("end"))?;
             Ok((line, cluster.cpu_seconds()?, resident()?))
         };
         let heard = hear().and_then(|begin| Ok((begin, hear()?)));

@@ -6,14 +6,16 @@
 
 mod archive;
 mod backup;
+mod cgroup;
 mod chart;
 mod compare;
 mod control;
-mod cpu_limit;
+mod counts;
 mod disks;
 mod failover;
 mod keyspaces;
 mod kubernetes;
+mod large;
 mod load;
 mod million;
 mod partitions;
@@ -50,7 +52,7 @@ pub struct Options {
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also measure watchers, leases, bad disks, backups and large stores (85 minutes, 35 GB).
+    /// Also measure watchers, leases, bad disks, backups and large stores (95 minutes, 40 GB).
     #[arg(long)]
     trials: bool,
     /// The number of rounds for each watch, lease and transaction trial.
@@ -141,6 +143,8 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
     if !stage.options.trials {
         return Ok(());
     }
+    large::run(stage, report)?;
+    counts::run(stage, report)?;
     trials::run(stage, report)?;
     disks::run(stage, report)?;
     for (name, trial) in [backup::ALL, archive::ALL, keyspaces::ALL, partitions::ALL].concat() {

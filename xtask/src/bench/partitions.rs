@@ -1,6 +1,6 @@
 //! Measures how writes scale with the partitions of a keyspace, and the pause of a move.
 
-use super::cpu_limit::CpuLimit;
+use super::cgroup::Cgroup;
 use super::load::{Measured, QUORATE, Stage, Trial, above};
 use super::stats::median;
 use anyhow::{Result, ensure};
@@ -92,7 +92,7 @@ fn puts_per_second(stage: &Stage, size: u16) -> Result<f64> {
         .iter()
         .flat_map(|it| (0..3).map(move |slot| (it, slot)))
     {
-        limits.push(CpuLimit::new(cluster.pid(slot), CPU_PERCENT)?);
+        limits.push(Cgroup::limiting_cpu(cluster.pid(slot), CPU_PERCENT)?);
     }
     Ok(Measured::run(&stage.tools.tenants, &pool.clusters[0], "routed")?.per_second())
 }

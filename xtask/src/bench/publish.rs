@@ -28,6 +28,22 @@ fn columns(table: Table) -> &'static [&'static str] {
             "p99 of concurrent puts (ms)",
             "Ratio",
         ],
+        Table::Large => &[
+            "Sustained writes/s",
+            "p99 (ms)",
+            "CPU per write (µs)",
+            "Writes/s at twice the rate",
+            "Elections",
+            "Expired leases",
+            "Serial time (µs)",
+        ],
+        Table::Counts => &[
+            "System calls",
+            "Context switches",
+            "Page faults",
+            "Allocations",
+        ],
+        Table::Pods => &["Small / large", "Ratio"],
         Table::Disk => &["Failures", "p99 (ms)", "Healthy p99 (ms)"],
         Table::Background => &["Time (s)", "p99 of puts (ms)", "Usual p99 (ms)"],
         Table::Size => &[

@@ -13,6 +13,9 @@ pub enum Table {
     Disk,
     Size,
     Background,
+    Large,
+    Counts,
+    Pods,
 }
 
 /// The published result of one workload.

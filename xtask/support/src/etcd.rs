@@ -144,6 +144,11 @@ pub fn steady() -> Result<PathBuf> {
     client("etcd-steady", include_str!("steady.go"))
 }
 
+/// Builds the client that `large.go` describes if it is missing, and returns its path.
+pub fn large() -> Result<PathBuf> {
+    client("etcd-large", include_str!("large.go"))
+}
+
 /// Builds one of our etcd clients from its source if it is missing, and returns its path.
 fn client(name: &'static str, main: &'static str) -> Result<PathBuf> {
     let program = Program {

@@ -15,7 +15,7 @@ use std::time::Duration;
 const FLAGS: &str = "--quota-backend-bytes=1000000000000 --max-txn-ops=1000";
 const TIMEOUT: Duration = Duration::from_secs(3600);
 /// The obsolete bytes that compaction can leave: a 64 MiB file is rewritten once a third is stale.
-const RESIDUE_BYTES: u64 = (64 << 20) / 3;
+pub const RESIDUE_BYTES: u64 = (64 << 20) / 3;
 
 pub struct Store<'a> {
     stage: &'a Stage<'a>,

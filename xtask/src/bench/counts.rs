@@ -1,0 +1,151 @@
+//! Counts the system calls, context switches, page faults and allocations of a request, summed over
+//! the members. They vary far less between runs than times do. It needs `perf` and root.
+
+use super::load::{Measured, Stage};
+use super::publish::number;
+use super::report::{Report, Table};
+use anyhow::{Context, Result, ensure};
+use quorate_support::cluster::Cluster;
+use quorate_support::shell;
+use std::io::Write;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+const KERNEL_EVENTS: [&str; 3] = ["raw_syscalls:sys_enter", "context-switches", "page-faults"];
+/// The functions of mimalloc that Rust's allocator calls.
+const ALLOCATORS: [&str; 3] = [
+    "mi_malloc_aligned",
+    "mi_zalloc_aligned",
+    "mi_realloc_aligned",
+];
+
+pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+    let objects = format!("--objects={}", stage.scaled(20_000, 1));
+    let loads = [
+        (
+            "lone put",
+            &stage.tools.load,
+            "--clients=1 --connections=1 --keys=1000 --for=3s put".into(),
+        ),
+        (
+            "Kubernetes update",
+            &stage.tools.kubernetes,
+            format!("{objects} update"),
+        ),
+        (
+            "Kubernetes list",
+            &stage.tools.kubernetes,
+            format!("{objects} --lists=3 list"),
+        ),
+    ];
+    for (which, server) in (0..).zip(stage.servers) {
+        if !stage.selects(&format!("counts: {}", server.name)) {
+            continue;
+        }
+        // Allocations get a cluster of their own, because counting them slows the members down.
+        let mut figures = vec![Vec::new(); loads.len()];
+        let offsets = allocator_offsets(&server.program)?;
+        for offsets in [None].into_iter().chain(offsets.iter().map(Some)) {
+            let cluster = stage.start(which)?;
+            for ((_, program, args), figures) in loads.iter().zip(&mut figures) {
+                figures.extend(count(&cluster, offsets, program, args)?);
+            }
+        }
+        let heading = "per request: system calls, context switches, page faults, allocations";
+        report.print_heading(Table::Counts, heading);
+        for ((load, ..), figures) in loads.iter().zip(figures) {
+            let mut cells = Vec::from_iter(figures.iter().map(|figure| number(*figure, 1)));
+            cells.resize(4, "n/a".to_owned());
+            let title = format!("{load}, {}", server.name);
+            println!("{title:<30} {}", cells.join("  "));
+            report.add(Table::Counts, &title, cells, None);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the addresses of [`ALLOCATORS`] in a binary, or `None` if it lacks their symbols.
+fn allocator_offsets(program: &Path) -> Result<Option<Vec<u64>>> {
+    let symbols = shell::output("nm", &["--quiet", &program.to_string_lossy()])?;
+    let offset = |name: &&str| {
+        let line = symbols
+            .lines()
+            .find(|line| line.split(' ').nth(2) == Some(name))?;
+        u64::from_str_radix(line.split(' ').next()?, 16).ok()
+    };
+    Ok(ALLOCATORS.iter().map(offset).collect())
+}
+
+/// Runs a load. Returns each kernel event per request, or with `offsets` the allocations.
+fn count(
+    cluster: &Cluster,
+    offsets: Option<&Vec<u64>>,
+    program: &Path,
+    args: &str,
+) -> Result<Vec<f64>> {
+    let start = |slot| {
+        let pid = cluster.pid(slot);
+        let Some(offsets) = offsets else {
+            return Counter::start(pid, &KERNEL_EVENTS.join(","));
+        };
+        // A hardware breakpoint counts the calls. The first mapped file is the binary.
+        let maps = shell::read(Path::new(&format!("/proc/{pid}/maps")))?;
+        let binary = maps.lines().find(|line| line.contains('/'));
+        let (base, _) = binary
+            .and_then(|it| it.split_once('-'))
+            .context("no binary is mapped")?;
+        let base = u64::from_str_radix(base, 16)?;
+        let events = offsets
+            .iter()
+            .map(|offset| format!("mem:{:#x}:x", base + offset));
+        Counter::start(pid, &Vec::from_iter(events).join(","))
+    };
+    let mut counters = (0..cluster.size()).map(start).collect::<Result<Vec<_>>>()?;
+    let switch = |is_on| {
+        counters
+            .iter_mut()
+            .try_for_each(|it| it.command(if is_on { "enable" } else { "disable" }))
+    };
+    let measured = Measured::run_with(program, cluster, args, switch)?;
+    let mut sums = vec![0.0; 3];
+    for counter in counters {
+        for (sum, count) in sums.iter_mut().zip(counter.finish()?) {
+            *sum += count / measured.count;
+        }
+    }
+    ensure!(sums[0] > 0.0, "perf counted nothing");
+    Ok(offsets.map_or(sums.clone(), |_| vec![sums.iter().sum()]))
+}
+
+/// `perf stat` for one process. It starts disabled, and exits with that process at the latest.
+struct Counter(Child);
+
+impl Counter {
+    fn start(pid: u32, events: &str) -> Result<Self> {
+        let child = Command::new("perf")
+            .args(["stat", "-x;", "--delay=-1", "--control=fd:0", "-e", events])
+            .arg(format!("--pid={pid}"))
+            .stdin(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn();
+        Ok(Self(child.context(
+            "cannot start perf: install linux-perf, or add --skip counts",
+        )?))
+    }
+
+    fn command(&mut self, command: &str) -> Result<()> {
+        let input = self.0.stdin.as_mut().context("perf has no input")?;
+        writeln!(input, "{command}").context("perf has exited: run as root, or add --skip counts")
+    }
+
+    fn finish(self) -> Result<Vec<f64>> {
+        shell::signal(self.0.id(), "INT")?;
+        let text = String::from_utf8(self.0.wait_with_output()?.stderr)?;
+        let counts = Vec::from_iter(
+            text.lines()
+                .filter_map(|it| it.split(';').next()?.parse().ok()),
+        );
+        ensure!(counts.len() == 3, "perf did not count every event:\n{text}");
+        Ok(counts)
+    }
+}
