@@ -236,12 +236,11 @@ impl Uploader {
         };
         let (archive, time) = (self.shared.open()?, self.shared.handle.time());
         let is_ahead = |own: Frontier| own.end.unix_ms > time.unix_ms + CLOCK_TOLERANCE_MS;
-        let mut is_due = now_ms >= self.survey_ms
-            || self
-                .frontier
-                .is_none_or(|it| time.is_settled && is_ahead(it));
-        // A client waits for a listing that shows its writes, so the upload comes first.
-        let is_healthy = self.shared.state.lock().log_problem.is_none();
+        let is_misdated = time.is_settled && self.frontier.is_some_and(is_ahead);
+        let mut is_due = now_ms >= self.survey_ms || self.frontier.is_none() || is_misdated;
+        // A client waits for a listing that shows its writes, so the upload comes first. A timeline
+        // that is dated in the future gets no more writes, because they would lose their times.
+        let is_healthy = self.shared.state.lock().log_problem.is_none() && !is_misdated;
         if !is_due || signals.is_awaited && is_healthy && self.frontier.is_some() {
             self.pass_barrier(&log)?;
             // Another leader may have uploaded the records that this one lacks.
