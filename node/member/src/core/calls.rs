@@ -16,8 +16,8 @@ pub enum LocalState {
         term: Term,
     },
     InForce(LogIndex),
-    /// The leader of `term` was asked to remove itself, and has stepped down. The log will show
-    /// whether it was removed.
+    /// The leader of `term` was asked to remove member `id`, which is that leader or this member,
+    /// and is no longer known as the leader. The log or the peers will show whether it did.
     Outlived {
         id: u64,
         term: Term,

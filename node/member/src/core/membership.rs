@@ -345,10 +345,10 @@ impl Core {
     }
 
     /// Handles a change of leader, after which calls sent to the old one have an unknown outcome.
-    /// Compare-and-set calls are safe to retry, so they are resent. Other calls fail, except that a
-    /// leader's removal of itself waits for the log.
+    /// Compare-and-set calls are safe to retry, so they are resent. Other calls fail. A removal of
+    /// the old leader or of this member waits instead, because it causes such a change itself.
     pub(super) fn calls_after_leader_change(&mut self, leader: Option<MemberId>) {
-        let term = self.raft.term();
+        let (term, own_id) = (self.raft.term(), self.id());
         let mut unknown = Vec::new();
         for (&call, local) in &mut self.calls.local {
             let LocalState::Sent {
@@ -363,10 +363,10 @@ impl Core {
             }
             if expected(&local.request.change).is_some() {
                 local.state = LocalState::Unsent;
-            } else if matches!(local.request.change, MemberChange::Remove { id, .. } if id == asked.0)
+            } else if let MemberChange::Remove { id, .. } = local.request.change
+                && (id == asked.0 || id == own_id)
             {
-                let (id, term) = (asked.0, then);
-                local.state = LocalState::Outlived { id, term };
+                local.state = LocalState::Outlived { id, term: then };
             } else {
                 unknown.push(call);
             }
