@@ -1,8 +1,7 @@
 //! The outgoing side of the transport: one dialed connection and a bounded backlog per peer.
 //!
 //! The thread that runs the member writes directly to the socket if that does not block. The rest
-//! waits in the backlog for the link's own thread, which also dials. With TLS, everything passes
-//! through the backlog, because the link's thread does the encryption.
+//! waits in the backlog for the link's own thread, which also dials and encrypts large chunks.
 //!
 //! If the backlog exceeds its limit, the connection is dropped instead of blocking the member. Raft
 //! resends what is needed. This module assumes that each chunk contains complete frames, and does
@@ -15,7 +14,6 @@ use super::{Local, Route, Sink};
 use crate::metrics::PeerMetrics;
 use crate::peer::{Capabilities, HelloRefusal};
 use crate::tls::Side;
-use quorate_base::env::Socket;
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::spawn;
 use quorate_base::incarnation::PeerIncarnation;
@@ -48,14 +46,12 @@ struct State {
     advertised: Vec<String>,
     /// The route of the last connection.
     route: Option<Route>,
-    stream: Option<Arc<dyn Socket>>,
+    stream: Option<Arc<PeerStream>>,
     life: Option<PeerIncarnation>,
     /// When `stream` was established, in ms, and the capabilities of the process at its other end.
     connection: Option<(u64, Capabilities)>,
     /// The IP address and incarnation of the peer's last call, until that address has been dialed.
     caller: Option<(IpAddr, PeerIncarnation)>,
-    /// Whether the connection uses TLS, so that only the link's thread may write to it.
-    secure: bool,
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
     /// The link's thread is writing, so no other thread may write.
@@ -97,7 +93,6 @@ impl Link {
             life: None,
             connection: None,
             caller: None,
-            secure: false,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
             writing: false,
@@ -169,7 +164,7 @@ impl Link {
             }
             return Sent::Disconnected;
         };
-        if state.secure || state.writing || !state.backlog.is_empty() {
+        if state.writing || !state.backlog.is_empty() {
             if state.backlog_bytes + frames.len() > BACKLOG_BYTES_MAX {
                 // The oldest chunk may start within a frame, so no part of the stream can be
                 // skipped. A peer this far behind gets a new connection.
@@ -190,11 +185,11 @@ impl Link {
             self.drop_stream(&mut state);
             return Sent::Disconnected;
         };
-        self.counters.sent_bytes.inc_by(written as u64);
-        if written < frames.len() {
-            // The first chunk of the backlog now begins within a frame: the link's thread finishes
-            // it before anything else may be written.
-            frames.drain(..written);
+        self.counters.sent_bytes.inc_by(written.bytes as u64);
+        if written.bytes < frames.len() || written.needs_flush {
+            // The first chunk of the backlog may begin within a frame, or be empty. The link's
+            // thread writes and flushes it before anything else may be written.
+            frames.drain(..written.bytes);
             state.backlog_bytes += frames.len();
             state.backlog.push_back(frames);
             state.writing = true;
@@ -211,7 +206,7 @@ impl Link {
 
     fn drop_stream(&self, state: &mut State) {
         if let Some(stream) = state.stream.take() {
-            stream.shutdown(Shutdown::Both);
+            stream.socket().shutdown(Shutdown::Both);
         }
         // The remaining bytes may start within a frame, so a new connection cannot use them.
         state.backlog.clear();
@@ -237,7 +232,7 @@ impl Link {
                     backoff = BACKOFF_MIN;
                     complained = None;
                     self.counters.active.set(1);
-                    self.serve(&stream, life, capabilities);
+                    self.serve(&Arc::new(stream), life, capabilities);
                     self.counters.active.set(0);
                     self.counters.disconnected.inc();
                 }
@@ -362,7 +357,7 @@ impl Link {
     }
 
     /// Writes the backlog whenever there is one, until the connection is lost.
-    fn serve(&self, stream: &PeerStream, life: PeerIncarnation, capabilities: Capabilities) {
+    fn serve(&self, stream: &Arc<PeerStream>, life: PeerIncarnation, capabilities: Capabilities) {
         let mut state = self.state.lock();
         let called_since = state.caller.is_some_and(|(_, called)| called != life);
         if state.closed || called_since {
@@ -370,11 +365,10 @@ impl Link {
             // handshake.
             return;
         }
-        state.stream = Some(stream.shared_socket());
+        state.stream = Some(Arc::clone(stream));
         state.life = Some(life);
         state.connection = Some((self.sink.now_ms(), capabilities));
         state.caller = None;
-        state.secure = stream.is_secure();
         loop {
             if state.backlog.is_empty() {
                 state.writing = false;
@@ -387,8 +381,8 @@ impl Link {
             state.writing = true;
             let piece = next_piece(&mut state);
             drop(state);
-            let mut writer = stream;
-            let written = writer.write_all(&piece);
+            let mut writer = &**stream;
+            let written = writer.write_all(&piece).and_then(|()| writer.flush());
             if written.is_ok() {
                 self.counters.sent_bytes.inc_by(piece.len() as u64);
             } else {
@@ -429,5 +423,12 @@ fn keep(state: &mut State, frames: Vec<u8>) {
     if frames.len() <= BACKLOG_DISCONNECTED_BYTES_MAX {
         state.backlog_bytes = frames.len();
         state.backlog.push_back(frames);
+    }
+}
+
+#[cfg(test)]
+impl Link {
+    pub(super) fn is_writing(&self) -> bool {
+        self.state.lock().writing
     }
 }

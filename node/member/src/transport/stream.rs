@@ -1,16 +1,16 @@
 //! A peer connection: a socket, wrapped in TLS if the peer port uses it.
 //!
-//! One thread reads and writes. Other threads may only shut the socket down. As with a plain
-//! socket, reads and writes use a shared reference. This module does not depend on frames.
+//! Only one thread at a time may read or write, but any thread may shut the socket down. As with a
+//! plain socket, reads and writes use a shared reference. This module does not depend on frames.
 
 use super::address::Place;
 use crate::tls::{Port, Side};
 use quorate_api::tls::reason::{explain, explain_io, tls_error};
 use quorate_api::tls::{HandshakeFailure, Reason};
 use quorate_base::env::Socket;
+use quorate_base::env::locks::Mutex;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, Connection, ServerConnection};
-use std::cell::RefCell;
 use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::Shutdown;
 use std::sync::Arc;
@@ -26,10 +26,13 @@ const FAREWELL_READS_MAX: usize = 8;
 const READ_BYTES: usize = 64 << 10;
 /// The maximum number of bytes that are encrypted before they are written to the socket.
 const WRITE_BYTES: usize = 256 << 10;
+/// The most bytes that [`PeerStream::write_now`] encrypts. That takes about as long as waking
+/// another thread to do it.
+const ENCRYPTED_NOW_BYTES_MAX: usize = 32 << 10;
 
 pub(crate) struct PeerStream {
     socket: Arc<dyn Socket>,
-    session: Option<RefCell<Session>>,
+    session: Option<Mutex<Session>>,
     /// The other end, if this member has opened the connection.
     pub(super) dialed: Option<Place>,
 }
@@ -45,6 +48,27 @@ impl Read for Inbound {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         self.0.read(buf)
     }
+}
+
+/// A socket whose writes never block. A write returns 0 if the socket is full.
+struct NonBlocking<'a>(&'a dyn Socket);
+
+impl Write for NonBlocking<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write_now(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The outcome of [`PeerStream::write_now`].
+pub(super) struct Written {
+    /// How many bytes the stream has accepted.
+    pub bytes: usize,
+    /// Whether some of them are encrypted but not sent, so that the stream must be flushed.
+    pub needs_flush: bool,
 }
 
 impl PeerStream {
@@ -122,7 +146,7 @@ impl PeerStream {
             .map_err(|error| explain_io(&error))?;
         Ok(Self {
             socket,
-            session: Some(RefCell::new(session)),
+            session: Some(Mutex::new(session)),
             dialed: None,
         })
     }
@@ -131,14 +155,20 @@ impl PeerStream {
         &*self.socket
     }
 
-    pub(super) fn shared_socket(&self) -> Arc<dyn Socket> {
-        Arc::clone(&self.socket)
-    }
-
-    /// Returns whether the stream uses TLS, in which case nothing may be written directly to the
-    /// socket.
-    pub(super) fn is_secure(&self) -> bool {
-        self.session.is_some()
+    /// Writes as many bytes as possible without blocking. With TLS, it accepts none of a large
+    /// buffer, because encrypting that would delay the caller.
+    pub(super) fn write_now(&self, bytes: &[u8]) -> io::Result<Written> {
+        let (bytes, needs_flush) = match &self.session {
+            None => (self.socket.write_now(bytes)?, false),
+            Some(_) if bytes.len() > ENCRYPTED_NOW_BYTES_MAX => (0, false),
+            Some(session) => {
+                let (tls, mut socket) = (&mut session.lock().tls, NonBlocking(&*self.socket));
+                let accepted = tls.writer().write(bytes)?;
+                while tls.wants_write() && tls.write_tls(&mut socket)? > 0 {}
+                (accepted, tls.wants_write())
+            }
+        };
+        Ok(Written { bytes, needs_flush })
     }
 }
 
@@ -223,7 +253,7 @@ impl Read for &PeerStream {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         match &self.session {
             None => self.socket.read(buf),
-            Some(session) => session.borrow_mut().read(&*self.socket, buf),
+            Some(session) => session.lock().read(&*self.socket, buf),
         }
     }
 }
@@ -232,14 +262,14 @@ impl Write for &PeerStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &self.session {
             None => self.socket.write(bytes),
-            Some(session) => session.borrow_mut().write(&*self.socket, bytes),
+            Some(session) => session.lock().write(&*self.socket, bytes),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         match &self.session {
             None => Ok(()),
-            Some(session) => session.borrow_mut().flush(&*self.socket),
+            Some(session) => session.lock().flush(&*self.socket),
         }
     }
 }

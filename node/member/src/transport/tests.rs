@@ -58,9 +58,10 @@ impl Recorder {
         let mut state = self.state.lock();
         let mut patience = 100;
         while !done(&state) {
-            self.changed
+            let waited = self
+                .changed
                 .wait_for(&mut state, Duration::from_millis(100));
-            patience -= 1;
+            patience -= u32::from(waited.timed_out());
             assert!(patience > 0, "{what} did not happen within 10 s");
         }
     }

@@ -77,6 +77,41 @@ fn messages_over_tls_arrive_intact_and_in_order() {
     }
 }
 
+/// The message that fills the socket is encrypted but only partly written. It must arrive although
+/// no later message pushes it out.
+#[test]
+fn message_that_fills_the_socket_arrives_when_the_tls_peer_resumes() {
+    let ca = TestCa::new("ca");
+    let (mut a, b) = (member(&ca, 1), member(&ca, 2));
+    a.dial(&b, 2);
+    a.send(2, &PeerMessage::Ping { sent_ns: 1 });
+    b.recorder
+        .wait_for("connection", |seen| !seen.delivered.is_empty());
+    let is_writing = || a.transport.links.lock()[&2].is_writing();
+    wait::until("an idle link", Duration::from_secs(10), || !is_writing()).unwrap();
+    // The peer stops reading, because it cannot deliver.
+    let stalled = b.recorder.state.lock();
+    let mut sent = Vec::new();
+    while !is_writing() {
+        let number = sent.len() as u64;
+        let message = PeerMessage::Forward {
+            term: Term(1),
+            commands: vec![(number, vec![9; 20_000].into())],
+        };
+        assert_eq!(a.send(2, &message), Sent::Accepted);
+        sent.push((1, message));
+        assert!(
+            number < 10_000,
+            "the link's thread was never asked to write"
+        );
+    }
+    assert!(sent.len() > 1, "the sender itself writes to a free socket");
+    drop(stalled);
+    b.recorder
+        .wait_for("delivery", |seen| seen.delivered.len() > sent.len());
+    assert!(b.recorder.state.lock().delivered[1..] == sent);
+}
+
 #[test]
 fn a_peer_without_tls_and_one_with_it_refuse_each_other() {
     let ca = TestCa::new("ca");
