@@ -9,6 +9,7 @@
 //!
 //! Must not know: HTTP.
 
+use super::gather::{Gathered, OWN_BYTES_MAX};
 use crate::service::budget::Transfer;
 use bytes::{Buf, Bytes};
 use std::io;
@@ -16,12 +17,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The most bytes coalesced into one write, or four full frames. Larger buffers are not copied.
-const GATHER_BYTES_MAX: usize = 65 << 10;
+/// A buffer of at least this size is written without a copy, unless other output is waiting.
+const UNCOPIED_BYTES_MIN: usize = OWN_BYTES_MAX / 2;
 /// The HTTP/2 driver flushes after each payload of at least this size.
 const PAYLOAD_BYTES_MIN: usize = 1024;
-/// The capacity of the write buffer that an idle connection keeps.
-const KEPT_BYTES_MAX: usize = 4 << 10;
 /// The most bytes to read before yielding, so that the connection's calls can consume them. h2
 /// would otherwise treat a burst of small frames as a flood.
 const READ_BYTES_MAX: usize = 48 << 10;
@@ -29,7 +28,7 @@ const READ_BYTES_MAX: usize = 48 << 10;
 pub struct ClientIo<S> {
     read: Bytes,
     /// Output of the HTTP driver that is not on the socket yet. `poll_flush` writes it.
-    unsent: Vec<u8>,
+    unsent: Gathered,
     sent: usize,
     /// The bytes that were read since the reader last had to wait.
     burst: usize,
@@ -45,7 +44,7 @@ impl<S> ClientIo<S> {
     pub fn new(read: Bytes, inner: S, sending: Transfer) -> Self {
         Self {
             read,
-            unsent: Vec::new(),
+            unsent: Gathered::default(),
             sent: 0,
             burst: 0,
             postpones_flushes: false,
@@ -83,8 +82,8 @@ fn write_unless_evicted(
 
 impl<S: AsyncWrite + Unpin> ClientIo<S> {
     fn poll_unsent(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.sent < self.unsent.len() {
-            let rest = &self.unsent[self.sent..];
+        while self.sent < self.unsent.bytes().len() {
+            let rest = &self.unsent.bytes()[self.sent..];
             let write = write_unless_evicted(&mut self.inner, &mut self.sending, task, rest);
             let written = ready!(write)?;
             if written == 0 {
@@ -128,19 +127,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientIo<S> {
         task: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.unsent.len() + bytes.len() > GATHER_BYTES_MAX {
+        if !self.unsent.has_room(bytes.len()) {
             ready!(self.poll_unsent(task))?;
         }
         self.expects_more = self.postpones_flushes && bytes.len() >= PAYLOAD_BYTES_MIN;
-        if bytes.len() >= GATHER_BYTES_MAX / 2 && self.unsent.is_empty() {
+        if bytes.len() >= UNCOPIED_BYTES_MIN && self.unsent.bytes().is_empty() {
             let Self { inner, sending, .. } = &mut *self;
             return write_unless_evicted(inner, sending, task, bytes);
         }
-        if self.unsent.len() + bytes.len() > GATHER_BYTES_MAX / 8 {
-            let more = GATHER_BYTES_MAX - self.unsent.len();
-            self.unsent.reserve_exact(more);
-        }
-        self.unsent.extend_from_slice(bytes);
+        self.unsent.extend(bytes);
         Poll::Ready(Ok(bytes.len()))
     }
 
@@ -150,7 +145,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientIo<S> {
             return Poll::Ready(Ok(()));
         }
         ready!(self.poll_unsent(task))?;
-        self.unsent.shrink_to(KEPT_BYTES_MAX);
+        self.unsent.release();
         Pin::new(&mut self.inner).poll_flush(task)
     }
 
@@ -218,24 +213,24 @@ mod tests {
         io.flush().await.unwrap();
         assert_eq!(io.inner.writes, [3000]);
         io.write_all(&[2; 300]).await.unwrap();
-        io.write_all(&[3; GATHER_BYTES_MAX]).await.unwrap();
+        io.write_all(&[3; OWN_BYTES_MAX]).await.unwrap();
         io.flush().await.unwrap();
-        assert_eq!(io.inner.writes, [3000, 300, GATHER_BYTES_MAX]);
-        assert!(io.unsent.capacity() <= KEPT_BYTES_MAX);
+        assert_eq!(io.inner.writes, [3000, 300, OWN_BYTES_MAX]);
     }
 
     #[tokio::test]
     async fn long_response_frames_are_coalesced_despite_per_frame_flushes() {
         let mut io = client_io(Bytes::new(), Recorder::default()).postponing_flushes();
-        for _ in 0..5 {
+        for _ in 0..16 {
             io.write_all(&[1; 9]).await.unwrap();
             io.write_all(&[2; 16 << 10]).await.unwrap();
             io.flush().await.unwrap();
         }
-        assert_eq!(io.inner.writes, [4 * (16 << 10) + 5 * 9]);
+        assert_eq!(io.inner.writes, [15 * (16 << 10) + 16 * 9]);
         io.flush().await.unwrap();
         assert_eq!(io.inner.writes[1..], [16 << 10]);
-        assert!(io.unsent.capacity() <= KEPT_BYTES_MAX);
+        let is_released = !io.unsent.has_room(OWN_BYTES_MAX + 1);
+        assert!(is_released, "an idle connection keeps no large buffer");
     }
 
     #[tokio::test]

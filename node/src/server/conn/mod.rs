@@ -9,6 +9,7 @@ mod blocks;
 pub mod client_io;
 pub mod connection;
 pub mod connection_limit;
+mod gather;
 pub mod listeners;
 pub mod monitor_port;
 pub mod read_ahead;
