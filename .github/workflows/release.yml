@@ -9,6 +9,7 @@ permissions:
 env:
   IMAGE: ${{ vars.IMAGE }} # The registry's host and the repository, without a tag.
   REGISTRY_USER: ${{ vars.REGISTRY_USER }}
+  PROGRAM: target/dist-staging/quorate # The binary that `cargo xtask dist` has optimized.
 jobs:
   build:
     strategy:
@@ -28,11 +29,11 @@ jobs:
       # The check of name lookups needs a user namespace.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: cargo xtask dist --check
-      - run: cargo xtask krew "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+      - run: cargo xtask krew --program "$PROGRAM" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
       - name: Push the image
         run: |
           name="$IMAGE:${GITHUB_REF_NAME#v}-$ARCH"
-          cargo xtask image --name "$name" --output target/image.tar
+          cargo xtask image --program "$PROGRAM" --name "$name" --output target/image.tar
           docker load --input target/image.tar
           docker login "${IMAGE%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$PASSWORD"
           docker push "$name"

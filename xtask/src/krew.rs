@@ -2,20 +2,22 @@
 
 use crate::dist;
 use anyhow::Result;
-use quorate_support::{notices, shell};
+use quorate_support::{notices, shell, static_binary};
 use sha2::{Digest, Sha256};
 use std::env::consts::OS;
 use std::fs;
+use std::path::PathBuf;
 
 /// Builds the archive and the manifest. `url` is the directory where the archive will be published.
-pub fn run(url: &str) -> Result<()> {
+pub fn run(url: &str, program: Option<PathBuf>) -> Result<()> {
     let (folder, version) = (shell::target().join("krew"), env!("CARGO_PKG_VERSION"));
     let machine = dist::architecture();
     let name = format!("kubectl-quorate-{version}-{OS}-{machine}.tar.gz");
     let contents = folder.join("contents");
     notices::write(&contents)?;
     // The static binary runs on any distribution.
-    fs::copy(dist::static_program()?, contents.join("kubectl-quorate"))?;
+    let program = program.map_or_else(|| static_binary::compile(&[]), Ok)?;
+    fs::copy(program, contents.join("kubectl-quorate"))?;
     let pack = r#"cd "$0"/contents && tar czf ../"$1" *"#;
     shell::output("sh", &["-c", pack, &folder.to_string_lossy(), &name])?;
     let digest = Sha256::digest(fs::read(folder.join(&name))?);

@@ -118,6 +118,9 @@ enum Command {
     Dist(dist::Options),
     /// Packs `kubectl quorate` for krew.
     Krew {
+        /// Pack this static binary instead of compiling one.
+        #[arg(long, value_name = "FILE")]
+        program: Option<std::path::PathBuf>,
         /// The URL at which the archive will be published.
         #[arg(default_value = "https://downloads.example")]
         url: String,
@@ -204,7 +207,7 @@ fn main() -> ExitCode {
         Command::Console(options) => console::run(&options),
         Command::Clients { rotation } => clients::run(rotation),
         Command::Dist(options) => dist::run(&options),
-        Command::Krew { url } => krew::run(&url),
+        Command::Krew { url, program } => krew::run(&url, program),
         Command::Site => site::run(),
         Command::Sim { planted, args } => {
             let args: Vec<&str> = args.iter().map(String::as_str).collect();

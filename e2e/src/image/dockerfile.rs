@@ -2,7 +2,8 @@
 //! same image.
 
 use super::roots::{BUNDLE, NOTICE, PACKAGE, SOURCE};
-use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, STATIC_FLAGS, USER};
+use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, USER};
+use quorate_support::static_binary::STATIC_FLAG;
 use quorate_support::{notices, shell};
 
 #[test]
@@ -27,7 +28,7 @@ fn missing(dockerfile: &str, toolchain: &str) -> Vec<String> {
         format!("FROM rust:{toolchain}-slim-bookworm AS build"),
         format!("    apt-get install -y --no-install-recommends {PACKAGE} gcc libc6-dev && \\"),
         format!("    cat {SOURCE}/*.crt > /image{BUNDLE} && \\"),
-        format!("ENV RUSTFLAGS=\"{STATIC_FLAGS}\""),
+        format!("ENV RUSTFLAGS=\"{STATIC_FLAG}\""),
         format!(
             "    RUSTFLAGS= cargo xtask notices /image/{} && \\",
             notices::DIRECTORY

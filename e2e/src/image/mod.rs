@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail};
 use archive::{File, Image};
 use clap::{Args, ValueEnum};
 use quorate_support::releases::Release;
-use quorate_support::{notices, shell};
+use quorate_support::{notices, shell, static_binary};
 use std::path::PathBuf;
 
 /// The user and group of the process. `runAsNonRoot` requires numeric IDs.
@@ -72,6 +72,9 @@ pub struct Options {
     /// The image's name and tag. Default: `docker.io/quorate/quorate:<version>`.
     #[arg(long)]
     name: Option<String>,
+    /// Pack this static binary, such as the one from `cargo xtask dist`, instead of compiling one.
+    #[arg(long, value_name = "FILE", conflicts_with = "profile")]
+    program: Option<PathBuf>,
 }
 
 /// A build profile.
@@ -89,6 +92,7 @@ impl Options {
             output: None,
             profile,
             name: None,
+            program: None,
         }
     }
 }
@@ -96,7 +100,10 @@ impl Options {
 /// Builds the image and returns the path of the archive.
 pub fn build(options: &Options) -> Result<PathBuf> {
     let (program, libraries) = match options.profile {
-        Profile::Release => (compile_static()?, Vec::new()),
+        Profile::Release => match &options.program {
+            Some(program) => (program.clone(), Vec::new()),
+            None => (compile()?, Vec::new()),
+        },
         Profile::Tests => libraries::program_of_the_tests()?,
     };
     let version = version()?;
@@ -172,39 +179,12 @@ fn image(name: &str, version: &str, program: Vec<u8>) -> Image {
     }
 }
 
-/// Builds a statically linked binary for the host platform. The explicit `--target` keeps
-/// `crt-static` from applying to build scripts and procedural macros, which must stay dynamic.
-fn compile_static() -> Result<PathBuf> {
-    let target = host_target()?;
-    let args = [
-        "build",
-        "--locked",
-        "--package",
-        "quorate",
-        "--release",
-        "--target",
-        &target,
-    ];
-    shell::run_with("cargo", &args, &[("RUSTFLAGS", STATIC_FLAGS)])?;
+/// Compiles the static binary, and copies it to where `cargo xtask chart --live` runs it.
+fn compile() -> Result<PathBuf> {
     let program = shell::target().join("image/quorate");
     std::fs::create_dir_all(shell::target().join("image"))?;
-    std::fs::copy(
-        shell::target().join(target).join("release/quorate"),
-        &program,
-    )?;
+    std::fs::copy(static_binary::compile(&[])?, &program)?;
     Ok(program)
-}
-
-/// The compiler flags for static linking. The `Dockerfile` uses the same flags.
-pub const STATIC_FLAGS: &str = "-C target-feature=+crt-static";
-
-fn host_target() -> Result<String> {
-    let version = shell::output("rustc", &["-vV"])?;
-    version
-        .lines()
-        .find_map(|line| line.strip_prefix("host: "))
-        .map(str::to_owned)
-        .context("rustc reported no host")
 }
 
 pub fn default_archive() -> Result<PathBuf> {

@@ -1,6 +1,7 @@
 //! Counts the system calls, context switches, page faults and allocations of a request, summed over
 //! the members. They vary far less between runs than times do. It needs `perf` and root.
 
+use super::control::leader;
 use super::load::{Measured, Stage};
 use super::publish::number;
 use super::report::{Report, Table};
@@ -47,8 +48,12 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         let offsets = allocator_offsets(&server.program)?;
         for offsets in [None].into_iter().chain(offsets.iter().map(Some)) {
             let cluster = stage.start(which)?;
+            // A lone client uses the first endpoint, so that must be the same role in every run.
+            let leader = leader(&stage.tools.etcdctl, &cluster)?;
+            let endpoints = [0, 1, 2].map(|it| cluster.endpoint((leader + it) % 3));
             for ((_, program, args), figures) in loads.iter().zip(&mut figures) {
-                figures.extend(count(&cluster, offsets, program, args)?);
+                let args = format!("--endpoints={} {args}", endpoints.join(","));
+                figures.extend(count(&cluster, offsets, program, &args)?);
             }
         }
         let heading = "per request: system calls, context switches, page faults, allocations";

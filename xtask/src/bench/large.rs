@@ -62,6 +62,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
                 best.p99_ms,
                 best.cpu_us,
                 overload.completed,
+                overload.p99_ms,
                 overload.term - best.term,
                 overload.expired,
             ]

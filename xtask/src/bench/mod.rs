@@ -24,7 +24,10 @@ mod report;
 mod requests;
 mod size;
 mod stats;
+mod training;
 mod trials;
+
+pub use training::train;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
@@ -170,10 +173,9 @@ fn machine() -> Result<String> {
         .lines()
         .filter(|line| line.starts_with("processor"))
         .count();
-    let commit = shell::output("git", &["rev-parse", "--short", "HEAD"]).unwrap_or_default();
     Ok(format!(
-        "{cores} x {model}; commit {}; etcd {}; real fsync",
-        commit.trim(),
+        "{cores} x {model}; Quorate {}; etcd {}; real fsync",
+        env!("CARGO_PKG_VERSION"),
         etcd::VERSION
     ))
 }

@@ -33,6 +33,7 @@ fn columns(table: Table) -> &'static [&'static str] {
             "p99 (ms)",
             "CPU per write (µs)",
             "Writes/s at twice the rate",
+            "p99 at twice the rate (ms)",
             "Elections",
             "Expired leases",
             "Serial time (µs)",

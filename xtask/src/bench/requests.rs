@@ -112,12 +112,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let mut clusters = Vec::new();
     for (which, server) in (0..).zip(stage.servers) {
         let cluster = Cluster::start(server, &stage.dir.join(server.name), stage.port(which))?;
-        control(
-            &stage.tools.etcdctl,
-            &cluster,
-            0,
-            &["put", KEY, &"v".repeat(256)],
-        )?;
+        put_key(stage.tools, &cluster)?;
         clusters.push(cluster);
     }
     for row in rows {
@@ -144,6 +139,17 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         comparison.record(stage, &samples, report);
     }
     Ok(())
+}
+
+/// Sends each workload that needs few connections once, without measuring it.
+pub fn send_all(tools: &etcd::Tools, cluster: &Cluster, scale: f64) -> Result<()> {
+    put_key(tools, cluster)?;
+    let mut rows = ROWS.iter().filter(|row| row.connections <= 100);
+    rows.try_for_each(|row| round(row, scale, tools, cluster).map(drop))
+}
+
+fn put_key(tools: &etcd::Tools, cluster: &Cluster) -> Result<()> {
+    control(&tools.etcdctl, cluster, 0, &["put", KEY, &"v".repeat(256)]).map(drop)
 }
 
 fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Result<Sample> {

@@ -1,9 +1,9 @@
 //! `cargo xtask dist`: builds the files of a release into `target/dist`.
 
+mod profiled;
 mod trial;
 
 use crate::chart::Tools;
-use crate::kube;
 use anyhow::{Context, Result};
 use clap::Args;
 use quorate_support::{notices, shell};
@@ -31,7 +31,7 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<()> {
     let (out, staging) = (fresh("dist")?, fresh("dist-staging")?);
     let program = staging.join("quorate");
-    fs::copy(static_program()?, &program)?;
+    fs::copy(profiled::compile()?, &program)?;
 
     let archive = archive(&program, &staging, &out)?;
     let package = debian_package(&program, &staging.join("debian"), &out)?;
@@ -54,12 +54,6 @@ pub fn run(options: &Options) -> Result<()> {
         trial::run(&archive, &package)?;
     }
     Ok(())
-}
-
-/// Builds the image, and returns the static binary that it contains.
-pub fn static_program() -> Result<PathBuf> {
-    kube::run(&["image"])?;
-    Ok(shell::target().join("image/quorate"))
 }
 
 fn archive(program: &Path, staging: &Path, out: &Path) -> Result<PathBuf> {

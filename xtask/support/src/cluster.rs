@@ -27,6 +27,18 @@ pub struct Server {
     pub more: &'static [&'static str],
 }
 
+impl Server {
+    /// Returns the server that runs this `quorate` binary.
+    pub fn quorate(program: PathBuf) -> Self {
+        Self {
+            name: "quorate",
+            program,
+            first: &["node"],
+            more: &[],
+        }
+    }
+}
+
 /// Returns the binary that `QUORATE_BIN` names. Without that variable, it builds a release binary.
 pub fn quorate() -> Result<Server> {
     let program = if let Some(program) = std::env::var_os("QUORATE_BIN") {
@@ -36,12 +48,7 @@ pub fn quorate() -> Result<Server> {
         shell::run("cargo", &args)?;
         shell::target().join("release/quorate")
     };
-    Ok(Server {
-        name: "quorate",
-        program,
-        first: &["node"],
-        more: &[],
-    })
+    Ok(Server::quorate(program))
 }
 
 /// The size of a cluster, and how its connections are secured.

@@ -15,6 +15,7 @@ pub mod releases;
 pub mod s3;
 pub mod shell;
 pub mod site;
+pub mod static_binary;
 pub mod transcript;
 pub mod wait;
 pub mod wrappers;
