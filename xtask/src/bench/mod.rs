@@ -55,7 +55,7 @@ pub struct Options {
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also measure watchers, leases, bad disks, backups and large stores (95 minutes, 40 GB).
+    /// Also measure watchers, leases, bad disks, backups and large stores (two hours, 40 GB).
     #[arg(long)]
     trials: bool,
     /// The number of rounds for each watch, lease and transaction trial.
@@ -70,7 +70,7 @@ pub struct Options {
     /// Also measure this `quorate` binary, such as a build of an earlier commit.
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
-    /// Print the results as Markdown tables, and write the charts in docs/pictures.
+    /// Run every workload of the benchmarks page, print its tables, and write its charts.
     #[arg(long)]
     publish: bool,
 }
@@ -143,13 +143,18 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
         let missed = million::run(quorate, stage.tools, stage.dir, stage.port(3))?;
         report.missed.extend(missed);
     }
+    if !stage.options.trials && !stage.options.publish {
+        return Ok(());
+    }
+    disks::run(stage, report)?;
+    large::run(stage, report)?;
+    trials::run(stage, report)?;
+    counts::run(stage, report)?;
+    size::pods::run(stage, report)?;
     if !stage.options.trials {
         return Ok(());
     }
-    large::run(stage, report)?;
-    counts::run(stage, report)?;
-    trials::run(stage, report)?;
-    disks::run(stage, report)?;
+    trials::mass_expiry(stage, report)?;
     for (name, trial) in [backup::ALL, archive::ALL, keyspaces::ALL, partitions::ALL].concat() {
         if stage.selects(name) {
             println!("{name}");

@@ -64,6 +64,11 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     if stage.selects(KEEP_ALIVE) {
         keep_alive(stage, report).context(KEEP_ALIVE)?;
     }
+    Ok(())
+}
+
+/// Measures many leases that expire at once. That takes etcd about ten minutes.
+pub fn mass_expiry(stage: &Stage, report: &mut Report) -> Result<()> {
     if stage.selects(EXPIRY) {
         expiry(stage, report).context(EXPIRY)?;
     }
