@@ -11,10 +11,14 @@ use quorate_support::{etcd, http};
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-const TITLE: &str = "large cluster";
+/// kube-apiserver compacts only every five minutes, so real clusters lie between these two cases.
+const CASES: [(&str, bool); 2] = [
+    ("large cluster, with compaction", true),
+    ("large cluster, without compaction", false),
+];
 const NODES: u32 = 130_000;
 const PODS: u32 = 10_000;
-/// Each rate is offered for this long, which includes one compaction.
+/// Each rate is offered for this long.
 const STEP_SECONDS: f64 = 10.0;
 const P99_MS_MAX: f64 = 100.0;
 /// The search starts at this many writes per second, and gives up below a quarter of it.
@@ -32,6 +36,8 @@ struct Step {
     offered: f64,
     completed: f64,
     p99_ms: f64,
+    /// The number of lists, compactions, lease grants and watches that have failed.
+    failures: f64,
     /// The Raft term at the end of the step.
     term: f64,
     /// The number of renewed leases that have expired since the cluster started.
@@ -45,60 +51,85 @@ struct Step {
 impl Step {
     /// A server that falls behind with its watchers completes less than it is offered.
     fn is_sustained(&self) -> bool {
-        self.p99_ms < P99_MS_MAX && self.completed >= 0.97 * self.offered
+        self.p99_ms < P99_MS_MAX && self.completed >= 0.97 * self.offered && self.failures == 0.0
+    }
+}
+
+/// The steps that are reported for one server.
+#[derive(Clone, Copy)]
+struct Outcome {
+    /// The step at etcd's sustained rate, where both servers do the same work.
+    common: Step,
+    best: Step,
+    /// The step at twice the best rate.
+    overload: Step,
+}
+
+impl Outcome {
+    fn cells(&self) -> Vec<String> {
+        let figures = [
+            self.best.offered,
+            self.best.p99_ms,
+            self.common.cpu_us,
+            self.overload.completed,
+            self.overload.term - self.best.term,
+            self.overload.expired,
+        ];
+        let serial = match self.best.serial_us > 0.0 {
+            true => number(self.best.serial_us, 1),
+            false => "n/a".to_owned(),
+        };
+        Vec::from_iter(figures.map(|it| number(it, 0)).into_iter().chain([serial]))
     }
 }
 
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    if !stage.selects(TITLE) {
-        return Ok(());
+    for (title, compacts) in CASES.into_iter().filter(|case| stage.selects(case.0)) {
+        let mut outcomes: Vec<Outcome> = Vec::new();
+        for (which, server) in (0..).zip(stage.servers) {
+            println!("\n{title}, {}", server.name);
+            let cluster = stage.start(which)?;
+            let etcd = outcomes.get(usize::from(ETCD));
+            let outcome = measure(Load::start(stage, &cluster, compacts)?, etcd);
+            let outcome = outcome.with_context(|| format!("{title}, on {}", server.name))?;
+            let row = format!("{title}, {}", server.name);
+            report.add(Table::Large, &row, outcome.cells(), None);
+            outcomes.push(outcome);
+        }
+        let [theirs, ours] = [ETCD, QUORATE].map(|it| outcomes[usize::from(it)]);
+        let times = ours.best.offered / theirs.best.offered;
+        println!("{title}: Quorate sustains {times:.1} times etcd's rate");
+        let missed = missed_goals(ours, times).map(|what| format!("{title}: {what}"));
+        report.missed.extend(missed);
     }
-    let results = stage.interleave(1, |which| measure(stage, which))?;
-    for (server, results) in stage.servers.iter().zip(&results) {
-        let [best, overload] = results[0];
-        let mut cells = Vec::from_iter(
-            [
-                best.offered,
-                best.p99_ms,
-                best.cpu_us,
-                overload.completed,
-                overload.p99_ms,
-                overload.term - best.term,
-                overload.expired,
-            ]
-            .map(|figure| number(figure, 0)),
-        );
-        cells.push(match best.serial_us > 0.0 {
-            true => number(best.serial_us, 1),
-            false => "n/a".to_owned(),
-        });
-        report.add(Table::Large, server.name, cells, None);
-    }
-    let [[theirs, _], [ours, overload]] = [ETCD, QUORATE].map(|it| results[usize::from(it)][0]);
-    let times = ours.offered / theirs.offered;
-    println!("{TITLE}: Quorate sustains {times:.1} times etcd's rate");
-    let goals = [
-        (times >= RATE_GOAL, "the rate is below three times etcd's"),
-        (
-            overload.completed >= OVERLOAD_GOAL * ours.offered,
-            "an overload completes less than 80% of the sustained rate",
-        ),
-        (overload.term == ours.term, "an overload causes an election"),
-        (overload.expired == 0.0, "a renewed lease has expired"),
-    ];
-    let missed = goals.into_iter().filter(|(is_met, _)| !is_met);
-    let missed = missed.map(|(_, what)| format!("{TITLE}: {what}"));
-    report.missed.extend(missed);
     Ok(())
 }
 
-/// Returns the highest sustained step of a server, and the step at twice that rate.
-fn measure(stage: &Stage, which: u16) -> Result<[Step; 2]> {
-    println!("\n{TITLE}, {}", stage.servers[usize::from(which)].name);
-    let cluster = stage.start(which)?;
-    let mut load = Load::start(stage, &cluster)?;
+fn missed_goals(ours: Outcome, times: f64) -> impl Iterator<Item = &'static str> {
+    let Outcome { best, overload, .. } = ours;
+    let goals = [
+        (times >= RATE_GOAL, "the rate is below three times etcd's"),
+        (
+            overload.completed >= OVERLOAD_GOAL * best.offered,
+            "an overload completes less than 80% of the sustained rate",
+        ),
+        (overload.term == best.term, "an overload causes an election"),
+        (overload.expired == 0.0, "a renewed lease has expired"),
+    ];
+    let missed = goals.into_iter().filter(|(is_met, _)| !is_met);
+    missed.map(|(_, what)| what)
+}
+
+/// Measures one server. `etcd` is `None` for etcd itself, which runs first.
+fn measure(mut load: Load, etcd: Option<&Outcome>) -> Result<Outcome> {
     let best = search(|rate| load.offer(rate))?;
-    Ok([best, load.offer(2.0 * best.offered)?])
+    let overload = load.offer(2.0 * best.offered)?;
+    let common = etcd.map_or(Ok(best), |etcd| load.offer(etcd.best.offered))?;
+    Ok(Outcome {
+        common,
+        best,
+        overload,
+    })
 }
 
 /// Doubles the rate until it is not sustained, and then bisects. Returns the best step.
@@ -135,11 +166,12 @@ struct Load<'a> {
 
 impl<'a> Load<'a> {
     /// Starts the generator, and waits until it has created the objects.
-    fn start(stage: &'a Stage, cluster: &'a Cluster) -> Result<Self> {
+    fn start(stage: &'a Stage, cluster: &'a Cluster, compacts: bool) -> Result<Self> {
         let mut child = Command::new(etcd::large()?)
             .arg(format!("--endpoints={}", cluster.endpoints()))
             .arg(format!("--nodes={}", stage.scaled(NODES, 5_000)))
             .arg(format!("--pods={}", stage.scaled(PODS, 500)))
+            .arg(format!("--compact={compacts}"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -164,7 +196,7 @@ impl<'a> Load<'a> {
         let before = self.seconds_used(leader)?;
         let input = self.child.stdin.as_mut().context("no input")?;
         writeln!(input, "{offered} {STEP_SECONDS}")?;
-        let [completed, p99_ms, term, expired] = figures(&self.next_line()?)?;
+        let [completed, p99_ms, failures, term, expired] = figures(&self.next_line()?)?;
         let after = self.seconds_used(leader)?;
         let [cpu_us, leader_cpu_us, serial_us] =
             [0, 1, 2].map(|at| (after[at] - before[at]) * 1e6 / (completed * STEP_SECONDS));
@@ -172,6 +204,7 @@ impl<'a> Load<'a> {
             offered,
             completed,
             p99_ms,
+            failures,
             term,
             expired,
             cpu_us,
@@ -179,8 +212,9 @@ impl<'a> Load<'a> {
             serial_us,
         };
         println!(
-            "  {offered:>6.0}/s offered, {completed:>6.0}/s completed, p99 {p99_ms:>6.1} ms; per \
-             write {cpu_us:.0} us of CPU, {:.0} on the leader, {serial_us:.1} serial",
+            "  {offered:>6.0}/s offered, {completed:>6.0}/s completed, p99 {p99_ms:>6.1} ms, \
+             {failures} other failures; per write {cpu_us:.0} us of CPU, {:.0} on the leader, \
+             {serial_us:.1} serial",
             step.leader_cpu_us
         );
         Ok(step)

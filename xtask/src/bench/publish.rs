@@ -31,9 +31,8 @@ fn columns(table: Table) -> &'static [&'static str] {
         Table::Large => &[
             "Sustained writes/s",
             "p99 (ms)",
-            "CPU per write (µs)",
+            "CPU per write at etcd's rate (µs)",
             "Writes/s at twice the rate",
-            "p99 at twice the rate (ms)",
             "Elections",
             "Expired leases",
             "Serial time (µs)",

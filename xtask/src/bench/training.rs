@@ -16,12 +16,14 @@ use std::path::Path;
 const BASE_PORT: u16 = 24790;
 /// The share of each benchmark's requests that is sent.
 const SCALE: f64 = 0.3;
+const GATEWAY_CALLS: usize = 2000;
 /// The arguments of `xtask/support/src/load.go`.
-const LOADS: [&str; 4] = [
+const LOADS: [&str; 5] = [
     "--connections=10 --clients=100 --watchers=1000 --keys=1000 --rate=1000 --for=3s watch",
     "--clients=64 --keys=1000 --for=3s mixed",
     "--clients=64 --for=3s keep-alive",
     "--clients=8 --keys=100000 --value-bytes=64 replay",
+    "--prefix=leased/ --clients=64 --keys=5000 --for=10s --rate=100 expire",
 ];
 
 /// Runs the workloads on three members of `program`. A member writes its counts when it exits.
@@ -49,6 +51,15 @@ pub fn train(program: &Path, tools: &Tools, dir: &Path) -> Result<()> {
     requests::send_all(tools, &cluster, SCALE)?;
     for args in LOADS {
         Measured::run(&tools.load, &cluster, args)?;
+    }
+    for _ in 0..GATEWAY_CALLS {
+        call(
+            &cluster,
+            0,
+            "kv/put",
+            &json!({"key": "a2V5", "value": "dmFsdWU="}),
+        )?;
+        call(&cluster, 0, "kv/range", &json!({"key": "a2V5"}))?;
     }
     maintain(program, tools, &mut cluster, &dir.join("snapshot.db"))
 }

@@ -2,11 +2,12 @@
 //
 // It creates the nodes' Lease objects and the pods, and prints "begin". It then reads lines of the
 // form "RATE SECONDS", offers that many writes per second, and prints
-// "end COMPLETED_PER_SECOND P99_MS TERM EXPIRED_LEASES". It exits when its input is closed.
+// "end COMPLETED_PER_SECOND P99_MS FAILURES TERM EXPIRED_LEASES". It exits when its input is closed.
 //
 // Of 16 writes, 13 update a Lease object, one updates a pod, and two create an event with a TTL.
 // Each member has a watcher of the Lease objects and one of the pods. Every second, a client lists
-// a page of pods and renews 100 etcd leases. The history is compacted every ten seconds.
+// a page of pods and renews 100 etcd leases. With --compact, the history is compacted in the middle
+// of each step.
 package main
 
 import (
@@ -34,7 +35,6 @@ const (
 	inFlightMax = 2000
 	// writeTimeout also is the latency that a failed write counts as.
 	writeTimeout  = 5 * time.Second
-	compactEvery  = 10 * time.Second
 	renewedLeases = 100
 	renewedTTL    = 10
 	pageSize      = 500
@@ -44,6 +44,7 @@ var (
 	endpoints = flag.String("endpoints", "", "comma-separated members")
 	nodes     = flag.Int("nodes", 130000, "number of Lease objects")
 	podCount  = flag.Int("pods", 10000, "number of pods")
+	compacts  = flag.Bool("compact", false, "compact the history in each step")
 
 	ctx = context.Background()
 	// members has one connection to each member.
@@ -58,6 +59,8 @@ var (
 	revision, term atomic.Int64
 	// expired counts the renewed leases that have expired anyway.
 	expired atomic.Int64
+	// failures counts the lists, compactions, lease grants and watches that have failed in a step.
+	failures atomic.Int64
 	// written counts the writes of all steps, so that each step continues with the next objects.
 	written int
 )
@@ -82,8 +85,8 @@ func main() {
 	leases = create("/registry/leases/kube-node-lease/", 500, *nodes)
 	pods = create("/registry/pods/", 15000, *podCount)
 	eventLease.Store(grant(60))
-	go every(compactEvery, compactor())
-	go every(time.Second, listPods)
+	revision.Store(pods.latest.Load())
+	go listPods()
 	for range renewedLeases {
 		go renew(grant(renewedTTL))
 	}
@@ -110,13 +113,6 @@ func connect() (connections []*grpc.ClientConn) {
 		connections = append(connections, must(grpc.NewClient(endpoint, plain, large)))
 	}
 	return connections
-}
-
-func every(interval time.Duration, action func(round int)) {
-	for round := 0; ; round++ {
-		time.Sleep(interval)
-		action(round)
-	}
 }
 
 // raise stores a value if it is greater than the current one.
@@ -178,6 +174,7 @@ func (r *resource) watch(member int) {
 				raise(&r.watched[member], event.Kv.ModRevision)
 			}
 		}
+		failures.Add(1)
 		cancel()
 	}
 }
@@ -263,26 +260,37 @@ func renew(id int64) {
 	}
 }
 
-// compactor returns an action that compacts to the revision of its previous run, and gives later
-// events a new lease. An overloaded server may reject either request until the next run.
-func compactor() func(int) {
-	previous := pods.latest.Load()
-	return func(round int) {
-		member := members[round%len(members)]
-		_, _ = pb.NewKVClient(member).Compact(ctx, &pb.CompactionRequest{Revision: previous})
-		previous = max(previous, revision.Load())
-		if lease, err := pb.NewLeaseClient(member).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 60}); err == nil {
-			eventLease.Store(lease.ID)
-		}
+// succeeded counts an error as a failure.
+func succeeded(err error) bool {
+	if err != nil {
+		failures.Add(1)
+	}
+	return err == nil
+}
+
+// maintain gives later events a new lease, and compacts the history up to a revision.
+func maintain(upTo int64) {
+	member := members[int(upTo)%len(members)]
+	lease, err := pb.NewLeaseClient(member).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 60})
+	if succeeded(err) {
+		eventLease.Store(lease.ID)
+	}
+	if *compacts {
+		_, err = pb.NewKVClient(member).Compact(ctx, &pb.CompactionRequest{Revision: upTo})
+		succeeded(err)
 	}
 }
 
-func listPods(round int) {
-	first := round * pageSize % len(pods.revisions)
-	request := &pb.RangeRequest{Key: pods.key(first), RangeEnd: pods.end(), Limit: pageSize}
-	page, err := pb.NewKVClient(pods.members[round%len(members)]).Range(ctx, request)
-	if err == nil && len(page.Kvs) != min(pageSize, len(pods.revisions)-first) {
-		log.Fatalf("the page at pod %d has %d pods", first, len(page.Kvs))
+// listPods reads the next page of pods every second.
+func listPods() {
+	for round := 0; ; round++ {
+		time.Sleep(time.Second)
+		first := round * pageSize % len(pods.revisions)
+		request := &pb.RangeRequest{Key: pods.key(first), RangeEnd: pods.end(), Limit: pageSize}
+		page, err := pb.NewKVClient(pods.members[round%len(members)]).Range(ctx, request)
+		if succeeded(err) && len(page.Kvs) != min(pageSize, len(pods.revisions)-first) {
+			log.Fatalf("the page at pod %d has %d pods", first, len(page.Kvs))
+		}
 	}
 }
 
@@ -293,6 +301,11 @@ func step(rate, seconds float64) {
 	var all sync.WaitGroup
 	var completed atomic.Int64
 	start, inFlight := time.Now(), make(chan struct{}, inFlightMax)
+	before := revision.Load()
+	all.Go(func() {
+		time.Sleep(time.Duration(seconds / 2 * float64(time.Second)))
+		maintain(before)
+	})
 	for n := range latencies {
 		due := start.Add(time.Duration(float64(n) / rate * float64(time.Second)))
 		time.Sleep(time.Until(due))
@@ -320,5 +333,5 @@ func step(rate, seconds float64) {
 	perSecond := float64(completed.Load()) / time.Since(start).Seconds()
 	slices.Sort(latencies)
 	p99 := latencies[len(latencies)*99/100].Seconds() * 1e3
-	fmt.Println("end", perSecond, p99, term.Load(), expired.Load())
+	fmt.Println("end", perSecond, p99, failures.Swap(0), term.Load(), expired.Load())
 }
