@@ -16,7 +16,7 @@ pub fn run(url: &str, program: Option<PathBuf>) -> Result<()> {
     let contents = folder.join("contents");
     notices::write(&contents)?;
     // The static binary runs on any distribution.
-    let program = program.map_or_else(|| static_binary::compile(&[]), Ok)?;
+    let program = program.map_or_else(static_binary::compile, Ok)?;
     fs::copy(program, contents.join("kubectl-quorate"))?;
     let pack = r#"cd "$0"/contents && tar czf ../"$1" *"#;
     shell::output("sh", &["-c", pack, &folder.to_string_lossy(), &name])?;

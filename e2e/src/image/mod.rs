@@ -183,7 +183,7 @@ fn image(name: &str, version: &str, program: Vec<u8>) -> Image {
 fn compile() -> Result<PathBuf> {
     let program = shell::target().join("image/quorate");
     std::fs::create_dir_all(shell::target().join("image"))?;
-    std::fs::copy(static_binary::compile(&[])?, &program)?;
+    std::fs::copy(static_binary::compile()?, &program)?;
     Ok(program)
 }
 

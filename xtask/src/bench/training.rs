@@ -17,12 +17,12 @@ const BASE_PORT: u16 = 24790;
 /// The share of each benchmark's requests that is sent.
 const SCALE: f64 = 0.3;
 const GATEWAY_CALLS: usize = 2000;
-/// The arguments of `xtask/support/src/load.go`.
+/// The arguments of `xtask/support/src/load.go`. The replay needs an empty store.
 const LOADS: [&str; 5] = [
+    "--clients=8 --keys=100000 --value-bytes=64 replay",
     "--connections=10 --clients=100 --watchers=1000 --keys=1000 --rate=1000 --for=3s watch",
     "--clients=64 --keys=1000 --for=3s mixed",
     "--clients=64 --for=3s keep-alive",
-    "--clients=8 --keys=100000 --value-bytes=64 replay",
     "--prefix=leased/ --clients=64 --keys=5000 --for=10s --rate=100 expire",
 ];
 
@@ -47,11 +47,11 @@ pub fn train(program: &Path, tools: &Tools, dir: &Path) -> Result<()> {
 
     let backup = format!("--backup-url=file://{}", dir.join("archive").display());
     let mut cluster = Cluster::start_with(&server, &dir.join("plain"), BASE_PORT, &backup)?;
-    kubernetes(&cluster, "--objects=5000")?;
-    requests::send_all(tools, &cluster, SCALE)?;
     for args in LOADS {
         Measured::run(&tools.load, &cluster, args)?;
     }
+    kubernetes(&cluster, "--objects=5000")?;
+    requests::send_all(tools, &cluster, SCALE)?;
     for _ in 0..GATEWAY_CALLS {
         call(
             &cluster,

@@ -9,6 +9,14 @@ use anyhow::{Context, Result, ensure};
 use quorate_support::{etcd, shell, static_binary};
 use std::path::{Path, PathBuf};
 
+/// rustc keeps unused functions in a build with counters. Some of those refer to versioned symbols,
+/// which a static glibc lacks.
+const DROP_UNUSED: &str = "-Clink-arg=-Wl,--gc-sections";
+
+/// Link-time optimization inlines hot functions across crates. It is not set in the Cargo profile,
+/// because both builds need the same profile, and the first one would take longer.
+const ACROSS_CRATES: [&str; 2] = ["-Clto=thin", "-Copt-level=3"];
+
 /// Returns the path of the optimized static binary.
 pub fn compile() -> Result<PathBuf> {
     // Install the tools first, so that a missing one is reported before the long build.
@@ -18,10 +26,12 @@ pub fn compile() -> Result<PathBuf> {
         text(&dir.join("counts")),
         text(&dir.join("quorate.profdata")),
     );
-    let counting = static_binary::compile(&[&format!("-Cprofile-generate={counts}")])?;
+    let counting =
+        static_binary::compile_with(&[&format!("-Cprofile-generate={counts}")], &[DROP_UNUSED])?;
     bench::train(&counting, &tools, &dir.join("cluster")).context("the training run failed")?;
     shell::run(&text(&merger), &["merge", "--output", &profile, &counts])?;
-    static_binary::compile(&[&format!("-Cprofile-use={profile}")])
+    let flags = [&format!("-Cprofile-use={profile}"), "-Cembed-bitcode=yes"];
+    static_binary::compile_with(&flags, &ACROSS_CRATES)
 }
 
 /// Installs the `llvm-profdata` that matches the compiler, and returns its path.
