@@ -55,13 +55,15 @@ pub fn start(
             Ok(Pruned::Worked) => {
                 let took = Duration::from_nanos(clock.monotonic_ns() - began_ns);
                 // Pruning needs no disk, and writes may be waiting for the memory that it frees.
-                let rest = if is_urgent || compactor.is_pruning() {
+                let rest = if compactor.is_pruning() {
                     took * FACTOR_MIN
+                } else if is_urgent {
+                    shared.pace.lock().urgent_rest(took, UNSYNCED_BYTES_MAX)
                 } else {
-                    // Sleep at least as long as the step took, to leave half a CPU core for reads.
-                    shared.rest_after(took, UNSYNCED_BYTES_MAX).max(took)
+                    shared.rest_after(took, UNSYNCED_BYTES_MAX)
                 };
-                rest.max(REST_MIN)
+                // Sleep at least as long as the step took, to leave half a CPU core for reads.
+                rest.max(took).max(REST_MIN)
             }
             Ok(Pruned::Waiting) => WAITING,
             Ok(Pruned::Idle) => IDLE,

@@ -67,15 +67,25 @@ impl Pace {
 
     /// Returns how long to sleep after a step that processed `bytes`: zero if no client writes.
     pub fn rest(&mut self, took: Duration, bytes: u64, now: Duration) -> Duration {
-        // Without recent writes this divides by zero, and the failed conversion yields no sleep.
-        let allowed = Duration::try_from_secs_f64(bytes as f64 / (LEAD * self.bytes_per_s));
-        let longest = allowed
-            .unwrap_or_default()
-            .saturating_sub(took)
-            .min(REST_MAX);
-        let rest = (self.rested.saturating_sub(now) + took * self.factor).min(longest);
+        let wanted = self.rested.saturating_sub(now) + took * self.factor;
+        let rest = wanted.min(self.longest_rest(took, bytes));
         self.rested = self.rested.max(now + rest);
         rest
+    }
+
+    /// Like [`Pace::rest`] for urgent work, which does not wait for slow syncs or for other work.
+    pub fn urgent_rest(&self, took: Duration, bytes: u64) -> Duration {
+        (took * FACTOR_MIN).min(self.longest_rest(took, bytes))
+    }
+
+    /// Returns the longest sleep with which background work stays ahead of the clients' writes.
+    fn longest_rest(&self, took: Duration, bytes: u64) -> Duration {
+        // Without recent writes this divides by zero, and the failed conversion yields no sleep.
+        let allowed = Duration::try_from_secs_f64(bytes as f64 / (LEAD * self.bytes_per_s));
+        allowed
+            .unwrap_or_default()
+            .saturating_sub(took)
+            .min(REST_MAX)
     }
 }
 
@@ -121,5 +131,20 @@ mod tests {
         assert_eq!(pace.rest(1000 * STEP, 1_000_000, PERIOD), REST_MAX);
         let small_step = pace.rest(STEP, 160, PERIOD);
         assert_eq!(small_step.as_millis(), 99, "each job outruns the writes");
+    }
+
+    #[test]
+    fn urgent_work_never_rests_longer_than_other_work() {
+        let (took, bytes) = (Duration::from_millis(2), 256 << 10);
+        for (bytes_per_s, expected_ms) in [(0.0, 0), (1e3, 6), (16_384_000.0, 2), (1e9, 0)] {
+            let mut pace = Pace {
+                bytes_per_s,
+                factor: FACTOR_MAX,
+                ..Pace::default()
+            };
+            let urgent = pace.urgent_rest(took, bytes);
+            assert_eq!(urgent.as_millis(), expected_ms, "at {bytes_per_s} bytes/s");
+            assert!(urgent <= pace.rest(took, bytes, Duration::ZERO));
+        }
     }
 }
