@@ -150,7 +150,6 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
     large::run(stage, report)?;
     trials::run(stage, report)?;
     counts::run(stage, report)?;
-    size::pods::run(stage, report)?;
     if !stage.options.trials {
         return Ok(());
     }

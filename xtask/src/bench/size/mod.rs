@@ -1,7 +1,7 @@
 //! Measures how maintenance operations scale from one data size to ten times that size, and how
 //! much they delay concurrent puts. These trials run only Quorate.
 
-pub mod pods;
+mod pods;
 mod separate;
 mod store;
 mod writes;
@@ -126,6 +126,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         report.print_heading(Table::Size, "operations at two sizes");
         trial(stage, shape, report).context(shape.name)?;
     }
+    pods::run(stage, report)?;
     separate::run(stage, report)
 }
 
