@@ -12,7 +12,6 @@ use crate::error::Error;
 use crate::lineage::{Kind, Origin};
 use crate::names::{Log, Point, TimelineName};
 use crate::record::Record;
-use quorate_kv::CLOCK_TOLERANCE_MS;
 use quorate_raft::mark;
 use quorate_storage::revision_log::LogReader;
 use std::collections::BTreeSet;
@@ -74,17 +73,17 @@ impl Uploader {
             let why = format!("timeline {name} has changes that this cluster does not have");
             return self.start(survey, &record, origin(Kind::Diverged, revision), Some(why));
         }
-        let now = self.shared.handle.time();
-        if now.is_settled && end.unix_ms > now.unix_ms + CLOCK_TOLERANCE_MS {
-            mark!("backup: the archive is dated ahead");
-            return self.start(survey, &record, origin(Kind::Retimed, end.revision), None);
-        }
         self.frontier = Some(frontier).filter(|_| fits);
         // Another timeline has declared this one ended. Upload a log promptly to disprove that.
         self.is_hurried |= catalog.is_replaced(listed);
         if fits && self.upload(archive, log)? {
             self.shared.state.lock().listed = Some(frontier);
             return self.introduce(survey, name, record.origin);
+        }
+        let last = self.frontier.map_or(end, |it| it.end);
+        if self.is_misdated(last) {
+            mark!("backup: the archive is dated ahead");
+            return self.start(survey, &record, origin(Kind::Retimed, last.revision), None);
         }
         let gap = fits.then(|| {
             format!("the leader does not have the changes that follow {end} in timeline {name}")

@@ -17,7 +17,7 @@ use super::{Shared, Signals};
 use crate::archive::Archive;
 use crate::catalog::{Catalog, Timeline};
 use crate::error::Error;
-use crate::names::{Base, Position, TimelineName};
+use crate::names::{Base, Point, Position, TimelineName};
 use quorate_base::env::threads::{spawn, wait_for};
 use quorate_kv::CLOCK_TOLERANCE_MS;
 use quorate_member::Role;
@@ -47,6 +47,8 @@ pub(super) struct Uploader {
     leads: bool,
     /// Whether a client or a base upload is waiting for the log upload in progress.
     pub is_hurried: bool,
+    /// Whether the upload in progress may be the last one for a long time.
+    is_handing_over: bool,
     /// The timeline and position to which the leader appends. `None` makes it list the bucket.
     pub frontier: Option<Frontier>,
     pub place: Option<Place>,
@@ -70,6 +72,7 @@ impl Uploader {
             named: None,
             leads: false,
             is_hurried: false,
+            is_handing_over: false,
             frontier: None,
             place: None,
             proven: BTreeSet::new(),
@@ -234,13 +237,10 @@ impl Uploader {
         let Some((writer, log)) = self.source.clone() else {
             return Ok(());
         };
-        let (archive, time) = (self.shared.open()?, self.shared.handle.time());
-        let is_ahead = |own: Frontier| own.end.unix_ms > time.unix_ms + CLOCK_TOLERANCE_MS;
-        let is_misdated = time.is_settled && self.frontier.is_some_and(is_ahead);
-        let mut is_due = now_ms >= self.survey_ms || self.frontier.is_none() || is_misdated;
-        // A client waits for a listing that shows its writes, so the upload comes first. A timeline
-        // that is dated in the future gets no more writes, because they would lose their times.
-        let is_healthy = self.shared.state.lock().log_problem.is_none() && !is_misdated;
+        let archive = self.shared.open()?;
+        let mut is_due = now_ms >= self.survey_ms || self.frontier.is_none();
+        // A client waits for a listing that shows its writes, so the upload comes first.
+        let is_healthy = self.shared.state.lock().log_problem.is_none();
         if !is_due || signals.is_awaited && is_healthy && self.frontier.is_some() {
             self.pass_barrier(&log)?;
             // Another leader may have uploaded the records that this one lacks.
@@ -326,7 +326,9 @@ impl Uploader {
             // Stop once a newer timeline exists: more uploads would make the old one look active.
             self.named = self.shared.record().timeline.or(self.named);
             let is_current = self.named.is_none_or(|it| it == frontier.timeline);
-            let Some(mut cut) = cut.filter(|_| is_current) else {
+            // Writes lose their times in a misdated timeline, but that is better than losing them.
+            let is_usable = is_current && (self.is_handing_over || !self.is_misdated(end));
+            let Some(mut cut) = cut.filter(|_| is_usable) else {
                 return Ok(false);
             };
             let to = &mut cut.log.to;
@@ -351,6 +353,13 @@ impl Uploader {
         Ok(true)
     }
 
+    /// Returns whether a timeline ends in the future. Only a leader with a settled clock replaces
+    /// such a timeline. A follower that is in doubt leaves the upload to the leader.
+    pub fn is_misdated(&self, end: Point) -> bool {
+        let now = self.shared.handle.time();
+        (now.is_settled || !self.leads) && end.unix_ms > now.unix_ms + CLOCK_TOLERANCE_MS
+    }
+
     pub fn publish(&mut self, frontier: Frontier) {
         self.frontier = Some(frontier);
         self.shared
@@ -362,10 +371,11 @@ impl Uploader {
     /// Uploads what this member has applied, when it stops or is no longer the leader. There may be
     /// no other leader for a long time.
     fn hand_over(&mut self) {
-        self.is_hurried = true;
+        (self.is_hurried, self.is_handing_over) = (true, true);
         if let Err(error) = self.extend() {
             tracing::warn!(%error, "failed to back up the last changes; the next leader will");
         }
+        self.is_handing_over = false;
     }
 
     /// Uploads from a follower whose client is waiting, since the leader may take a full interval.
