@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # Builds the Quorate image. It contains one static binary, for members and for the operator.
-#   docker build --build-arg VERSION=0.2.0 -t quorate/quorate:0.2.0 .
+#   docker build --build-arg VERSION=0.3.0 -t quorate/quorate:0.3.0 .
 # The image has CA roots for backups over HTTPS, but no shell and no libraries. It runs as a numeric
 # non-root user and supports a read-only root file system. A member needs only its data directory.
 # `cargo xtask image` builds the same image without a container engine. A test compares the two.

@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 publishes the images, and drafts a release with the files.
+# A tag such as v0.3.0 publishes the images, and drafts a release with the files.
 # The repository needs the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 on:

@@ -21,8 +21,10 @@ impl FeatureLevel {
     pub const TIMESTAMPS: Self = Self(4);
     /// Keyspaces have IDs, leave tombstones, and keep mod revisions when moved between clusters.
     pub const LINEAGES: Self = Self(4);
+    /// Limits the values that one request can copy with `ignore_value`, and counts them for quotas.
+    pub const BOUNDED_COPIES: Self = Self(5);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::TIMESTAMPS;
+    pub const LATEST: Self = Self::BOUNDED_COPIES;
 }
 
 impl Default for FeatureLevel {

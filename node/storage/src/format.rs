@@ -7,7 +7,7 @@ use quorate_base::env::{Disk, OpenMode};
 use std::ops::RangeInclusive;
 
 /// The latest format. A directory gets it when its cluster reaches the latest feature level.
-pub const CURRENT: u32 = 5;
+pub const CURRENT: u32 = 6;
 
 /// The formats that this version opens without a migration.
 pub const SUPPORTED: RangeInclusive<u32> = 2..=CURRENT;

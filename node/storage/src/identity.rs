@@ -97,16 +97,17 @@ codec! {
 }
 
 /// Each feature level is written with its own record version, so older binaries can open only the
-/// directories that they support. Version 2 adds the `feature_level` field; 3 and 4 add no fields.
+/// directories that they support. Version 2 adds the `feature_level` field; 3 to 5 add no fields.
 impl Small for IdentityRecord {
     const MAGIC: [u8; 7] = *b"QRT-IDN";
-    const VERSION: u8 = 4;
+    const VERSION: u8 = 5;
 
     fn version(&self) -> u8 {
         match self.feature_level {
             FeatureLevel::FIRST => 1,
             FeatureLevel::BOUNDED_AUTH => 2,
             FeatureLevel::KEYSPACES => 3,
+            FeatureLevel::TIMESTAMPS => 4,
             _ => Self::VERSION,
         }
     }

@@ -20,7 +20,7 @@ pub struct Release {
 }
 
 /// All releases, oldest first.
-pub const RELEASES: [Release; 3] = [
+pub const RELEASES: [Release; 4] = [
     Release {
         commit: "f9a231c",
         version: "0.1.0",
@@ -41,6 +41,13 @@ pub const RELEASES: [Release; 3] = [
         format: 4,
         feature_level: 3,
         fixture: "release-0.1.1",
+    },
+    Release {
+        commit: "4e1eb926",
+        version: "0.2.0",
+        format: 5,
+        feature_level: 4,
+        fixture: "release-0.2.0",
     },
 ];
 
