@@ -45,7 +45,8 @@ pub fn upgrade(kube: &Kube) -> Result<()> {
         (
             "end the rollback window",
             json!({"config": {"rollback-window": "1s"}}),
-            3,
+            // This version adds one feature level to the latest release.
+            old_level + 1,
         ),
     ] {
         load.step(name, 3, Allowed::ONE_DOWN, |cluster| {

@@ -713,7 +713,7 @@ mod tests {
         drop(open(root.path()).unwrap());
         let path = root.path().join("identity.copy");
         let mut bytes = std::fs::read(&path).unwrap();
-        bytes[7] = 5;
+        bytes[7] = 6;
         let length = 16 + bytes[12] as usize;
         let crc = crc32c_append(crc32c(&bytes[..8]), &bytes[12..length]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
@@ -722,7 +722,7 @@ mod tests {
         assert!(
             refused
                 .to_string()
-                .contains("has on-disk format 6, and this version of Quorate uses format 5"),
+                .contains("has on-disk format 7, and this version of Quorate uses format 6"),
             "{refused}"
         );
     }

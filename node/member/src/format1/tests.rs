@@ -237,13 +237,13 @@ fn newer_disk_format_is_left_unchanged_and_the_error_names_both_versions() {
         .unwrap();
     let mut bytes = disk.bytes(&name);
     let end = 16 + quorate_base::codec::u32_at(&bytes, 12) as usize;
-    bytes[7] = 5;
+    bytes[7] = 6;
     let crc = crc32c_append(crc32c(&bytes[..8]), &bytes[12..end]);
     bytes[8..12].copy_from_slice(&crc.to_le_bytes());
     disk.overwrite(&name, bytes);
     let before = disk.digest();
     let error = run(&disk).unwrap_err();
-    let text = "has on-disk format 6, and this version of Quorate uses format 5";
+    let text = "has on-disk format 7, and this version of Quorate uses format 6";
     assert!(
         error.is_refusal() && error.to_string().contains(text),
         "{error}"
