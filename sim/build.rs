@@ -1,5 +1,5 @@
 //! Lists the coverage probes (marks) in the sources, so that the simulator can report unreached
-//! ones.
+//! ones. It also passes on the optimization level, which the simulator prints.
 
 use std::path::Path;
 use std::{env, fs, io};
@@ -15,6 +15,8 @@ const FOLDERS: [&str; 6] = [
 ];
 
 fn main() -> io::Result<()> {
+    let level = env::var("OPT_LEVEL").expect("cargo sets it");
+    println!("cargo::rustc-env=OPT_LEVEL={level}");
     let mut names = Vec::new();
     for folder in FOLDERS {
         println!("cargo::rerun-if-changed={folder}");

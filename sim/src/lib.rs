@@ -22,6 +22,7 @@ pub mod core;
 pub mod marks;
 pub mod mixture;
 pub mod nodes;
+pub mod seed;
 pub mod shrink;
 pub mod trace;
 pub mod verdict;

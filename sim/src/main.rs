@@ -3,11 +3,13 @@
 use clap::{Parser, value_parser};
 use quorate_sim::marks::Marks;
 use quorate_sim::mixture::Mixture;
+use quorate_sim::seed::Seed;
 use quorate_sim::shrink::{Simpler, shrink};
 use quorate_sim::trace::Trace;
 use quorate_sim::verdict::{Total, batch, keep_panics_quiet, verdict};
 use quorate_sim::violation::Violation;
 use quorate_sim::{core, nodes};
+use std::io::Write;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -16,6 +18,8 @@ use std::time::Instant;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The optimization level of this build.
+const OPT_LEVEL: &str = env!("OPT_LEVEL");
 /// The number of events that are shown for a failed run.
 const TAIL_LINES: usize = 25;
 /// The flags that apply only when running many seeds.
@@ -36,15 +40,15 @@ const BATCH: [&str; 7] = [
     cargo xtask sim -- --seed 91753 --without loss,stale --voters 3 --ticks 40 --trace\n  \
     cargo xtask sim -- --nodes --seeds 3000")]
 struct Args {
-    /// Run a single seed.
+    /// Run a single seed: a number, or NUMBER@EDITION to replay a recorded one.
     #[arg(long, conflicts_with_all = BATCH)]
-    seed: Option<u64>,
+    seed: Option<Seed>,
     /// Number of seeds to run.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(..=100_000_000))]
     seeds: u32,
-    /// First seed to run. The default is the first one that can have every workload.
-    #[arg(long)]
-    start: Option<u64>,
+    /// First seed to run. Every range of seeds has every workload.
+    #[arg(long, default_value_t = 1)]
+    start: u64,
     /// Print every event of the seed.
     #[arg(long, requires = "seed", conflicts_with_all = BATCH)]
     trace: bool,
@@ -87,18 +91,12 @@ impl Args {
             .unwrap_or(cores)
     }
 
-    fn start<M: Mixture>(&self) -> u64 {
-        self.start.unwrap_or(M::FIRST_SEED)
-    }
-
-    fn seeds<M: Mixture>(&self) -> Vec<u64> {
-        let listed = M::FAILED_ONCE.lines().filter_map(|line| {
-            let word = line.split_whitespace().next()?;
-            word.parse::<u64>().ok()
-        });
-        let listed = listed.filter(|_| self.regression);
-        let fresh = (self.start::<M>()..=u64::MAX).step_by(self.every.get());
-        listed.chain(fresh.take(self.seeds as usize)).collect()
+    fn new_seeds(&self) -> Vec<Seed> {
+        let numbers = (self.start..=u64::MAX).step_by(self.every.get());
+        numbers
+            .take(self.seeds as usize)
+            .map(Seed::latest)
+            .collect()
     }
 }
 
@@ -128,13 +126,13 @@ fn histories<M: Mixture>(args: &Args) -> Result<bool, String> {
 }
 
 /// Runs one seed, perhaps simplified.
-fn one<M: Mixture>(seed: u64, args: &Args) -> Result<bool, String> {
+fn one<M: Mixture>(seed: Seed, args: &Args) -> Result<bool, String> {
     let simpler = Simpler {
         without: args.without.clone(),
         voters: args.voters,
         ticks: args.ticks,
     };
-    let options = simpler.of(M::draw(seed))?;
+    let options = simpler.of(M::of(seed))?;
     println!("{options}");
     let mut trace = if args.trace { Trace::Print } else { Trace::Off };
     match verdict(&options, &mut trace) {
@@ -173,7 +171,6 @@ fn report<M: Mixture>(options: &M, given: &Simpler, violation: &Violation) {
     let (seed, flag) = (options.seed(), M::FLAG);
     println!("  replay   cargo xtask sim --{flag} --seed {seed}{given} --trace");
     println!("  smallest cargo xtask sim --{flag} --seed {seed}{simpler} --trace");
-    println!("  after the fix, add the seed to the regression seeds in sim/seeds/");
 }
 
 fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
@@ -185,28 +182,90 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
     (work(), begin.elapsed().as_secs_f64())
 }
 
+/// Runs a batch of seeds, and prints what it has covered and found.
 fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
-    let jobs = args.jobs();
+    let seeds_max = M::UNOPTIMIZED_SEEDS_MAX;
+    if OPT_LEVEL == "0" && args.seeds > seeds_max {
+        return Err(format!(
+            "this debug build is about ten times slower than an optimized one, so it runs at most \
+             {seeds_max} new seeds. Use `cargo xtask sim --{} --seeds {}`",
+            M::FLAG,
+            args.seeds
+        ));
+    }
     if let Some(path) = &args.marks {
         // Fail early if the file is unusable, rather than after running all seeds.
         add_to_file(&mut Marks::default(), path)?;
     }
-    println!("sim: the first new seed is {}", args.start::<M>());
-    let (batch, seconds) = timed(|| batch(&args.seeds::<M>(), &M::draw, jobs));
+    let recorded = Seed::recorded_in(M::FAILED_ONCE)?;
+    let regression = if args.regression { &recorded[..] } else { &[] };
+    let new = args.new_seeds();
+    let build = build_profile();
+    let jobs = args.jobs();
+    println!(
+        "sim: {build}; {} regression seeds, and {} new seeds from {}",
+        regression.len(),
+        new.len(),
+        args.start
+    );
+    let all = [regression, &new].concat();
+    let (batch, seconds) = timed(|| batch(&all, &M::of, jobs));
+    record_failures(&batch.failed, &recorded);
     if let Some((options, violation)) = batch.failed.first() {
         report(options, &Simpler::default(), violation);
     }
-    let (seeds, total) = (batch.seeds, &batch.total);
+    // A batch stops early after many failures. The seeds that ran are the first ones.
+    print_kinds::<M>(&new[..batch.seeds.saturating_sub(regression.len())]);
     println!(
-        "sim: {seeds} seeds from {}, {} violations; {seconds:.1} s on {jobs} threads, {:.1} \
-         seeds/s, {:.0} events/s",
-        args.start::<M>(),
+        "sim: {} seeds, {} violations; {build}; {seconds:.1} s on {jobs} threads, {:.1} seeds/s, \
+         {:.0} events/s",
+        batch.seeds,
         batch.failed.len(),
-        seeds as f64 / seconds,
-        total.events() as f64 / seconds,
+        batch.seeds as f64 / seconds,
+        batch.total.events() as f64 / seconds,
     );
-    println!("     {total:?}");
+    println!("     {:?}", batch.total);
     Ok(add_marks(batch.marks, args)? && batch.failed.is_empty())
+}
+
+fn build_profile() -> String {
+    let name = if OPT_LEVEL == "0" {
+        "debug"
+    } else {
+        "optimized"
+    };
+    format!("{name} build (opt-level {OPT_LEVEL})")
+}
+
+/// Prints how many of the seeds had each workload and each kind of fault.
+fn print_kinds<M: Mixture>(seeds: &[Seed]) {
+    let counts = M::count_kinds(seeds).into_iter();
+    let counts = Vec::from_iter(counts.map(|(name, count)| format!("{name} {count}")));
+    println!("sim: new seeds per workload and fault:");
+    for line in counts.chunks(6) {
+        println!("     {}", line.join(", "));
+    }
+}
+
+/// Adds the failed seeds to the regression seeds in the sources, so that none can be forgotten.
+fn record_failures<M: Mixture>(failed: &[(M, Violation)], recorded: &[Seed]) {
+    let mut lines = String::new();
+    for (options, violation) in failed {
+        if !recorded.contains(&options.seed()) {
+            lines += &format!("{} violates {}\n", options.seed(), violation.property);
+        }
+    }
+    if lines.is_empty() {
+        return;
+    }
+    let file = M::SEEDS_FILE;
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+    let opened = std::fs::File::options().append(true).open(path);
+    match opened.and_then(|mut seeds| seeds.write_all(lines.as_bytes())) {
+        Ok(()) => println!("sim: added to sim/{file}. Describe each bug there, and commit it:"),
+        Err(error) => println!("sim: cannot write sim/{file}: {error}. Add these lines to it:"),
+    }
+    print!("{lines}");
 }
 
 /// Adds the coverage probe counts to the `--marks` file, and prints the rarely reached probes.

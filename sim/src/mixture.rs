@@ -2,15 +2,12 @@
 //!
 //! A failing run is simplified by disabling fault kinds.
 
+use crate::seed::Seed;
 use crate::trace::Trace;
 use crate::verdict::Total;
 use crate::violation::Violation;
 use quorate_base::env::sim::Tape;
 use std::fmt;
-
-/// The first seed in which members falsely suspect that their leader is down. Lower seeds do not,
-/// so that the regression seeds among them still replay identically.
-pub const FIRST_FAILOVER_SEED: u64 = 7_000_001;
 
 /// The parameters that one seed selects, and the way to run a simulation with them.
 pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
@@ -18,22 +15,41 @@ pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
     type Summary: Total;
     /// The command-line flag that selects this simulation, with a leading space.
     const FLAG: &'static str;
-    /// The default of `--start`. From this seed on, every workload can occur.
-    const FIRST_SEED: u64 = 1;
+    /// The most new seeds that an unoptimized build accepts. They take about two minutes.
+    const UNOPTIMIZED_SEEDS_MAX: u32;
+    /// The path of the regression seeds in this crate.
+    const SEEDS_FILE: &'static str;
     /// The regression seeds, each with the bug that it found. All of them must keep passing.
     const FAILED_ONCE: &'static str;
 
     /// Returns the parameters that `seed` selects.
-    fn draw(seed: u64) -> Self;
+    fn of(seed: Seed) -> Self;
     /// Returns all fault and workload kinds, coarsest first. The shrinker disables them in this
     /// order.
     fn kinds() -> &'static [Kind<Self>];
     /// Returns the seed that selected these parameters.
-    fn seed(&self) -> u64;
+    fn seed(&self) -> Seed;
     /// Returns the sizes that the shrinker can reduce.
     fn size(&mut self) -> Size<'_>;
     /// Runs the simulation from beginning to end.
     fn run(&self, trace: &mut Trace) -> Result<Self::Summary, Violation>;
+
+    /// Returns the parameters of the seed with this number that can have every workload.
+    fn draw(number: u64) -> Self {
+        Self::of(Seed::latest(number))
+    }
+
+    /// Returns the name of each kind, and the number of these seeds that have it.
+    fn count_kinds(seeds: &[Seed]) -> Vec<(&'static str, usize)> {
+        let mut counts = Vec::from_iter(Self::kinds().iter().map(|kind| (kind.name, 0)));
+        for seed in seeds {
+            let options = Self::of(*seed);
+            for (kind, (_, count)) in Self::kinds().iter().zip(&mut counts) {
+                *count += usize::from(kind.is_in(&options));
+            }
+        }
+        counts
+    }
 
     /// Returns the same parameters with one fault or workload kind disabled.
     ///

@@ -82,9 +82,9 @@ pub struct Batch<M: Mixture> {
 }
 
 /// Runs many seeds on `jobs` threads, with parameters from `mixture`. Stops after a few failures.
-pub fn batch<M: Mixture>(
-    seeds: &[u64],
-    mixture: &(impl Fn(u64) -> M + Sync),
+pub fn batch<M: Mixture, S: Copy + Sync>(
+    seeds: &[S],
+    mixture: &(impl Fn(S) -> M + Sync),
     jobs: NonZeroUsize,
 ) -> Batch<M> {
     let next = AtomicUsize::new(0);
@@ -105,7 +105,7 @@ pub fn batch<M: Mixture>(
                 Ok(summary) => batch.total.add(&summary),
                 Err(violation) => {
                     // Print the failure immediately, because a long batch takes an hour.
-                    println!("seed {seed}: {violation}");
+                    println!("seed {}: {violation}", mixture.seed());
                     batch.failed.push((mixture, violation));
                 }
             }
@@ -131,7 +131,7 @@ fn on_threads(jobs: NonZeroUsize, work: impl Fn() + Sync) {
 /// Runs a seed. A sample of seeds runs twice, to check that the simulation is deterministic.
 fn checked<M: Mixture>(mixture: &M) -> Result<M::Summary, Violation> {
     let first = verdict(mixture, &mut Trace::Off);
-    if !mixture.seed().is_multiple_of(SAMPLE) || first == verdict(mixture, &mut Trace::Off) {
+    if !mixture.seed().number.is_multiple_of(SAMPLE) || first == verdict(mixture, &mut Trace::Off) {
         return first;
     }
     Err(Violation {

@@ -3,6 +3,7 @@
 
 use quorate_sim::core::options::Options;
 use quorate_sim::mixture::Mixture;
+use quorate_sim::seed::Seed;
 use quorate_sim::shrink::shrink;
 use quorate_sim::trace::Trace;
 use quorate_sim::verdict::verdict;
@@ -104,4 +105,25 @@ fn coverage_counts_accumulate_and_fail_if_below_the_minimum() {
     assert!(!rare.contains("append: refused"), "it was reached now");
     let counts = std::fs::read_to_string(&file).unwrap();
     assert!(counts.contains(" 500 repair: ends"), "{counts}");
+}
+
+#[test]
+fn batch_prints_its_build_and_its_seeds_per_workload() {
+    let text = String::from_utf8(sim(&["--seeds", "10"]).stdout).unwrap();
+    let build = format!("build (opt-level {})", env!("OPT_LEVEL"));
+    assert!(text.contains(&build), "{text}");
+    let seeds = Vec::from_iter((1..=10).map(Seed::latest));
+    for (name, count) in Options::count_kinds(&seeds) {
+        assert!(text.contains(&format!(" {name} {count}")), "{name}: {text}");
+    }
+}
+
+#[test]
+fn only_a_debug_build_rejects_a_large_batch() {
+    // An accepted batch stops at the unusable file, before it runs a seed.
+    let output = sim(&["--nodes", "--seeds", "101", "--marks", "no/such/folder"]);
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{text}");
+    let is_rejected = text.contains("cargo xtask sim -- --nodes --seeds 101");
+    assert_eq!(is_rejected, env!("OPT_LEVEL") == "0", "{text}");
 }

@@ -6,6 +6,7 @@
 
 use crate::core::world::{self, Summary};
 use crate::mixture::{Kind, Mixture, Size, kinds, one_of, some};
+use crate::seed::{Edition, Seed};
 use crate::trace::Trace;
 use crate::violation::Violation;
 use quorate_base::env::sim::Tape;
@@ -31,6 +32,8 @@ pub enum Storage {
 pub struct Options {
     /// The seed.
     pub seed: u64,
+    /// The workloads that the seed can have.
+    pub edition: Edition,
     /// The initial number of voters.
     pub voters: u64,
     /// The length of the fault injection phase, in ticks.
@@ -120,14 +123,19 @@ const NEED_A_LOG: &[&str] = &["rot", "sync-errors", "stops"];
 impl Mixture for Options {
     type Summary = Summary;
     const FLAG: &'static str = "";
+    const UNOPTIMIZED_SEEDS_MAX: u32 = 5000;
+    const SEEDS_FILE: &'static str = "seeds/core.txt";
     const FAILED_ONCE: &'static str = include_str!("../../seeds/core.txt");
 
     fn kinds() -> &'static [Kind<Self>] {
         KINDS
     }
 
-    fn seed(&self) -> u64 {
-        self.seed
+    fn seed(&self) -> Seed {
+        Seed {
+            number: self.seed,
+            edition: self.edition,
+        }
     }
 
     fn size(&mut self) -> Size<'_> {
@@ -141,12 +149,18 @@ impl Mixture for Options {
         world::run(self, trace)
     }
 
-    fn draw(seed: u64) -> Self {
+    fn of(
+        Seed {
+            number: seed,
+            edition,
+        }: Seed,
+    ) -> Self {
         let mut tape = Tape::new(seed);
         let tape = &mut tape;
         let storage = one_of(tape, &[Storage::Wal, Storage::Parallel]);
         let mut options = Self {
             seed,
+            edition,
             voters: one_of(tape, &[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]),
             ticks: one_of(tape, &[100, 150, 200, 300]),
             storage,
@@ -196,7 +210,7 @@ impl fmt::Display for Options {
             f,
             "seed {}: {} voters, {} ticks, {:?} storage; messages up to {} us, syncs up to {} us; \
              segments of {} bytes, commands up to {} bytes; with",
-            self.seed,
+            self.seed(),
             self.voters,
             self.ticks,
             self.storage,

@@ -4,7 +4,7 @@ use crate::core::host::{Host, Registered};
 use crate::core::options::COMMAND_BYTES_MIN;
 use crate::core::store::Damage;
 use crate::core::world::World;
-use crate::mixture::FIRST_FAILOVER_SEED;
+use crate::seed::Edition;
 use crate::violation::Violation;
 use quorate_raft::{Change, MemberId, ReadId, RoleKind, SnapshotMeta};
 use std::sync::Arc;
@@ -121,7 +121,7 @@ impl World<'_> {
         {
             self.with_now(member, |running| running.node.campaign(&mut running.out))?;
         }
-        if self.options.seed >= FIRST_FAILOVER_SEED && self.tape.chance(self.options.transfers) {
+        if self.options.edition >= Edition::FAILOVER && self.tape.chance(self.options.transfers) {
             self.suspect_leader(members)?;
         }
         Ok(())

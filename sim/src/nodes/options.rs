@@ -1,7 +1,8 @@
 //! The parameters that a seed selects before a full-node run.
 
 use super::Summary;
-use crate::mixture::{FIRST_FAILOVER_SEED, Kind, Mixture, Size, kinds, one_of, some};
+use crate::mixture::{Kind, Mixture, Size, kinds, one_of, some};
+use crate::seed::{Edition, Seed};
 use crate::trace::Trace;
 use crate::violation::Violation;
 use quorate_base::env::sim::Tape;
@@ -12,6 +13,8 @@ use std::fmt;
 pub struct Options {
     /// The seed.
     pub seed: u64,
+    /// The workloads that the seed can have.
+    pub edition: Edition,
     /// The initial number of voters.
     pub voters: u64,
     /// Length of the fault phase, in hundredths of a second.
@@ -159,36 +162,18 @@ const KINDS: &[Kind<Options>] = kinds! {
 /// Only seeds that are multiples of this simulate the operator, because those runs are slowest.
 const OPERATOR_EVERY: u64 = 25;
 
-/// The first seed with watchers and leases. Lower seeds must keep replaying identically.
-const FIRST_WATCHED_SEED: u64 = 100_001;
-
-/// The first seed that raises the feature level. One in eight higher seeds does not raise it.
-const FIRST_UPGRADED_SEED: u64 = 1_000_001;
-
-/// The first seed that can enable authentication. Lower seeds must keep replaying identically.
-const FIRST_AUTH_SEED: u64 = 2_000_001;
-
-/// The first seed that can enable backup. Lower seeds must keep replaying identically.
-const FIRST_BACKUP_SEED: u64 = 5_000_001;
-
-/// The first seed that can use keyspaces. Lower seeds must keep replaying identically.
-const FIRST_KEYSPACE_SEED: u64 = 8_000_001;
-
-/// The first seed that can move keyspaces between two clusters. One in 16 higher seeds does.
-const FIRST_MOVE_SEED: u64 = 9_000_001;
-
 /// Returns one of `values` with probability `exists` / 1,000, and otherwise 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
     one_of(tape, values) * u64::from(tape.chance(exists))
 }
 
 impl Options {
-    /// Chooses the options of newer features. It runs last, so that old seeds replay identically.
+    /// Chooses the options of newer features. It runs last, so that recorded seeds keep their options.
     fn draw_additions(&mut self, tape: &mut Tape) {
         self.traps = tape.chance(120) && !self.disaster;
         self.starvation = tape.chance(100);
         self.stop_questions = tape.chance(30);
-        if self.seed >= FIRST_WATCHED_SEED {
+        if self.edition >= Edition::WATCHES {
             self.watchers = maybe(tape, 700, &[1, 3]);
             self.holders = maybe(tape, 600, &[1, 4]);
             self.compares = tape.chance(500);
@@ -197,18 +182,18 @@ impl Options {
             self.upgrades_ms = maybe(tape, 300, &[1000, 4000]);
             self.rollback_window_ms = one_of(tape, &[0, 2000, 10_000]);
         }
-        self.has_auth = self.seed >= FIRST_AUTH_SEED && !self.operator && tape.chance(700);
-        self.has_backup = self.seed >= FIRST_BACKUP_SEED && self.has_levels && !self.operator;
+        self.has_auth = self.edition >= Edition::AUTH && !self.operator && tape.chance(700);
+        self.has_backup = self.edition >= Edition::BACKUP && self.has_levels && !self.operator;
         if self.has_backup {
             self.bucket_failures = some(tape, 600, 300);
             self.bucket_outages_ms = maybe(tape, 500, &[3000, 15_000]);
         }
-        if self.seed >= FIRST_FAILOVER_SEED {
+        if self.edition >= Edition::FAILOVER {
             self.flaps_ms = maybe(tape, 500, &[1000, 5000]);
             self.has_drill = !self.operator && tape.chance(500);
         }
-        self.has_keyspaces = self.seed >= FIRST_KEYSPACE_SEED && self.has_auth && self.has_levels;
-        self.has_moves = self.seed >= FIRST_MOVE_SEED && self.seed % 16 == 3 && !self.operator;
+        self.has_keyspaces = self.edition >= Edition::KEYSPACES && self.has_auth && self.has_levels;
+        self.has_moves = self.edition >= Edition::MOVES && self.seed % 16 == 3 && !self.operator;
         if self.has_moves {
             self.operator_faults = some(tape, 700, 400);
             (self.upgrades_ms, self.rollback_window_ms, self.crash_states) = (0, 0, false);
@@ -226,14 +211,21 @@ impl Options {
 impl Mixture for Options {
     type Summary = Summary;
     const FLAG: &'static str = " --nodes";
-    const FIRST_SEED: u64 = FIRST_MOVE_SEED;
+    const UNOPTIMIZED_SEEDS_MAX: u32 = 100;
+    const SEEDS_FILE: &'static str = "seeds/nodes.txt";
     const FAILED_ONCE: &'static str = include_str!("../../seeds/nodes.txt");
 
-    fn draw(seed: u64) -> Self {
+    fn of(
+        Seed {
+            number: seed,
+            edition,
+        }: Seed,
+    ) -> Self {
         let mut tape = Tape::new(seed);
         let tape = &mut tape;
         let mut options = Self {
             seed,
+            edition,
             voters: one_of(tape, &[1, 2, 3, 3, 3, 3, 3, 5]),
             ticks: 3000,
             calm_ms: one_of(tape, &[3000, 8000, 20_000]),
@@ -262,7 +254,7 @@ impl Mixture for Options {
             has_backup: false,
             bucket_failures: 0,
             bucket_outages_ms: 0,
-            has_levels: seed >= FIRST_UPGRADED_SEED && seed % 8 != 6,
+            has_levels: edition >= Edition::LEVELS && seed % 8 != 6,
             flaps_ms: 0,
             has_drill: false,
             upgrades_ms: 0,
@@ -307,8 +299,11 @@ impl Mixture for Options {
         KINDS
     }
 
-    fn seed(&self) -> u64 {
-        self.seed
+    fn seed(&self) -> Seed {
+        Seed {
+            number: self.seed,
+            edition: self.edition,
+        }
     }
 
     fn size(&mut self) -> Size<'_> {
@@ -329,7 +324,7 @@ impl fmt::Display for Options {
             f,
             "seed {}: {} voters, {} ticks; {} clients, {} keys, a pause of {} ms at most; messages \
              up to {} us, syncs {} us, disks of {} MiB; with",
-            self.seed,
+            self.seed(),
             self.voters,
             self.ticks,
             self.clients,
