@@ -4,12 +4,13 @@
 use crate::{chart, faults, planted, reference, tidy};
 use anyhow::{Result, bail};
 use quorate_support::{go, shell, wait};
+use std::path::Path;
 
 /// The version of the Go modules of Kubernetes 1.37.
 pub const KUBERNETES_MODULES: &str = "v0.37.4";
 
-/// Runs the static checks without writing files. `is_short` skips rustdoc and one clippy pass.
-pub fn ci(is_short: bool) -> Result<()> {
+/// Runs the static checks without writing files.
+pub fn ci() -> Result<()> {
     stage("format", || {
         shell::run("cargo", &["fmt", "--all", "--check"])
     })?;
@@ -19,9 +20,6 @@ pub fn ci(is_short: bool) -> Result<()> {
     stage("reference pages", || reference::run(true))?;
     stage("tidy", tidy::run)?;
     stage("clippy", || clippy(&["--workspace", "--all-targets"]))?;
-    if is_short {
-        return Ok(());
-    }
     // Lint again without the simulator's features, which can hide unused code and imports.
     stage("clippy, features that ship", || {
         clippy(&["--package", "quorate"])
@@ -57,39 +55,34 @@ pub fn fix() -> Result<()> {
     shell::run("cargo", &["fmt", "--all"])
 }
 
-/// The cargo arguments that run the simulator. Its profile is optimized like a release build, but a
-/// panic in the code under test is reported as a finding and does not abort the run.
+/// The cargo arguments that build an optimized simulator. They select the whole workspace, so that
+/// cargo reuses the third-party crates that the tests have built.
 const SIMULATOR: &[&str] = &[
-    "run",
-    "--profile",
-    "sim",
+    "build",
+    "--config=.cargo/simulator.toml",
     "--locked",
-    "--package",
-    "quorate-sim",
+    "--workspace",
+    "--bin=quorate-sim",
 ];
 
 /// Runs an optimized build of the simulator.
 pub fn simulate(args: &[&str]) -> Result<()> {
-    simulator(&[], args)
+    simulator(&shell::root(), &shell::target(), args)
 }
 
 /// Runs the simulator from the workspace copy that has the injected bugs. It needs a separate
 /// target directory, because cargo would confuse the copy's crates with the originals.
 pub fn simulate_planted(args: &[&str]) -> Result<()> {
-    let copy = planted::workspace()?.join("Cargo.toml");
     let target = shell::target().join("planted");
-    let options = [
-        "--manifest-path",
-        &copy.to_string_lossy(),
-        "--target-dir",
-        &target.to_string_lossy(),
-    ];
-    simulator(&options, args)
+    simulator(&planted::workspace()?, &target, args)
 }
 
-fn simulator(options: &[&str], args: &[&str]) -> Result<()> {
-    let all = [SIMULATOR, options, &["--"], args].concat();
-    shell::with_progress("simulator", || shell::run("cargo", &all))
+fn simulator(workspace: &Path, target: &Path, args: &[&str]) -> Result<()> {
+    let manifest = format!("--manifest-path={}", workspace.join("Cargo.toml").display());
+    let into = format!("--target-dir={}", target.display());
+    shell::run("cargo", &[SIMULATOR, &[&manifest, &into]].concat())?;
+    let program = target.join("debug/quorate-sim");
+    shell::with_progress("simulator", || shell::run(&program.to_string_lossy(), args))
 }
 
 /// Compiles the protocol definitions. With `check`, only verifies that the output is up to date.
