@@ -224,37 +224,11 @@ fn semver(text: &str) -> Option<(u32, u32, u32)> {
 }
 
 fn check_version(resource: &KvCluster, found: &mut Findings) {
-    let path = "spec.version";
     let text = &resource.spec.version;
-    let Some((major, minor, _)) = semver(text) else {
+    if semver(text).is_none() {
         found.refuse(
-            path,
+            "spec.version",
             format!("`{text}` is not a version; write it as in `0.1.0`"),
-        );
-        return;
-    };
-    let status = resource
-        .status
-        .as_ref()
-        .and_then(|status| status.version.as_ref());
-    let Some(feature) = status.and_then(|version| version.feature.as_ref()) else {
-        return;
-    };
-    // `status.version.feature` is either `major.minor` or `major.minor.patch`.
-    let Some((from_major, from_minor, _)) =
-        semver(feature).or_else(|| semver(&format!("{feature}.0")))
-    else {
-        return;
-    };
-    if major != from_major || minor < from_minor || minor > from_minor.saturating_add(1) {
-        let next = from_minor.saturating_add(1);
-        found.refuse(
-            path,
-            format!(
-                "{text} is more than one minor version from feature version \
-                 {from_major}.{from_minor}; use {from_major}.{from_minor}.x or \
-                 {from_major}.{next}.x"
-            ),
         );
     }
 }

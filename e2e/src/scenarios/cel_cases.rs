@@ -106,16 +106,6 @@ pub const CASES: &[Case] = &[
     ),
     change(
         "",
-        "spec.version must be the feature version",
-        Before {
-            object: r#"{"spec":{"version":"1.2.3"}}"#,
-            status: r#"{"status":{"version":{"feature":"1.2"}}}"#,
-        },
-        r#"{"spec":{"version":"1.3.0"}}"#,
-        r#"{"spec":{"version":"1.4.0"}}"#,
-    ),
-    change(
-        "",
         "bootstrap cannot be changed once the cluster exists",
         Before {
             object: r#"{"spec":{"bootstrap":{"new":{}}}}"#,

@@ -69,11 +69,6 @@ pub(super) const RULES: &[CelRule] = &[
         "self.spec.replicas == oldSelf.spec.replicas || !has(self.status) || !has(self.status.operation) || !(self.status.operation.type in ['ScaleUp','ScaleDown']) || (self.status.operation.type == 'ScaleUp' ? self.spec.replicas >= self.status.operation.fromReplicas : self.spec.replicas <= self.status.operation.fromReplicas)",
         "scaling is in progress; until it finishes, spec.replicas cannot be reversed past status.operation.fromReplicas",
     ),
-    rule(
-        &[],
-        "self.spec.version == oldSelf.spec.version || !has(self.status) || !has(self.status.version) || !has(self.status.version.feature) || (self.spec.version.split('.')[0] == self.status.version.feature.split('.')[0] && int(self.spec.version.split('.')[1]) - int(self.status.version.feature.split('.')[1]) in [0, 1])",
-        "spec.version must be the feature version or the next minor version; upgrade one minor at a time",
-    ),
     // `bootstrap` can change until a cluster is recorded, so that volumes can still be adopted.
     // A pending restore can be corrected. Later, `restore` only prepares the manifest for the next
     // disaster, so a change that looks like a request to restore this cluster is rejected.

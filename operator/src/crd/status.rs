@@ -305,7 +305,7 @@ pub struct VersionStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub target: Option<String>,
-    /// Feature version of the cluster. `spec.version` may be one minor version above it.
+    /// Deprecated, and never set. Use `featureLevel`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub feature: Option<String>,
