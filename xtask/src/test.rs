@@ -1,12 +1,14 @@
-//! `cargo xtask test`: runs every test that needs only this repository and Rust.
+//! `cargo xtask test`: runs the tests that need only this repository and Rust.
 //!
 //! It runs the same binaries as `cargo test --workspace`, but in two lanes. Tests of real members
-//! mostly wait, so the tests that only compute run alongside them, at a lower priority.
+//! mostly wait, so the tests that only compute run alongside them, at a lower priority. The long
+//! sweeps in `xtask/sweeps.txt` run only with `--sweeps`, which is a separate step of CI.
 
 use crate::{checks, tidy};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_support::{shell, wait};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,17 +16,22 @@ use std::process::{Command, Stdio};
 /// The directories of the packages whose tests depend on real time.
 const REAL_TIME: [&str; 3] = ["cli", "node/member", "node"];
 const SLOWEST: usize = 15;
-/// The arguments of two short simulator runs: the regression seeds, plus a few ordinary seeds.
-const SEEDS: [&[&str]; 2] = [
-    &["--regression", "--seeds", "200"],
-    &["--nodes", "--regression", "--seeds", "5"],
-];
+const SWEEPS: &str = "xtask/sweeps.txt";
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Run only the long sweeps over seeds, faults and load, which are otherwise left out.
+    #[arg(long)]
+    sweeps: bool,
+}
 
 struct Suite {
     /// The package directory, followed by `/tests` for an integration binary.
     name: String,
     directory: PathBuf,
     program: PathBuf,
+    /// The full names of the tests to run.
+    tests: Vec<String>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -35,32 +42,49 @@ struct Outcome {
     failure: Option<String>,
 }
 
-pub fn run() -> Result<()> {
+pub fn run(options: &Options) -> Result<()> {
     checks::stage("tidy", tidy::run)?;
     let mut suites = checks::stage("compile", compile)?;
     suites.sort_by(|one, other| one.name.cmp(&other.name));
+    let sweeps = shell::read(&shell::root().join(SWEEPS))?;
+    select(&mut suites, &sweeps, options.sweeps)?;
+    suites.retain(|suite| !suite.tests.is_empty());
     let (real_time, computing): (Vec<&Suite>, Vec<&Suite>) = suites
         .iter()
         .partition(|suite| REAL_TIME.contains(&shell::shown(&suite.directory).as_str()));
+    let cores = std::thread::available_parallelism()?.get();
     let mut outcomes = checks::stage("tests", || {
         std::thread::scope(|scope| {
-            let other = scope.spawn(|| run_lane(&computing, 5));
-            let first = run_lane(&real_time, 0);
+            let other = scope.spawn(|| run_lane(&computing, 5, cores));
+            let first = run_lane(&real_time, 0, 2 * cores);
             let second = other.join().expect("a lane does not panic");
             Ok(Vec::from_iter(first?.into_iter().chain(second?)))
         })
     })?;
     report(&mut outcomes)?;
+    if options.sweeps {
+        return Ok(());
+    }
     checks::stage("doctests", || {
         let args = ["test", "--workspace", "--locked", "--doc", "--quiet"];
         shell::run("cargo", &args)
     })?;
-    checks::stage("simulator, regression seeds", || {
-        // Cargo has already built the simulator for its integration tests.
-        let simulator = shell::target().join("debug/quorate-sim");
-        let simulate = |args: &&[&str]| shell::run(&simulator.to_string_lossy(), args);
-        SEEDS.iter().try_for_each(simulate)
-    })
+    println!("The long sweeps have not run. To run them, use `cargo xtask test --sweeps`.");
+    Ok(())
+}
+
+/// Keeps either the tests that `sweeps` lists, or all the others.
+fn select(suites: &mut [Suite], sweeps: &str, keeps_sweeps: bool) -> Result<()> {
+    let is_entry = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    let mut unmatched: BTreeSet<&str> = sweeps.lines().filter(is_entry).collect();
+    for Suite { name, tests, .. } in suites {
+        tests.retain(|test| unmatched.remove(format!("{name}: {test}").as_str()) == keeps_sweeps);
+    }
+    ensure!(
+        unmatched.is_empty(),
+        "{SWEEPS} lists tests that do not exist: {unmatched:?}"
+    );
+    Ok(())
 }
 
 fn compile() -> Result<Vec<Suite>> {
@@ -72,7 +96,15 @@ fn compile() -> Result<Vec<Suite>> {
         .context("cannot start cargo")?;
     ensure!(output.status.success(), "the tests do not compile");
     let messages = String::from_utf8_lossy(&output.stdout);
-    Ok(messages.lines().filter_map(suite).collect())
+    let mut suites: Vec<Suite> = messages.lines().filter_map(suite).collect();
+    for suite in &mut suites {
+        let listed = shell::output(&suite.program.to_string_lossy(), &["--list"])?;
+        let names = listed
+            .lines()
+            .filter_map(|line| line.strip_suffix(": test"));
+        suite.tests = names.map(str::to_owned).collect();
+    }
+    Ok(suites)
 }
 
 /// Reads one of cargo's messages, and returns the test binary that it announces.
@@ -89,14 +121,15 @@ fn suite(line: &str) -> Option<Suite> {
         name: format!("{}{suffix}", shell::shown(directory)),
         directory: directory.to_path_buf(),
         program: program.into(),
+        tests: Vec::new(),
     })
 }
 
-fn run_lane(suites: &[&Suite], niceness: u8) -> Result<Vec<Outcome>> {
+fn run_lane(suites: &[&Suite], niceness: u8, threads: usize) -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for suite in suites {
         let start = wait::now();
-        let finished = shell::with_progress(&suite.name, || run_suite(suite, niceness))?;
+        let finished = shell::with_progress(&suite.name, || run_suite(suite, niceness, threads))?;
         let (count, seconds) = (finished.len(), start.elapsed().as_secs_f64());
         println!("{:<16} {count:>4} tests {seconds:6.1} s", suite.name);
         outcomes.extend(finished);
@@ -104,13 +137,16 @@ fn run_lane(suites: &[&Suite], niceness: u8) -> Result<Vec<Outcome>> {
     Ok(outcomes)
 }
 
-fn run_suite(suite: &Suite, niceness: u8) -> Result<Vec<Outcome>> {
+fn run_suite(suite: &Suite, niceness: u8, threads: usize) -> Result<Vec<Outcome>> {
     let mut child = Command::new("nice")
         .args(["-n", &niceness.to_string()])
         .arg(&suite.program)
         // Per-test times need unstable options, which is safe because the toolchain is pinned.
         .args(["-Zunstable-options", "--format=json", "--report-time"])
         .env("RUSTC_BOOTSTRAP", "1")
+        .arg(format!("--test-threads={threads}"))
+        .arg("--exact")
+        .args(&suite.tests)
         .current_dir(&suite.directory)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -130,6 +166,13 @@ fn run_suite(suite: &Suite, niceness: u8) -> Result<Vec<Outcome>> {
     if !status.success() && outcomes.iter().all(|outcome| outcome.failure.is_none()) {
         bail!("the tests of {} exited with {status}", suite.name);
     }
+    ensure!(
+        outcomes.len() == suite.tests.len(),
+        "only {} of the {} tests of {} have run",
+        outcomes.len(),
+        suite.tests.len(),
+        suite.name
+    );
     Ok(outcomes)
 }
 
@@ -173,6 +216,24 @@ fn report(outcomes: &mut [Outcome]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_test_runs_either_with_the_sweeps_or_without_them() {
+        let selected = |sweeps: &str, keeps_sweeps: bool| {
+            let mut suites = ["kv", "raft"].map(|name| Suite {
+                name: name.to_owned(),
+                directory: PathBuf::new(),
+                program: PathBuf::new(),
+                tests: vec!["short".to_owned(), "long".to_owned()],
+            });
+            select(&mut suites, sweeps, keeps_sweeps)?;
+            anyhow::Ok(suites.map(|suite| suite.tests.join(" ")))
+        };
+        let sweeps = "# A comment.\n\nkv: long\n";
+        assert_eq!(selected(sweeps, true).unwrap(), ["long", ""]);
+        assert_eq!(selected(sweeps, false).unwrap(), ["short", "short long"]);
+        assert!(selected("kv: renamed\n", false).is_err());
+    }
 
     #[test]
     fn test_runner_skips_progress_events_and_fails_ignored_tests() {

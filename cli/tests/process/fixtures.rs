@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 /// JSON fields that are not compared, because they depend on the responding member or on elections.
 const VARYING: [&str; 3] = ["raft_term", "member_id", "leader"];
+const CHEAP_HASHES: &str = "--bcrypt-cost=4";
 
 struct Fixture {
     dir: TempDir,
@@ -35,7 +36,30 @@ impl Fixture {
             .map(|it| (it["command"].as_str().expect("text"), &it["output"]))
     }
 
+    /// Runs the recorded commands that `is_wanted` selects on these ports in turn, and compares
+    /// their output, except for the `ignored` fields.
+    fn assert_outputs(&self, ports: &[u16], ignored: &[&str], is_wanted: fn(&str) -> bool) {
+        let compare = |outputs: Vec<(&str, &Value)>| {
+            for ((command, output), port) in outputs.into_iter().zip(ports.iter().cycle()) {
+                assert_contains(&self.json(*port, command), output, ignored, command);
+            }
+        };
+        let wanted = self.outputs().filter(|(command, _)| is_wanted(command));
+        let (past, current) = wanted.partition(|(command, _)| command.contains("--rev="));
+        compare(current);
+        if self.expected["login"] != "" {
+            // Each command logs in, and the stored hash is slow to check. Replace it with a cheap one.
+            let output = self.run_with_input(ports[0], "user passwd root", b"root");
+            assert!(output.status.success(), "{output:?}");
+        }
+        compare(past);
+    }
+
     fn run(&self, port: u16, command: &str) -> Output {
+        self.run_with_input(port, command, b"")
+    }
+
+    fn run_with_input(&self, port: u16, command: &str, input: &[u8]) -> Output {
         let login = self.expected["login"].as_str().expect("text");
         let login = if command.contains("--user") {
             ""
@@ -45,7 +69,7 @@ impl Fixture {
         let line =
             format!("{command}{login} --endpoints=127.0.0.1:{port} --output=json --timeout=60s");
         let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        guard::run(&args, b"", self.dir.path())
+        guard::run(&args, input, self.dir.path())
     }
 
     fn json(&self, port: u16, command: &str) -> Value {
@@ -81,7 +105,7 @@ fn cluster_opens_in_full(name: &str) {
         name: "quorate",
         program: env!("CARGO_BIN_EXE_quorate").into(),
         first: &["node"],
-        more: &["--feature-gates=InitialCorruptCheck=true"],
+        more: &["--feature-gates=InitialCorruptCheck=true", CHEAP_HASHES],
     };
     let cluster = Cluster::start(&server, fixture.dir.path(), fixtures::base_port(name));
     let mut cluster = cluster.expect("the voters start");
@@ -97,14 +121,8 @@ fn cluster_opens_in_full(name: &str) {
             .status
             .success()
     };
-    for (number, (command, output)) in fixture.outputs().enumerate() {
-        assert_contains(
-            &fixture.json(cluster.port(number % 3), command),
-            output,
-            &VARYING,
-            command,
-        );
-    }
+    let voters = [0, 1, 2].map(|slot| cluster.port(slot));
+    fixture.assert_outputs(&voters, &VARYING, |_| true);
     wait_for("the learner to be promoted", promote);
     wait_serving(cluster.port(3));
     let before = fixture.expected["compacted"].as_u64().expect("a revision") - 1;
@@ -161,6 +179,16 @@ fn data_in_disk_format_5_opens_without_loss() {
 }
 
 #[test]
+fn data_written_by_release_0_2_0_opens_without_loss() {
+    cluster_opens_in_full("release-0.2.0");
+}
+
+#[test]
+fn data_in_disk_format_6_opens_without_loss() {
+    cluster_opens_in_full("format-6");
+}
+
+#[test]
 fn current_disk_format_has_a_test_fixture() {
     assert!(
         fixtures::ALL
@@ -211,19 +239,14 @@ fn restores_in_full(fixture: &Fixture, file: &str) {
     );
     let flags = format!(
         "{identity} --listen-client-urls={client} --advertise-client-urls={client} \
-         --listen-peer-urls={peer}"
+         --listen-peer-urls={peer} {CHEAP_HASHES}"
     );
     let flags: Vec<String> = flags.split(' ').map(str::to_owned).collect();
     let node = spawn_node(&flags, &fixture.dir.path().join("log"));
     let _killed = scopeguard::guard(node, |mut node| drop((node.kill(), node.wait())));
     wait_serving(port);
     let ignored = [&VARYING[..], &["cluster_id"]].concat();
-    for (command, output) in fixture
-        .outputs()
-        .filter(|(it, _)| !it.starts_with("member"))
-    {
-        assert_contains(&fixture.json(port, command), output, &ignored, command);
-    }
+    fixture.assert_outputs(&[port], &ignored, |command| !command.starts_with("member"));
 }
 
 #[test]

@@ -8,17 +8,21 @@
 //! - `snapshot.db`, if the release could write one.
 
 use crate::shell;
-use anyhow::Result;
+use anyhow::{Context, Result};
+use flate2::read::GzDecoder;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 /// The name and the on-disk format of each fixture. Add new ones at the end.
-pub const ALL: [(&str, u32); 6] = [
+pub const ALL: [(&str, u32); 8] = [
     ("format-1", 1),
     ("format-2", 2),
     ("format-3", 3),
     ("format-4", 4),
     ("release-0.1.1", 4),
     ("format-5", 5),
+    ("release-0.2.0", 5),
+    ("format-6", 6),
 ];
 
 /// Returns the path of an archive.
@@ -35,7 +39,14 @@ pub fn base_port(name: &str) -> u16 {
 
 /// Unpacks these entries of an archive into `dir`, or all entries if none is named.
 pub fn unpack(name: &str, entries: &[&str], dir: &Path) -> Result<()> {
-    let (archive, dir) = (path(name), dir.to_string_lossy());
-    let options = ["-xzf", &archive.to_string_lossy(), "-C", &dir];
-    shell::output("tar", &[&options, entries].concat()).map(drop)
+    let compressed = File::open(path(name)).with_context(|| format!("no fixture {name}"))?;
+    let mut archive = tar::Archive::new(GzDecoder::new(compressed));
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let path = entry.path()?;
+        if entries.is_empty() || entries.iter().any(|wanted| path.starts_with(wanted)) {
+            entry.unpack_in(dir)?;
+        }
+    }
+    Ok(())
 }
