@@ -1,5 +1,4 @@
-//! Checks the `Dockerfile` against the constants of `cargo xtask image`, so that both build the
-//! same image.
+//! Checks the text of the `Dockerfile` against the constants of `cargo xtask image`.
 
 use super::roots::{BUNDLE, NOTICE, PACKAGE, SOURCE};
 use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, USER};
@@ -42,7 +41,7 @@ fn missing(dockerfile: &str, toolchain: &str) -> Vec<String> {
         format!("    ln -s quorate /image{ETCD_LINK} && \\"),
         format!("    echo '{}' > /image/etc/passwd && \\", PASSWD.trim_end()),
         format!("    echo '{}' > /image/etc/group", GROUP.trim_end()),
-        "ARG VERSION".to_owned(),
+        format!("ARG VERSION={}", env!("CARGO_PKG_VERSION")),
         "LABEL org.opencontainers.image.version=$VERSION".to_owned(),
     ];
     for (name, value) in LABELS {

@@ -23,6 +23,9 @@ an introduction, read [the command line guide](../guides/command-line.md).
 | 3 | A write was sent, but its outcome is unknown. Check whether it was applied before you retry. |
 | 4 | The data directory is damaged, in use, or belongs to another cluster or member. |
 
+`quorate node` exits with 2 only for a command line that it cannot parse, such as an unknown flag. An invalid value or
+configuration file makes it exit with 1.
+
 If the command that `quorate lock` runs fails, `quorate lock` exits with that command's exit code.
 ";
 
