@@ -1,4 +1,4 @@
-# A tag such as v0.3.0 publishes the images, and drafts a release with the files.
+# A tag such as v0.3.0 runs both lists of checks. If they pass, it publishes the images and drafts a release.
 # The repository needs the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 on:
@@ -11,7 +11,12 @@ env:
   REGISTRY_USER: ${{ vars.REGISTRY_USER }}
   PROGRAM: target/dist-staging/quorate # The binary that `cargo xtask dist` has optimized.
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+  release-checks:
+    uses: ./.github/workflows/release-checks.yml
   build:
+    needs: [ci, release-checks] # This job pushes images, so it waits for both lists.
     strategy:
       matrix:
         include:

@@ -21,20 +21,25 @@ const EXAMPLES: [[&str; 4]; 4] = [
     ["node", "npm", "npm", "npm ci --silent --ignore-scripts && node main.mjs"],
 ];
 
+/// Returns the languages of the examples, other than Rust.
+pub fn languages() -> [&'static str; 4] {
+    EXAMPLES.map(|[language, ..]| language)
+}
+
 /// The output that every example must print.
 const EXPECTED: &str = "read: hello\nswapped: true\nswapped again: false\nwatched: hello, world\n\
                         keys after the lease: 0\n";
 
-pub fn run(rotation: Option<usize>) -> Result<()> {
+/// Runs the Rust example, and those in `languages`. An empty list selects all languages.
+pub fn run(languages: &[String]) -> Result<()> {
     let rust = checks::built("--example", "client")?;
     let folder = shell::target().join("clients");
     let cluster = Cluster::start(&cluster::quorate()?, &folder.join("members"), BASE_PORT)?;
     let mut scripts = vec![("rust", rust)];
-    let [go, others @ ..] = EXAMPLES;
-    let chosen = match rotation {
-        Some(number) => vec![go, others[number % others.len()]],
-        None => EXAMPLES.to_vec(),
+    let is_chosen = |[language, ..]: &[&str; 4]| {
+        languages.is_empty() || languages.iter().any(|name| name == language)
     };
+    let chosen = EXAMPLES.into_iter().filter(is_chosen);
     for [language, program, packages, script] in chosen {
         packages::need(program, packages)?;
         scripts.push((language, format!("cd examples/{language} && {script}")));

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const VERSION: &str = "0.13.1";
 const BASE_PORT: u16 = 26990;
 /// The name of each target, and an input that the fuzzer would take long to find.
-const TARGETS: [(&str, &str); 8] = [
+pub const TARGETS: [(&str, &str); 8] = [
     ("request", "\0\x06\n\x01a\x12\x01b"),
     ("command", ""),
     ("peer", ""),

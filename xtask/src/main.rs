@@ -23,10 +23,10 @@ mod krew;
 mod kube;
 mod literals;
 mod macos;
-mod nightly;
 mod planted;
 mod quickstart;
 mod reference;
+mod release_checks;
 mod scripts;
 mod site;
 mod surface;
@@ -50,18 +50,18 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs every test that needs only this repository and Rust.
-    Test,
+    /// Runs the tests that need only this repository and Rust.
+    Test(test::Options),
     /// Runs the static checks: format, generated files, tidy, clippy and rustdoc.
-    Ci {
-        /// Leaves out rustdoc, and clippy for the features that ship.
-        #[arg(long)]
-        short: bool,
-    },
+    Ci,
     /// Runs the local quickstart with the features that ship, and compares its output.
     Quickstart,
     /// Checks dependencies for licenses, sources and banned crates.
-    Deny,
+    Deny {
+        /// Instead, check the published security advisories, which needs access to GitHub.
+        #[arg(long)]
+        advisories: bool,
+    },
     /// Lints and type-checks Python, Go, JavaScript, C, shell and workflow files.
     LintScripts,
     /// Installs the third-party tools that the checks need.
@@ -110,9 +110,9 @@ enum Command {
     Console(console::Options),
     /// Runs the example clients in five languages against three members.
     Clients {
-        /// Run Rust, Go, and the one other language that this number selects.
-        #[arg(long, value_name = "N")]
-        rotation: Option<usize>,
+        /// Run only the examples in Rust and in these languages.
+        #[arg(value_parser = clients::languages())]
+        languages: Vec<String>,
     },
     /// Builds the archive, the Debian package, the chart archive and their checksums.
     ///
@@ -139,6 +139,8 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
+    /// Checks that tests find the injected bugs that the simulator's seeds cannot reach.
+    PlantedTests,
     /// Runs the fuzz targets under libFuzzer (needs a C++ compiler).
     Fuzz(fuzz::Options),
     /// Disables each operator guard in turn, and checks that its tests fail.
@@ -155,7 +157,7 @@ enum Command {
     },
     /// Measures Quorate and etcd in the same run (needs Go).
     Bench(bench::Options),
-    /// Builds the same image as the Dockerfile, without a container engine.
+    /// Builds the container image without a container engine.
     #[command(disable_help_flag = true)]
     Image(E2eArgs),
     /// Runs an isolated Kubernetes cluster and the end-to-end tests (needs root).
@@ -163,11 +165,9 @@ enum Command {
     Kube(E2eArgs),
     /// Lints, tests and renders the Helm chart, and tests the alerts (needs Go).
     Chart(chart::Options),
-    /// Runs the checks that take too long for CI.
-    Nightly {
-        /// Run only this part.
-        part: Option<nightly::Part>,
-    },
+    /// Runs the release list: every check that takes too long for CI.
+    #[command(alias = "nightly")]
+    ReleaseChecks(release_checks::Options),
 }
 
 /// Arguments that are passed to `e2e`, including `--help`.
@@ -189,11 +189,12 @@ fn install_tools() -> Result<()> {
 
 fn main() -> ExitCode {
     let result: Result<()> = match Cli::parse().command {
-        Command::Test => test::run(),
-        Command::Ci { short } => checks::ci(short),
+        Command::Test(options) => test::run(&options),
+        Command::Ci => checks::ci(),
         Command::Fuzz(options) => fuzz::run(&options),
         Command::Quickstart => quickstart::run(),
-        Command::Deny => deny::run(),
+        Command::Deny { advisories: false } => deny::run(),
+        Command::Deny { advisories: true } => deny::advisories(),
         Command::LintScripts => scripts::run(),
         Command::Tools => install_tools(),
         Command::Surface(options) => surface::run(&options),
@@ -208,7 +209,7 @@ fn main() -> ExitCode {
         Command::Reference { check } => reference::run(check),
         Command::KubernetesTypes => checks::kubernetes_types(),
         Command::Console(options) => console::run(&options),
-        Command::Clients { rotation } => clients::run(rotation),
+        Command::Clients { languages } => clients::run(&languages),
         Command::Dist(options) => dist::run(&options),
         Command::Krew { url, program } => krew::run(&url, program),
         Command::Site => site::run(),
@@ -220,6 +221,7 @@ fn main() -> ExitCode {
                 checks::simulate(&args)
             }
         }
+        Command::PlantedTests => planted::prove_scenarios(),
         Command::Faults(options) => faults::run(&options),
         Command::Compat { script } => compat::run(&script),
         Command::Differential(options) => compat::differential::run(&options),
@@ -228,7 +230,7 @@ fn main() -> ExitCode {
         Command::Image(E2eArgs { args }) => Err(kube::exec("image", &args)),
         Command::Kube(E2eArgs { args }) => Err(kube::exec("kube", &args)),
         Command::Chart(options) => chart::run(&options),
-        Command::Nightly { part } => nightly::run(part),
+        Command::ReleaseChecks(options) => release_checks::run(&options),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -236,5 +238,43 @@ fn main() -> ExitCode {
             eprintln!("cargo xtask: {error:#}");
             ExitCode::FAILURE
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::error::ErrorKind;
+    use quorate_support::shell;
+
+    fn contributing() -> String {
+        shell::read(&shell::root().join("CONTRIBUTING.md")).unwrap()
+    }
+
+    #[test]
+    fn every_xtask_command_in_contributing_is_valid() {
+        let page = contributing();
+        let calls = Vec::from_iter(page.split("cargo xtask ").skip(1));
+        assert!(calls.len() > 30);
+        for call in calls {
+            let call = call.split(['`', '#', '\n']).next().unwrap();
+            let args = call.split_whitespace().filter(|arg| !arg.starts_with('['));
+            let parsed = Cli::try_parse_from(["xtask"].into_iter().chain(args));
+            let error = parsed.err().map(|error| error.kind());
+            assert!(
+                matches!(error, None | Some(ErrorKind::DisplayHelp)),
+                "{call}"
+            );
+        }
+    }
+
+    #[test]
+    fn example_of_a_single_test_in_contributing_names_a_test() {
+        let page = contributing();
+        let (_, example) = page.split_once("cargo test -p quorate-kv --lib ").unwrap();
+        let definition = format!("fn {}(", example.lines().next().unwrap());
+        let files = shell::files("node/kv/src", "tests.rs").unwrap();
+        let mut texts = files.iter().map(|file| shell::read(file).unwrap());
+        assert!(texts.any(|text| text.contains(&definition)), "{definition}");
     }
 }

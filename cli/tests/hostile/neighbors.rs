@@ -1,6 +1,6 @@
 //! Each abusive client runs beside a well-behaved one, which must see no error and miss no event.
 //!
-//! The abuse grows with `QUORATE_TEST_ROUNDS`, to ten times its size in the nightly run. The bound
+//! The abuse grows with `QUORATE_TEST_ROUNDS`, to ten times its size in the release list. The bound
 //! on the member's memory stays the same.
 
 use super::http2::Http2;

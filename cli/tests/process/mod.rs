@@ -1,7 +1,7 @@
 //! Tests with real processes on loopback. Members are killed, wiped, swapped and restarted while
 //! clients record the acknowledged writes.
 //!
-//! `QUORATE_TEST_ROUNDS` sets the number of iterations. Nightly runs use 20.
+//! `QUORATE_TEST_ROUNDS` sets the number of iterations. The release list uses 20.
 
 mod backup;
 mod browsing;

@@ -54,7 +54,7 @@ use crate::topology::Topology;
 use crate::traces::Before;
 use crate::{image, up};
 use anyhow::{Context, Result, bail};
-use catalog::{Needs, PORTABLE, SCENARIOS, Scenario};
+use catalog::{Needs, PORTABLE, SCENARIOS, Scenario, Suite};
 use clap::Args;
 use quorate_support::shell;
 use quorate_support::wait::now;
@@ -79,12 +79,12 @@ pub struct Options {
     /// Use three members of this `quorate` binary as the API server's store.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "on")]
     store: Option<std::path::PathBuf>,
-    /// Run the scenarios that CI runs for this rotation number.
-    #[arg(long, value_name = "N", conflicts_with_all = ["only", "long"])]
-    rotation: Option<usize>,
+    /// Run only these suites.
+    #[arg(long, value_enum, value_delimiter = ',', conflicts_with_all = ["only", "long"])]
+    suite: Vec<Suite>,
     /// Use this disposable cluster, such as one from kind. Only some scenarios run there. Load the
     /// archive from `cargo xtask image` into its nodes first.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["on", "store", "long", "rotation", "profile"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["on", "store", "long", "suite", "profile"])]
     kubeconfig: Option<std::path::PathBuf>,
     #[command(flatten)]
     topology: Topology,
@@ -97,8 +97,9 @@ pub struct Options {
 pub fn test(options: &Options) -> Result<()> {
     let chosen = choose(options);
     if options.list || chosen.is_empty() {
-        for scenario in catalog::all() {
-            println!("{:<10} {}", scenario.name, scenario.shows);
+        for scenario in SCENARIOS {
+            let suite = format!("{:?}", scenario.suite).to_lowercase();
+            println!("{:<12} {suite:<9} {}", scenario.name, scenario.shows);
         }
         if chosen.is_empty() {
             bail!("no scenario's name contains {:?}", options.only);
@@ -172,21 +173,21 @@ fn test_external(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {
     result.and(removed)
 }
 
-/// Selects the scenarios. A long one runs only with `--long`, by name, or in its rotation.
+/// Selects the scenarios. A long one runs only with `--long`, by name, or with its suite.
 fn choose(options: &Options) -> Vec<&'static Scenario> {
     let is_chosen = |scenario: &&Scenario| {
-        if let Some(rotation) = options.rotation {
-            catalog::is_in_rotation(scenario, rotation)
+        if !options.suite.is_empty() {
+            options.suite.contains(&scenario.suite)
         } else if !options.only.is_empty() {
             let mut parts = options.only.split(',');
             parts.any(|part| scenario.name.contains(part))
         } else if options.kubeconfig.is_some() {
             PORTABLE.contains(&scenario.name)
         } else {
-            options.long || SCENARIOS.iter().any(|short| short.name == scenario.name)
+            options.long || matches!(scenario.suite, Suite::Commit | Suite::Short)
         }
     };
-    catalog::all().filter(is_chosen).collect()
+    SCENARIOS.iter().filter(is_chosen).collect()
 }
 
 fn run_all(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{Cluster, Layout, Server};
-use quorate_support::wrappers::{has_namespaces, on_a_volume};
+use quorate_support::wrappers::on_a_volume;
 use quorate_support::{certificates, etcd, shell, wait};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -126,12 +126,10 @@ fn backup_job(admin: &Admin<'_>) -> Result<()> {
     admin.ctl(&cluster, 0, "put a saved")?;
     let file = admin.save(&cluster)?;
     let restorer = admin.restorer.to_string_lossy();
-    if has_namespaces() {
-        let script = r#"mount -t tmpfs none "$2" && "$0" snapshot restore "$1" --data-dir "$2""#;
-        let target = cluster.data(0).display().to_string();
-        let args = ["-rm", "sh", "-c", script, &restorer, &file, &target];
-        shell::output("unshare", &args).context("restoring into a mount point")?;
-    }
+    let script = r#"mount -t tmpfs none "$2" && "$0" snapshot restore "$1" --data-dir "$2""#;
+    let target = cluster.data(0).display().to_string();
+    let args = ["-rm", "sh", "-c", script, &restorer, &file, &target];
+    shell::output("unshare", &args).context("restoring into a mount point")?;
     cluster.restore_as(&admin.server, &admin.restorer, &[&file])?;
     ensure!(admin.ctl(&cluster, 0, "get a")? == "a\nsaved\n");
     Ok(())
@@ -164,9 +162,6 @@ fn defragment(admin: &Admin<'_>) -> Result<()> {
 
 /// Checks a member whose dedicated volume is filled by another program.
 fn full_disk(admin: &Admin<'_>) -> Result<()> {
-    if !has_namespaces() {
-        return Ok(());
-    }
     let data = admin.dir.join("m0");
     let server = on_a_volume(&admin.server, &data)?;
     let cluster = admin.start(&server, 1, "")?;

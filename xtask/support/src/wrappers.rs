@@ -2,7 +2,7 @@
 
 use crate::cluster::Server;
 use crate::shell;
-use anyhow::Result;
+use anyhow::{Context, Result};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -20,18 +20,12 @@ pub fn with_delays(server: &Server, dir: &Path, megabytes_per_s: u32) -> Result<
 
 /// Wraps a server so that it has a 200 MiB volume at `data`, in a private mount namespace.
 pub fn on_a_volume(server: &Server, data: &Path) -> Result<Server> {
+    shell::output("unshare", &["-rm", "true"])
+        .context("a small volume needs a mount namespace: run as root, or allow user namespaces")?;
     fs::create_dir_all(data)?;
     let mount = "mount -t tmpfs -o size=200m none \"$0\" && exec \"$@\"";
     let prefix = format!("unshare -rm sh -c '{mount}' {data:?}");
     prefixed(server, &prefix, data.with_extension("on-a-volume"))
-}
-
-/// Returns whether this machine allows [`on_a_volume`]. If not, prints that the check is skipped.
-pub fn has_namespaces() -> bool {
-    let tried = shell::output("unshare", &["-rm", "true"]);
-    tried
-        .inspect_err(|error| eprintln!("NOT CHECKED: small volumes. {error}"))
-        .is_ok()
 }
 
 /// Puts the wall clock ahead by the seconds in the file `shift`.

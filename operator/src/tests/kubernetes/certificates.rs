@@ -877,7 +877,7 @@ async fn rotation_survives_a_fault_at_any_write() {
         writes > 40,
         "only {writes} writes: the faults below reach nothing"
     );
-    // Each rotation takes seconds, so only `cargo xtask nightly` injects a fault at every write.
+    // Each rotation takes seconds, so only the release list injects a fault at every write.
     let stride = std::env::var_os("QUORATE_ALL_FAULTS")
         .map_or(quorate_support::effort::choose(21, 3), |_| 1);
     for number in (0..writes).step_by(stride) {

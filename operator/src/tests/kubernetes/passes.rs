@@ -716,7 +716,7 @@ async fn cluster_survives_a_fault_at_any_write() {
         "only {writes} writes: the faults below reach nothing"
     );
     // Each tested write gets one kind of fault, and a short run tests every ninth write.
-    // `cargo xtask nightly` gives every kind to every write.
+    // The release list gives every kind to every write.
     let all = std::env::var_os("QUORATE_ALL_FAULTS").is_some();
     for number in (0..writes).step_by(quorate_support::effort::choose(9, 1)) {
         for (kind, fault) in FAULTS.into_iter().enumerate() {

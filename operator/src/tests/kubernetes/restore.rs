@@ -243,7 +243,7 @@ async fn promotion(
 async fn h78_restore_survives_a_fault_at_any_write_or_call() {
     let (writes, calls) = promotion(None, None).await;
     assert!(writes > 20 && calls >= 3, "{writes} writes, {calls} calls");
-    // Only `cargo xtask nightly` also injects the API errors 409, 429 and 503.
+    // Only the release list also injects the API errors 409, 429 and 503.
     let kinds = match std::env::var_os("QUORATE_ALL_FAULTS") {
         Some(_) => &FAULTS[..],
         None => &[Fault::Before, Fault::After],

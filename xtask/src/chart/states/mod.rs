@@ -45,7 +45,6 @@ const STATES: [(&str, State); 17] = [
     ("denied bucket", denied_bucket),
     ("full tenant", full_tenant),
 ];
-const STATES_PER_ROUND: usize = 2;
 
 /// Options of `cargo xtask chart --states`.
 #[derive(clap::Args)]
@@ -54,9 +53,6 @@ pub struct Options {
     /// Only check the panels and alerts of real clusters, in the states whose names contain TEXT.
     #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "", value_delimiter = ',')]
     pub states: Option<Vec<String>>,
-    /// With `--states`: check only the part of the states that this number selects.
-    #[arg(long, requires = "states")]
-    rotation: Option<usize>,
     /// With `--states`: the puts per second.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
@@ -68,15 +64,8 @@ pub struct Options {
 pub fn run(tools: &Tools, options: &Options) -> Result<()> {
     let (server, texts) = (cluster::quorate()?, options.states.iter().flatten());
     let is_named = |state: &&(&str, State)| texts.clone().any(|text| state.0.contains(text));
-    let mut chosen = Vec::from_iter(STATES.iter().filter(is_named));
+    let chosen = Vec::from_iter(STATES.iter().filter(is_named));
     ensure!(!chosen.is_empty(), "no state has such a name");
-    if let Some(round) = options.rotation {
-        let part = chosen
-            .chunks(STATES_PER_ROUND)
-            .cycle()
-            .nth(round % STATES.len().div_ceil(STATES_PER_ROUND));
-        chosen = part.unwrap_or_default().to_vec();
-    }
     let failed = chosen.into_iter().filter(|(state, cause)| {
         let dir = shell::target().join(format!("states-{}", std::process::id()));
         let backup = format!("--backup-url=file://{}/archive", dir.display());
@@ -232,9 +221,6 @@ fn full_quota(setup: Setup<'_>) -> Result<()> {
 }
 
 fn full_disk(mut setup: Setup<'_>) -> Result<()> {
-    if !wrappers::has_namespaces() {
-        return Ok(());
-    }
     let data = setup.dir.join("m0");
     (setup.server, setup.members) = (wrappers::on_a_volume(&setup.server, &data)?, 1);
     let mut world = setup.start()?.loaded();
