@@ -5,7 +5,7 @@
 
 use super::{BUMP_MAX, Error, Summary};
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
-use quorate_backup::restore::{Destination, Standby};
+use quorate_backup::restore::Destination;
 use quorate_base::env::real::{RealDisk, SystemRng};
 use quorate_base::env::{Disk, Rng};
 use quorate_base::feature_level::FeatureLevel;
@@ -70,8 +70,8 @@ struct Scratch {
     target: PathBuf,
     /// Whether this process has created the data directory itself.
     is_new: bool,
-    /// The location of a standby's data, which survives a drop. `None` for an ordinary restore.
-    kept: Option<Destination>,
+    /// The location of the restored data.
+    data: Destination,
     _lock: File,
 }
 
@@ -101,7 +101,7 @@ impl Scratch {
         Ok(Self {
             target,
             is_new,
-            kept: None,
+            data: Destination::new(Arc::new(RealDisk::new(&path)), HISTORY_DIR, 0),
             _lock: lock,
         })
     }
@@ -110,12 +110,12 @@ impl Scratch {
         self.target.join(RESTORING)
     }
 
-    /// Deletes the files of an earlier restore attempt, except data that a standby resumes from.
+    /// Deletes the files of an earlier restore attempt, except its copies of the data.
     fn clear(&self) -> io::Result<()> {
         for entry in fs::read_dir(self.path())? {
             let (name, path) = entry.map(|it| (it.file_name(), it.path()))?;
             let is_copy = name == HISTORY_DIR || name.to_string_lossy().starts_with("restore.");
-            if !(is_copy && self.kept.is_some()) {
+            if !is_copy {
                 fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path))?;
             }
         }
@@ -142,7 +142,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        if !self.kept.as_ref().is_some_and(Standby::exists) {
+        if self.data.discard().is_ok() {
             // After a successful restore, the subdirectory is gone and the target is not empty.
             drop(fs::remove_dir_all(self.path()));
             drop(self.is_new.then(|| fs::remove_dir(&self.target)));
@@ -160,6 +160,7 @@ pub struct Staging {
     pub follows_clock: bool,
     /// Called if the data is at feature level 3, which cannot honor `follows_clock`.
     pub on_fixed_bump: fn(),
+    is_standby: bool,
     dir: DataDir,
     to: Destination,
     wal: Option<WalScratch>,
@@ -201,16 +202,10 @@ impl Staging {
             return Err(io::Error::other(why).into());
         }
 
-        let mut scratch = Scratch::new(target)?;
+        let scratch = Scratch::new(target)?;
         let made = scratch.path();
-        let found = Destination::new(Arc::new(RealDisk::new(&made)), HISTORY_DIR, 0);
-        let has_standby = Standby::exists(&found);
-        scratch.kept = Some(found).filter(|_| is_standby || has_standby);
-        if has_standby && !is_standby {
-            let why = format!(
-                "{made:?} holds the data of a standby. Add --follow to resume it, or delete it"
-            );
-            return Err(io::Error::other(why).into());
+        if !is_standby {
+            scratch.data.prepare_one_point().map_err(io::Error::other)?;
         }
         scratch.clear()?;
         let wal = wal.map(WalScratch::new).transpose()?;
@@ -225,6 +220,7 @@ impl Staging {
             life,
             follows_clock: false,
             on_fixed_bump: || (),
+            is_standby,
             to: Destination::new(disk, HISTORY_DIR, dir.boot_nonce()),
             dir,
             wal,
@@ -240,10 +236,10 @@ impl Staging {
     /// Returns the directories that are deleted if this restore is dropped unfinished.
     pub fn temporary_dirs(&self) -> Vec<PathBuf> {
         let wal = self.wal.iter().map(|it| it.scratch.path().to_owned());
-        let own = match (&self.scratch.kept, self.scratch.is_new) {
-            (Some(_), _) => None,
-            (None, true) => Some(self.scratch.target.clone()),
-            (None, false) => Some(self.scratch.path()),
+        let own = match (self.is_standby, self.scratch.is_new) {
+            (true, _) => None,
+            (false, true) => Some(self.scratch.target.clone()),
+            (false, false) => Some(self.scratch.path()),
         };
         wal.chain(own).collect()
     }

@@ -26,6 +26,7 @@ pub async fn follow(
     let (first, into) = (Opener::clone(&opener), to.clone());
     let mut standby = archive::work("Restoring", move |observer| {
         let mut standby = Standby::new(into, url, timeline);
+        standby.ensure_readable()?;
         match standby.restored() {
             Some(resumed) => archive::describe("Resumed at", resumed),
             None => {

@@ -6,6 +6,7 @@ mod fixture;
 mod interrupt;
 mod live;
 mod outage;
+mod standby;
 mod tenant;
 
 use crate::guard;

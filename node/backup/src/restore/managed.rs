@@ -4,7 +4,7 @@
 //! waits in the data directory until the node bootstraps its cluster. The request is kept only in
 //! memory, so the operator sends it again after a restart.
 
-use super::{BUMP_DEFAULT, Copy, Destination, Observer, Restored, Standby, download, restore};
+use super::{BUMP_DEFAULT, Destination, Observer, Restored, Standby, download};
 use crate::archive::{Archive, Opener};
 use crate::error::Error;
 use crate::plan::{Selector, Target};
@@ -200,7 +200,8 @@ impl Restorer {
         self.changed.notify_all();
     }
 
-    /// Cancels the current request, waits for its thread, and deletes the restored data.
+    /// Cancels the current request, waits for its thread, and deletes the restored data. Fails if
+    /// that is a standby's.
     pub fn discard(&self) -> Result<(), Error> {
         self.abort();
         let mut state = self.state.lock();
@@ -209,7 +210,8 @@ impl Restorer {
         }
         drop(state);
         let _deleting = self.deleting.lock();
-        self.clear()
+        remove_tree(&*self.to.disk, DOWNLOAD_FILE)?;
+        self.to.discard()
     }
 
     /// Updates the standby lag gauge. Call it before the metrics are scraped.
@@ -223,12 +225,6 @@ impl Restorer {
             .backup
             .standby_lag
             .set(lag_ms.div_ceil(1000).cast_signed());
-    }
-
-    fn clear(&self) -> Result<(), Error> {
-        Standby::tidy(&self.to)?;
-        remove_tree(&*self.to.disk, DOWNLOAD_FILE)?;
-        self.to.remove()
     }
 
     fn run(&self) {
@@ -327,48 +323,53 @@ impl Job<'_> {
         looks_for_bases: bool,
         observer: Observer<'_>,
     ) -> Result<Option<Restored>, Error> {
-        match self.read_archive(looks_for_bases, observer) {
-            // An empty listing may mean that the URL names a snapshot file instead of an archive.
-            Err(Error::Empty(url)) => {
-                let file = self.open()?;
-                let bytes = file.file_bytes()?.ok_or(Error::Empty(url))?;
-                self.import(&file, bytes, observer).map(Some)
-            }
-            result => result,
+        let request = &self.request;
+        let mut standby = self.standby.take().unwrap_or_else(|| {
+            let to = self.restorer.to.clone();
+            Standby::new(to, request.url.clone(), request.wanted.timeline.clone())
+        });
+        let result = match request.is_forced {
+            true => Ok(()),
+            false => self.read(&mut standby, looks_for_bases, observer),
+        };
+        if result.is_err() || request.follows {
+            self.standby = Some(standby);
+            return result.map(|()| None);
         }
+        standby.finish().map(Some)
     }
 
-    fn read_archive(
-        &mut self,
+    fn read(
+        &self,
+        standby: &mut Standby,
         looks_for_bases: bool,
         observer: Observer<'_>,
-    ) -> Result<Option<Restored>, Error> {
-        let (to, request) = (&self.restorer.to, &self.request);
-        if request.wanted.target != Target::End {
+    ) -> Result<(), Error> {
+        standby.ensure_readable()?;
+        let request = &self.request;
+        let archive = self.open()?;
+        let result = if request.wanted.target != Target::End {
             let wanted = Selector {
                 now_ms: Some(self.restorer.clock.unix_ms()),
                 ..request.wanted.clone()
             };
-            let archive = self.open()?;
-            return Standby::replace(to, |to| restore(&archive, &wanted, to, observer)).map(Some);
+            standby.restore_point(&archive, &wanted, observer)
+        } else if request.follows {
+            standby.poll(&archive, looks_for_bases, observer)
+        } else {
+            standby.catch_up(&archive, observer)
+        };
+        let Err(Error::Empty(url)) = result else {
+            return result;
+        };
+        // An empty listing may mean that the URL names a snapshot file instead of an archive.
+        if let Some(bytes) = archive.file_bytes()? {
+            return self.import(standby, &archive, bytes, observer);
         }
-        let archive = (!request.is_forced).then(|| self.open()).transpose();
-        let standby = self.standby.get_or_insert_with(|| {
-            Standby::new(
-                to.clone(),
-                request.url.clone(),
-                request.wanted.timeline.clone(),
-            )
-        });
-        if let Some(archive) = archive? {
-            if request.follows {
-                return standby
-                    .poll(&archive, looks_for_bases, observer)
-                    .map(|()| None);
-            }
-            standby.catch_up(&archive, observer)?;
+        if request.allows_empty {
+            standby.check_is_disposable()?;
         }
-        self.standby.take().map(Standby::finish).transpose()
+        Err(Error::Empty(url))
     }
 
     fn open(&self) -> Result<Archive, Error> {
@@ -379,11 +380,12 @@ impl Job<'_> {
 
     fn import(
         &self,
+        standby: &mut Standby,
         file: &Archive,
         bytes: u64,
         observer: Observer<'_>,
-    ) -> Result<Restored, Error> {
-        let (to, request) = (&self.restorer.to, &self.request);
+    ) -> Result<(), Error> {
+        let request = &self.request;
         let has_target = request.wanted.target != Target::End;
         if has_target || request.follows {
             let field = if has_target { "at" } else { "follow" };
@@ -392,17 +394,13 @@ impl Job<'_> {
                 file.url
             )));
         }
-        remove_tree(&*to.disk, DOWNLOAD_FILE)?;
-        download(file, bytes, (&*to.disk, DOWNLOAD_FILE), observer)?;
-        let imported = Standby::replace(to, |to| {
-            let failed = |why| Error::Target(format!("cannot restore {}: {why}", file.url));
-            (self.restorer.import)(DOWNLOAD_FILE, to).map_err(failed)
-        });
-        to.disk.remove(DOWNLOAD_FILE)?;
-        imported?;
-        let mut restored = Copy::open(to, None)?.restored;
-        restored.point.unix_ms = 0;
-        Ok(restored)
+        standby.import(&file.url, |to| {
+            remove_tree(&*to.disk, DOWNLOAD_FILE)?;
+            download(file, bytes, (&*to.disk, DOWNLOAD_FILE), observer)?;
+            let imported = (self.restorer.import)(DOWNLOAD_FILE, to);
+            to.disk.remove(DOWNLOAD_FILE)?;
+            imported.map_err(|why| Error::Target(format!("cannot restore {}: {why}", file.url)))
+        })
     }
 }
 

@@ -5,6 +5,8 @@
 //! the finished revision log to a new cluster, or only reads it.
 
 mod fetch;
+mod guard;
+mod local;
 mod managed;
 pub(crate) mod replay;
 mod source;
@@ -22,6 +24,7 @@ use crate::names::{Log, Point, Position, TimelineName};
 use crate::plan::{self, Plan, Selector, Target};
 use crate::record::Record as BackupRecord;
 use fetch::{Fetch, patiently};
+use local::Local;
 use quorate_base::env::{Disk, OpenMode};
 use quorate_kv::Store;
 use quorate_member::{Handover, remove_tree};
@@ -70,9 +73,23 @@ impl Destination {
         Ok(Store::open(Arc::clone(&self.disk), self.dir, self.options)?.0)
     }
 
-    /// Removes the standby's source file, so that no standby resumes data that a cluster now owns.
+    /// Deletes the data of an earlier restore. Fails if a standby has left its data here.
+    pub fn discard(&self) -> Result<(), Error> {
+        Local::find(self.clone()).discard()
+    }
+
+    /// Like [`Destination::discard`], and marks the next data as disposable. Call this before a
+    /// restore of one point into a directory that a standby could use too.
+    pub fn prepare_one_point(&self) -> Result<(), Error> {
+        self.discard()?;
+        Ok(local::mark_disposable(self)?)
+    }
+
+    /// Removes the files that describe the restore, so that no standby resumes data that a cluster
+    /// now owns.
     pub fn forget_source(&self) -> Result<(), Error> {
-        Ok(Source::remove(&*self.disk, self.dir)?)
+        Source::remove(&*self.disk, self.dir)?;
+        Ok(local::forget_disposable(self)?)
     }
 
     fn remove(&self) -> Result<(), Error> {
@@ -364,3 +381,6 @@ impl<'a> Meter<'a> {
         (self.observer)(self.done, self.total)
     }
 }
+
+#[cfg(test)]
+mod tests;

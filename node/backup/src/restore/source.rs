@@ -20,6 +20,7 @@ pub(super) struct Source {
     pub timeline: TimelineName,
     /// The applied index of the newest base snapshot at the time the standby's data was built.
     pub base_index: u64,
+    /// The URL that the data last came from. It is for messages, and does not identify the data.
     pub url: String,
     /// The timeline that the user has chosen. The standby may have moved on to a later one.
     pub choice: Option<String>,
@@ -45,13 +46,28 @@ impl Source {
         (self.known, self.choice) = (newest.filter(|_| choice.is_some()), choice);
     }
 
-    pub fn read(disk: &dyn Disk, dir: &str) -> Option<Self> {
-        let file = disk
-            .open(&format!("{dir}/{FILE}"), OpenMode::ReadOnly)
-            .ok()?;
+    /// Returns whether the directory has the file, whether or not it is readable.
+    pub fn exists(disk: &dyn Disk, dir: &str) -> io::Result<bool> {
+        Ok(disk.exists(dir)? && disk.exists(&format!("{dir}/{FILE}"))?)
+    }
+
+    /// Reads the file. The error names the file and its defect.
+    pub fn read(disk: &dyn Disk, dir: &str) -> Result<Self, String> {
+        let path = format!("{dir}/{FILE}");
         let mut bytes = vec![0; BYTES_MAX];
-        let len = read_full(&*file, &mut bytes, 0).ok()?;
-        let mut lines = std::str::from_utf8(&bytes[..len]).ok()?.lines();
+        let file = disk.open(&path, OpenMode::ReadOnly);
+        let path = disk.display(&path);
+        match file.and_then(|file| read_full(&*file, &mut bytes, 0)) {
+            Ok(len) => Self::parse(&bytes[..len]).ok_or_else(|| format!("{path} is damaged")),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Err(format!("{path} is missing"))
+            }
+            Err(error) => Err(format!("{path} cannot be read ({error})")),
+        }
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let mut lines = std::str::from_utf8(bytes).ok()?.lines();
         let [timeline, base_index, rest] = Vec::from_iter(lines.next()?.splitn(3, ' '))
             .try_into()
             .ok()?;

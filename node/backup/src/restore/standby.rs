@@ -1,11 +1,12 @@
 //! A restore that does not end: it appends each new log, and can be promoted at any time.
 //!
-//! A standby runs no compaction. It bounds its size by moving to each new base instead. It builds
-//! the new copy next to the old one, so it always has data to promote. It moves to another timeline
-//! only if that has all of its data, or if the user has chosen it.
+//! A standby runs no compaction. It bounds its size by moving to each new base instead. This module
+//! chooses the timeline and the base, and `guard` decides whether they may replace the data.
 
+use super::guard::Replacement;
+use super::local::{Local, Rebuild};
 use super::source::Source;
-use super::{Copy, Destination, Meter, Observer, Restored, restore_by};
+use super::{Destination, Meter, Observer, Restored};
 use crate::archive::Archive;
 use crate::branches;
 use crate::catalog::{self, Catalog, Timeline};
@@ -13,23 +14,16 @@ use crate::error::Error;
 use crate::lineage::CHOOSE;
 use crate::names::TimelineName;
 use crate::plan::{self, Plan, Selector, Target};
-use quorate_member::{HISTORY_DIR, remove_tree};
 use quorate_raft::mark;
 use std::time::Duration;
 
-/// The directories for a standby's new data while it is built, and its old data until deleted.
-const NEXT_DIR: &str = "restore.new";
-const LAST_DIR: &str = "restore.old";
 const POLLS_PER_BASE_CHECK: u32 = 12;
 
 /// A local revision log that is kept up to date with the latest data in a backup archive.
 pub struct Standby {
-    to: Destination,
+    local: Local,
     url: String,
     choice: Option<String>,
-    copy: Option<Copy>,
-    /// The archive and timeline that `copy` was restored from. `None` for a kept snapshot.
-    source: Option<Source>,
     /// The error of the last check for newer timelines, which is reported until the next check.
     problem: Option<String>,
 }
@@ -44,30 +38,25 @@ impl Standby {
         polls.is_multiple_of(POLLS_PER_BASE_CHECK)
     }
 
-    /// Returns whether the directory has the data of a standby.
-    pub fn exists(to: &Destination) -> bool {
-        [to.dir, NEXT_DIR]
-            .into_iter()
-            .any(|dir| Source::read(&*to.disk, dir).is_some())
-    }
-
-    /// Resumes the standby of `url` in the directory, if there is one. It contacts no bucket.
+    /// Resumes the standby in the directory, if there is one, whichever URL it followed before. It
+    /// contacts no bucket.
     pub fn new(to: Destination, url: String, choice: Option<String>) -> Self {
-        let mut standby = Self {
-            to,
+        Self {
+            local: Local::open(to),
             url,
             choice,
-            copy: None,
-            source: None,
             problem: None,
-        };
-        standby.resume();
-        standby
+        }
+    }
+
+    /// Fails if the directory has data that cannot be read.
+    pub fn ensure_readable(&mut self) -> Result<(), Error> {
+        self.local.ensure_open()
     }
 
     /// Describes the data that the standby has restored so far, if any.
     pub fn restored(&self) -> Option<&Restored> {
-        self.copy.as_ref().map(|copy| &copy.restored)
+        self.local.restored()
     }
 
     /// Appends the new logs. With `looks_for_bases`, it also moves to a newer base or timeline.
@@ -82,7 +71,8 @@ impl Standby {
                 "a kept snapshot never changes, so it cannot be followed. Use the archive's URL";
             return Err(Error::Target(why.to_owned()));
         }
-        let Some(source) = self.source.clone().filter(|it| it.choice == self.choice) else {
+        let source = self.local.source().cloned();
+        let Some(source) = source.filter(|source| source.choice == self.choice) else {
             return self.catch_up(archive, observer);
         };
         let appended = self.append(archive, observer);
@@ -101,10 +91,15 @@ impl Standby {
 
     /// Lists the whole archive and catches up with its end, as the last step before a promotion.
     pub fn catch_up(&mut self, archive: &Archive, observer: Observer<'_>) -> Result<(), Error> {
-        let Some(mut source) = self.source.clone() else {
+        self.ensure_readable()?;
+        let source = self.local.source().cloned();
+        let Some(mut source) = source.filter(|_| archive.kept.is_none()) else {
             return self.start_over(archive, observer);
         };
         let catalog = Catalog::read(archive)?;
+        if catalog.timelines.is_empty() && matches!(archive.file_bytes(), Ok(Some(_))) {
+            self.local.check(&Replacement::File(&archive.url))?;
+        }
         let is_branch = self.choice.as_ref().is_some_and(|it| it.contains('@'));
         let is_new_choice = source.choice != self.choice;
         if is_new_choice && !is_branch {
@@ -117,12 +112,12 @@ impl Standby {
             leads_to(chosen.name, source.timeline)
                 && leads_to(source.timeline, catalog.successor(chosen.name))
         };
-        if is_new_choice && is_branch || !self.chosen(&catalog).is_none_or(has_data) {
+        if is_new_choice && (is_branch || !self.chosen(&catalog).is_none_or(has_data)) {
             return self.start_over(archive, observer);
         }
         if is_new_choice {
             source.choose(self.choice.clone(), catalog.newest());
-            self.save(source.clone())?;
+            self.local.save(source.clone())?;
         }
         let (next, rivalry) = self.successor(&catalog, &source)?;
         let appended = (next == source.timeline).then(|| self.append(archive, observer));
@@ -143,17 +138,44 @@ impl Standby {
 
     /// Stops following the archive, and makes the restored data durable in its directory.
     pub fn finish(self) -> Result<Restored, Error> {
-        let copy = self.copy.ok_or_else(|| {
+        self.local.close()?.ok_or_else(|| {
             Error::Target("the standby has no data yet, so it cannot be promoted".to_owned())
-        })?;
-        copy.log.flush_all()?;
-        Ok(copy.restored)
+        })
     }
 
     /// Removes the standby's temporary directories. Its data stays, in case the promotion fails.
     pub fn tidy(to: &Destination) -> Result<(), Error> {
-        remove_tree(&*to.disk, NEXT_DIR)?;
-        Ok(remove_tree(&*to.disk, LAST_DIR)?)
+        Local::find(to.clone()).remove_spares()
+    }
+
+    /// Replaces the data with one point of the archive, which cannot be followed.
+    pub(super) fn restore_point(
+        &mut self,
+        archive: &Archive,
+        wanted: &Selector,
+        observer: Observer<'_>,
+    ) -> Result<(), Error> {
+        let how = Rebuild {
+            archive,
+            choice: wanted.timeline.as_deref(),
+            planner: &|catalog| plan::plan(archive, catalog, wanted),
+            source: &|_, _| None,
+        };
+        self.local.rebuild(&how, observer)
+    }
+
+    /// Replaces the data with the snapshot file at `url`, which `fill` converts.
+    pub(super) fn import(
+        &mut self,
+        url: &str,
+        fill: impl FnOnce(&Destination) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.local.import(url, fill)
+    }
+
+    /// Fails if an empty cluster would not be allowed to replace the data.
+    pub(super) fn check_is_disposable(&self) -> Result<(), Error> {
+        self.local.check(&Replacement::Nothing)
     }
 
     fn report(&mut self, result: Result<(), Error>) -> Result<(), Error> {
@@ -203,31 +225,38 @@ impl Standby {
 
     /// Records the archive's highest revision, which the promoted cluster must start above.
     fn note_revision(&mut self, highest: u64) -> Result<(), Error> {
-        let Some(copy) = &mut self.copy else {
+        let Some((copy, _)) = self.local.following() else {
             return Ok(());
         };
         copy.restored.highest_revision = copy.restored.highest_revision.max(highest);
         let is_ahead = highest > copy.restored.point.revision;
-        match self.source.clone() {
-            Some(source) if is_ahead && highest > source.highest_revision => self.save(Source {
-                highest_revision: highest,
+        match self.local.source().cloned() {
+            Some(source) if is_ahead && highest > source.highest_revision => {
+                self.local.save(Source {
+                    highest_revision: highest,
+                    ..source
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Records that the data now comes from this standby's URL.
+    fn note_url(&mut self) -> Result<(), Error> {
+        match self.local.source().cloned() {
+            Some(source) if source.url != self.url => self.local.save(Source {
+                url: self.url.clone(),
                 ..source
             }),
             _ => Ok(()),
         }
     }
 
-    fn save(&mut self, source: Source) -> Result<(), Error> {
-        source.write(&*self.to.disk, self.to.dir)?;
-        self.source = Some(source);
-        Ok(())
-    }
-
     fn append(&mut self, archive: &Archive, observer: Observer<'_>) -> Result<(), Error> {
-        let (Some(copy), Some(Source { timeline, .. })) = (&mut self.copy, &self.source) else {
+        let Some((copy, timeline)) = self.local.following() else {
             return Ok(());
         };
-        let (at, timeline) = (copy.restored.point, *timeline);
+        let at = copy.restored.point;
         let logs = Timeline::list_logs(archive, timeline, at.position)?;
         let route = catalog::route_after(at, &logs);
         let mut meter = Meter::new(route.iter().map(|log| log.bytes).sum(), observer);
@@ -238,14 +267,15 @@ impl Standby {
         let end = copy.restored.point;
         if let Err(Error::Storage(_)) = appended {
             // The open revision log may be unusable after the error, so reopen it from disk.
-            self.resume();
+            self.local.reopen();
         }
         appended?;
         if logs.is_empty() {
             let folder = archive.url_of(&format!("{timeline}/log"));
             return Err(Error::Missing(format!("{folder} has no log from {at} on")));
         }
-        catalog::check_complete(archive, timeline, end, &logs)
+        catalog::check_complete(archive, timeline, end, &logs)?;
+        self.note_url()
     }
 
     /// Restores from scratch: at the first poll, or after the user has chosen another timeline.
@@ -259,117 +289,66 @@ impl Standby {
         })
     }
 
-    /// Rebuilds the standby's data from a timeline's newest base, unless that would lose writes.
+    /// Rebuilds the standby's data from a timeline's newest base.
     fn move_to(
         &mut self,
         archive: &Archive,
         name: TimelineName,
         observer: Observer<'_>,
     ) -> Result<(), Error> {
-        let at = self.restored().map(|it| it.point).unwrap_or_default();
-        self.rebuild(archive, observer, self.source.clone(), &|catalog| {
-            let timeline = catalog.get(name).ok_or_else(|| {
-                let url = archive.url_of(&name.to_string());
-                Error::Target(format!(
-                    "{url} does not exist. Check the URL and the bucket. If it has expired, the \
-                     standby cannot tell which timeline continues it. {CHOOSE}"
-                ))
-            })?;
-            let timeline = Some(timeline).filter(|it| !it.bases.is_empty());
-            let plan = timeline.map(|it| plan::to_end(archive, it)).transpose()?;
-            let is_complete =
-                |it: &Plan| catalog::end(it.base.at, &it.logs).position.index >= at.position.index;
-            plan.filter(is_complete).ok_or_else(|| {
-                Error::Target(format!(
-                    "timeline {name} cannot be restored up to {at}, which the standby has. It \
-                     waits for a new base"
-                ))
-            })
-        })
+        let discard = self.local.how_to_discard();
+        let kept = self.local.source().cloned();
+        self.rebuild(
+            archive,
+            observer,
+            kept.as_ref(),
+            &|catalog| match catalog.get(name) {
+                Some(timeline) if !timeline.bases.is_empty() => plan::to_end(archive, timeline),
+                Some(_) => Err(Error::Target(format!(
+                    "timeline {name} has no complete base. The standby waits for a new base"
+                ))),
+                None => Err(Error::Target(format!(
+                    "{} does not have the standby's timeline {name}. Check the URL and the bucket. \
+                     If it has expired, the standby cannot tell which timeline continues it. \
+                     {CHOOSE}. {discard}",
+                    archive.url
+                ))),
+            },
+        )
     }
 
-    /// Restores into a temporary directory, and then replaces the standby's data with the result.
+    /// Replaces the data with a new copy. Its source keeps the choice in `kept`, if that is given.
     fn rebuild(
         &mut self,
         archive: &Archive,
         observer: Observer<'_>,
-        kept: Option<Source>,
+        kept: Option<&Source>,
         planner: &dyn Fn(&Catalog) -> Result<Plan, Error>,
     ) -> Result<(), Error> {
-        let next = Destination {
-            dir: NEXT_DIR,
-            ..self.to.clone()
-        };
-        let disk = &*next.disk;
-        remove_tree(disk, LAST_DIR)?;
-        let (copy, catalog) = restore_by(archive, &next, observer, planner)?;
-        let mut restored = copy.into_restored();
-        let source = restored.timeline.map(|timeline| {
+        let source = |restored: &Restored, catalog: &Catalog| {
+            let timeline = restored.timeline?;
             let mut source = Source::new(timeline, self.url.clone());
             source.choose(self.choice.clone(), catalog.newest());
-            let mut source = Source {
-                timeline,
-                ..kept.unwrap_or(source)
-            };
+            if let Some(kept) = kept {
+                source.choice.clone_from(&kept.choice);
+                source.known = kept.known;
+                source.highest_revision = kept.highest_revision;
+            }
             // Count incomplete bases too, so that the standby does not retry one every minute.
             let bases = catalog
                 .get(timeline)
                 .into_iter()
                 .flat_map(Timeline::all_bases);
-            source.base_index = bases.map(|it| it.at.position.index).max().unwrap_or(0);
+            source.base_index = bases.map(|base| base.at.position.index).max().unwrap_or(0);
             source.highest_revision = source.highest_revision.max(restored.highest_revision);
-            restored.highest_revision = source.highest_revision;
-            source
-        });
-        source.iter().try_for_each(|it| it.write(disk, NEXT_DIR))?;
-        (self.copy, self.source) = (None, None);
-        Self::swap(&self.to, NEXT_DIR)?;
-        let copy = Copy::open(&self.to, restored.timeline)?;
-        (self.copy, self.source) = (Some(Copy { restored, ..copy }), source);
-        Ok(remove_tree(disk, LAST_DIR)?)
-    }
-
-    /// Replaces whatever the directory holds with the data that `fill` creates, if it succeeds.
-    pub(super) fn replace<T>(
-        to: &Destination,
-        fill: impl FnOnce(&Destination) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        Self::tidy(to)?;
-        let filled = fill(&Destination {
-            dir: NEXT_DIR,
-            ..to.clone()
-        })?;
-        Self::swap(to, NEXT_DIR)?;
-        Self::tidy(to).map(|()| filled)
-    }
-
-    fn swap(to: &Destination, next: &str) -> Result<(), Error> {
-        if to.disk.exists(to.dir)? {
-            to.disk.rename(to.dir, LAST_DIR)?;
-        }
-        to.disk.rename(next, to.dir)?;
-        Ok(to.disk.sync_dir("")?)
-    }
-
-    fn resume(&mut self) {
-        (self.copy, self.source) = (None, None);
-        let disk = &*self.to.disk;
-        // Recover the standby's data if a crash or a failed promotion left it elsewhere.
-        for dir in [NEXT_DIR, HISTORY_DIR] {
-            if disk.exists(self.to.dir).is_ok_and(|it| !it) && Source::read(disk, dir).is_some() {
-                drop(Self::swap(&self.to, dir));
-            }
-        }
-        let Some(source) = Source::read(disk, self.to.dir).filter(|it| it.url == self.url) else {
-            return;
+            Some(source)
         };
-        match Copy::open(&self.to, Some(source.timeline)) {
-            Ok(mut copy) => {
-                let highest = &mut copy.restored.highest_revision;
-                *highest = source.highest_revision.max(*highest);
-                (self.copy, self.source) = (Some(copy), Some(source));
-            }
-            Err(error) => tracing::warn!(%error, "cannot resume the restore; starting over"),
-        }
+        let how = Rebuild {
+            archive,
+            choice: self.choice.as_deref(),
+            planner,
+            source: &source,
+        };
+        self.local.rebuild(&how, observer)
     }
 }
