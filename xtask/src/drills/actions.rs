@@ -1,19 +1,18 @@
 //! The administrator actions and accidents of a drill. Each leaves the production cluster running.
 
-use super::leaving;
-use super::model::{Drill, PATIENCE, State, pause};
+use super::model::{Drill, pause};
+use super::{leaving, standbys};
 use anyhow::{Context, Result, ensure};
+use quorate_support::shell;
 use quorate_support::site::Site;
-use quorate_support::{shell, wait};
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
 type Action = fn(&mut Drill) -> Result<()>;
 
-pub const ACTIONS: [(&str, Action); 19] = [
+pub const ACTIONS: [(&str, Action); 21] = [
     ("add a user", Drill::add_user),
     ("kill", kill),
     ("bucket outage", outage),
@@ -24,9 +23,11 @@ pub const ACTIONS: [(&str, Action); 19] = [
     ("force a new cluster", force_new_cluster),
     ("rehearse a restore", rehearse),
     ("rewind", rewind),
-    ("start a standby", start_standby),
-    ("start a standby", start_standby),
-    ("promote", promote),
+    ("start a standby", standbys::start),
+    ("start a standby", standbys::start),
+    ("promote", standbys::promote),
+    ("change a standby's URL", standbys::change_url),
+    ("damage a standby", standbys::damage),
     ("prune", prune),
     ("choose", choose),
     ("damage the archive", damage),
@@ -41,7 +42,7 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-fn copy(drill: &mut Drill, from: &Path, to: &Path) -> Result<()> {
+pub fn copy(drill: &mut Drill, from: &Path, to: &Path) -> Result<()> {
     drill.note(&format!("cp -a {} {}", from.display(), to.display()));
     shell::output("cp", &["-a", &text(from), &text(to)]).map(drop)
 }
@@ -111,7 +112,7 @@ fn wrong_clock(drill: &mut Drill) -> Result<()> {
 }
 
 /// Writes to a cluster that clients do not use, backs it up, and stops it.
-fn run_briefly(drill: &mut Drill, site: &mut Site, flags: &str) -> Result<()> {
+pub fn run_briefly(drill: &mut Drill, site: &mut Site, flags: &str) -> Result<()> {
     site.start_all(flags)?;
     for _ in 0..=drill.random.below(8) {
         let line = format!("put other{} x", drill.number());
@@ -220,81 +221,7 @@ fn rewind(drill: &mut Drill) -> Result<()> {
     take_over(drill, site)
 }
 
-fn standby_log(site: &Site) -> PathBuf {
-    site.dir.join("standby.log")
-}
-
-fn start_standby(drill: &mut Drill) -> Result<()> {
-    let site = match drill.standby.take() {
-        Some((mut child, site)) => child.kill().and_then(|()| child.wait()).map(|_| site)?,
-        None => drill.site()?,
-    };
-    let line = format!(
-        "snapshot restore {} --follow {}",
-        drill.archive(),
-        site.identity(0)
-    );
-    let mut command = drill.command(&line);
-    command.stdin(Stdio::null()).stdout(Stdio::null());
-    let mut child = command.stderr(File::create(standby_log(&site))?).spawn()?;
-    let mut has_exited = false;
-    let started = wait::try_until("the standby", PATIENCE, || {
-        has_exited = child.try_wait()?.is_some();
-        Ok(has_exited || shell::read(&standby_log(&site))?.contains("Following"))
-    });
-    // A standby exits if the archive has competing histories (timelines).
-    drill.standby = (!has_exited).then_some((child, site));
-    started
-}
-
-/// Promotes the standby. Unless the promotion is forced, the standby must have every write.
-fn promote(drill: &mut Drill) -> Result<()> {
-    if drill.standby.is_none() {
-        start_standby(drill)?;
-        drill.write()?;
-        drill.await_backup()?;
-    }
-    let Some((child, site)) = &mut drill.standby else {
-        return Ok(());
-    };
-    drill.production.kill_all();
-    shell::signal(child.id(), "USR1")?;
-    let mut status = None;
-    wait::try_until("the promotion", PATIENCE, || {
-        status = child.try_wait()?;
-        Ok(status.is_some() || shell::read(&standby_log(site))?.contains("Cannot catch up"))
-    })?;
-    let Some(status) = status else {
-        drill.stop_standby();
-        return drill.production.start_all("");
-    };
-    let (_, site) = drill.standby.take().context("there is a standby")?;
-    ensure!(
-        status.success(),
-        "the promotion has failed: {}",
-        shell::read(&standby_log(&site))?
-    );
-    take_over(drill, site)?;
-    let endpoints = drill.production.endpoints();
-    let users = drill.insist(&endpoints, "user list")?["users"]
-        .as_array()
-        .map_or(0, Vec::len);
-    let keys = drill.keys(&format!("--endpoints={endpoints}"))?;
-    let (found, expected) = (
-        State {
-            keys,
-            users: users as u64,
-        },
-        &drill.state,
-    );
-    ensure!(
-        found == *expected,
-        "the promoted standby has wrong data: {found:?} instead of {expected:?}"
-    );
-    Ok(())
-}
-
-fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
+pub fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut all = Vec::from_iter(fs::read_dir(dir)?.flatten().map(|it| it.path()));
     all.sort();
     Ok(all)

@@ -8,6 +8,7 @@
 mod actions;
 mod leaving;
 mod model;
+mod standbys;
 mod tenants;
 
 use crate::compat::Generator;

@@ -1,6 +1,7 @@
 //! The state that a drill expects, and the checks that follow each action.
 
 use super::actions::ACTIONS;
+use super::standbys::Standby;
 use crate::compat::Generator;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use quorate_support::site::{self, Site};
@@ -10,7 +11,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 /// How long a cluster may take to serve, or to repair its archive.
@@ -46,7 +47,7 @@ pub struct Drill {
     /// Set once a timestamp may be wrong. From then on, a restore or read by time may be rejected.
     pub has_wrong_times: bool,
     /// A running `snapshot restore --follow`, and the cluster that it creates.
-    pub standby: Option<(Child, Site)>,
+    pub standby: Option<(Standby, Site)>,
     count: u16,
     actions: Vec<&'static str>,
     commands: Vec<String>,
@@ -125,15 +126,8 @@ impl Drill {
     }
 
     /// Stops all processes, and returns the names of the actions and the commands that were run.
-    pub fn end(mut self) -> (Vec<&'static str>, Vec<String>) {
-        self.stop_standby();
+    pub fn end(self) -> (Vec<&'static str>, Vec<String>) {
         (self.actions, self.commands)
-    }
-
-    pub fn stop_standby(&mut self) {
-        if let Some((mut child, _)) = self.standby.take() {
-            drop(child.kill().and_then(|()| child.wait()));
-        }
     }
 
     pub fn note(&mut self, text: &str) {
