@@ -28,6 +28,9 @@ pub struct Options {
     /// Start further seeds until this many seconds have passed.
     #[arg(long, default_value_t = 60)]
     pub seconds: u64,
+    /// Instead, run exactly this many seeds.
+    #[arg(long, conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..))]
+    pub seeds: Option<u64>,
     /// Run the binary of this release, instead of this tree's or QUORATE_BIN.
     #[arg(long, value_name = "VERSION", value_parser = releases::parse)]
     pub release: Option<Release>,
@@ -79,7 +82,11 @@ pub fn run(options: &Options) -> Result<()> {
             }
         }
         seed += options.every;
-        if wait::now() >= end {
+        let is_done = match options.seeds {
+            Some(count) => seed == options.seed + count * options.every,
+            None => wait::now() >= end,
+        };
+        if is_done {
             break;
         }
     }
