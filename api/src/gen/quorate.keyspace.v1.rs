@@ -154,6 +154,38 @@ pub struct Keyspace {
     /// Why the responding member would reject a small write for lack of space. Empty if it would not.
     #[prost(string, tag = "19")]
     pub full_reason: ::prost::alloc::string::String,
+    /// Set only if the request asks for it, and never before version 0.3.0. While the stage is FILLING,
+    /// these are the credentials that the move has brought, if any.
+    #[prost(message, optional, tag = "20")]
+    pub credentials: ::core::option::Option<Credentials>,
+}
+/// How a client of a keyspace authenticates.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Credential {
+    #[prost(string, tag = "1")]
+    pub client: ::prost::alloc::string::String,
+    /// Absent if the client is not a user, and has only a certificate.
+    #[prost(oneof = "credential::User", tags = "2, 3")]
+    pub user: ::core::option::Option<credential::User>,
+}
+/// Nested message and enum types in `Credential`.
+pub mod credential {
+    /// Absent if the client is not a user, and has only a certificate.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum User {
+        /// The user needs a certificate. The value is ignored.
+        #[prost(bool, tag = "2")]
+        NoPassword(bool),
+        /// The bcrypt hash of the user's password.
+        #[prost(string, tag = "3")]
+        PasswordHash(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Credentials {
+    /// One for each client, ordered by name.
+    #[prost(message, repeated, tag = "1")]
+    pub clients: ::prost::alloc::vec::Vec<Credential>,
 }
 /// Records a former client of a keyspace. That client's requests are rejected, whatever its roles.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -174,6 +206,9 @@ pub struct ListRequest {
     /// If set, only the keyspace with this name is listed.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Whether the keyspaces include the credentials of their clients, with the password hashes.
+    #[prost(bool, tag = "2")]
+    pub credentials: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListResponse {
@@ -319,9 +354,10 @@ pub struct MoveRequest {
     /// The generation that the keyspace must have, or 0 if it must not exist.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
+    /// The ID 2^64 - 1 marks an import, whose clients are users or certificates of this cluster.
     #[prost(uint64, tag = "3")]
     pub move_id: u64,
-    #[prost(oneof = "move_request::Step", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "move_request::Step", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub step: ::core::option::Option<move_request::Step>,
 }
 /// Nested message and enum types in `MoveRequest`.
@@ -370,6 +406,16 @@ pub mod move_request {
         #[prost(bool, tag = "2")]
         pub above_all: bool,
     }
+    /// Sets the clients of the target, and stores their credentials until the activation creates,
+    /// replaces or deletes their users. It needs feature level 5.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Bind {
+        #[prost(message, optional, tag = "1")]
+        pub credentials: ::core::option::Option<super::Credentials>,
+        /// The step fails if a client has the name of an unrelated user, unless that user is listed here.
+        #[prost(string, repeated, tag = "2")]
+        pub adopted_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Empty {}
     #[derive(Clone, PartialEq, ::prost::Oneof)]
@@ -393,6 +439,8 @@ pub mod move_request {
         Discard(Empty),
         #[prost(message, tag = "11")]
         Serve(Serve),
+        #[prost(message, tag = "12")]
+        Bind(Bind),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -18,6 +18,7 @@ mod histories;
 mod interactive;
 mod kill;
 mod metrics;
+mod moved_users;
 mod moving;
 pub mod partitions;
 mod pause;

@@ -226,12 +226,8 @@ fn keyspace_move_preserves_concurrent_writes_large_values_and_locks() {
     sh.ok("keyspace remove shop --delete-keys");
     sh.ok("user add late --no-password --context=b");
     sh.ok("keyspace set shop --add-client=late --context=b");
-    sh.fails(
-        "keyspace move shop --context=b --to=a",
-        "has no user \"late\"",
-    );
-    sh.ok("keyspace set shop --remove-client=late --context=b");
     sh.ok("keyspace move shop --context=b --to=a");
+    assert_eq!(sh.words("user list"), "late root shop");
     assert_eq!(sh.words(&format!("list w/ {SHOP}")), acknowledged.join(" "));
 }
 
@@ -271,7 +267,15 @@ fn up_moves_a_keyspace_partition_when_the_manifest_changes() {
     for key in ["orders/1", "users/1"] {
         sh.ok(&format!("put {key} x {SHOP}"));
     }
-    up.write_text(&manifest.replace("cluster: pool-b", "cluster: pool-c"));
+    let moved = manifest.replace("cluster: pool-b", "cluster: pool-c");
+    let (others, pool_c) = moved.rsplit_once("secretName: shop").unwrap();
+    up.write_text(&format!("{others}secretName: root{pool_c}"));
+    wait_for("the password check", || {
+        up.log()
+            .contains("would change the password of keyspace shop")
+    });
+    assert_eq!(sh.words("list --context=c"), "");
+    up.write_text(&moved);
     wait_for("the move", || is_ready(&up, "orders in pool-c"));
     assert_eq!(sh.words("list --context=c"), "keyspaces/shop/orders/1");
     assert_eq!(sh.words(&format!("list {SHOP}")), "orders/1 users/1");

@@ -25,7 +25,7 @@ fn restore(cluster: &mut Cluster, sh: &Shell, file: &str) {
 }
 
 /// Moves the empty keyspace up to the cutover, so that neither cluster serves it.
-fn seal(clusters: &[Cluster; 2]) {
+pub fn seal(clusters: &[Cluster; 2]) {
     let [source, target] =
         [0, 1].map(|at| Admin::logged_in(clusters[at].endpoint(0), "root").expect("it serves"));
     let call = |admin: &Admin, route: &str, mut body: Value| {
@@ -41,16 +41,20 @@ fn seal(clusters: &[Cluster; 2]) {
         "keyspace/move",
         json!({"move_id": 7, "freeze": {}}),
     );
+    let request = json!({"name": "shop", "credentials": true});
+    let listed = source.call("keyspace/list", &request).expect("it serves");
+    let identity = &listed["keyspaces"][0]["identity"];
+    let credentials = &listed["keyspaces"][0]["credentials"];
     let progress = json!({"exact": true, "frozen_generation": frozen});
     call(
         &target,
         "keyspace/move",
-        json!({"move_id": 7, "prepare": {"identity": 1, "progress": progress}}),
+        json!({"move_id": 7, "prepare": {"identity": identity, "progress": progress}}),
     );
     call(
         &target,
-        "keyspace/set",
-        json!({"settings": {"clients": ["shop"]}}),
+        "keyspace/move",
+        json!({"move_id": 7, "bind": {"credentials": credentials}}),
     );
     call(
         &source,

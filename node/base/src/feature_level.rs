@@ -23,6 +23,8 @@ impl FeatureLevel {
     pub const LINEAGES: Self = Self(4);
     /// Limits the values that one request can copy with `ignore_value`, and counts them for quotas.
     pub const BOUNDED_COPIES: Self = Self(5);
+    /// A keyspace that moves into the cluster brings the credentials of its clients.
+    pub const MOVED_CREDENTIALS: Self = Self(5);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::BOUNDED_COPIES;
 }

@@ -175,7 +175,8 @@ pub(super) fn authorize(
     let credentials = credentials.ok_or(AuthError::UserNameEmpty)?;
     let keyspaces = shared.keyspaces.load();
     if let Some(keyspace) = keyspaces.of_client(&credentials.user) {
-        auth.check_token(credentials)?;
+        // Load the users again: a move replaces them just before it activates the keyspace.
+        shared.auth.load().check_token(credentials)?;
         authorize_confined(keyspace, access)?;
         return Ok(Some(Arc::clone(keyspace)));
     }

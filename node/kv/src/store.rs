@@ -4,6 +4,7 @@
 //! a command needs a stored value, for a compare or for `ignore_value`. This module must not know
 //! the current time or which member is the leader.
 
+mod credentials;
 mod keys;
 mod keyspaces;
 mod leases;

@@ -320,11 +320,14 @@ impl From<&KeyspaceError> for Status {
             KeyspaceError::InvalidStep
             | KeyspaceError::InvalidName
             | KeyspaceError::InvalidClients
+            | KeyspaceError::InvalidHash(_)
             | KeyspaceError::RootClient => Code::InvalidArgument,
             KeyspaceError::Exists(_) => Code::AlreadyExists,
             KeyspaceError::NotFound(_) => Code::NotFound,
             KeyspaceError::Changed(_) => Code::Aborted,
             KeyspaceError::ClientTaken { .. }
+            | KeyspaceError::UserTaken(_)
+            | KeyspaceError::CredentialMissing(_)
             | KeyspaceError::TooMany
             | KeyspaceError::HoldsKeys(_)
             | KeyspaceError::RoutesNotPrepared
@@ -335,7 +338,7 @@ impl From<&KeyspaceError> for Status {
             | KeyspaceError::NotEmpty(_)
             | KeyspaceError::AuthDisabled
             | KeyspaceError::AuthRequired
-            | KeyspaceError::Level(_) => Code::FailedPrecondition,
+            | KeyspaceError::Level { .. } => Code::FailedPrecondition,
         };
         Self::new(code, format!("quorate: {error}"))
     }

@@ -103,7 +103,10 @@ async fn the_admin_port_manages_keyspaces_without_a_user() {
     let mut admin = quorate_api::client::admin(channel.connect_lazy());
     assert_eq!(pool.put(&pool.shop, "a", "b"), "");
     let name = "shop".to_owned();
-    let listed = admin.list_keyspaces(pb::ListRequest { name: name.clone() });
+    let listed = admin.list_keyspaces(pb::ListRequest {
+        name: name.clone(),
+        credentials: false,
+    });
     let [shop] = &listed.await.unwrap().into_inner().keyspaces[..] else {
         panic!("one keyspace has this name");
     };

@@ -6,6 +6,7 @@
 //!
 //! Must not know: Kubernetes clients, certificates, how members are reached.
 
+pub mod clients;
 mod credentials;
 mod deletion;
 pub mod moving;

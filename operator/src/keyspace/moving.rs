@@ -7,6 +7,8 @@ use quorate_api::keyspace::v1::cursor::Position;
 use quorate_api::keyspace::v1::move_request::{Empty, Prepare, Seal, Serve, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
 
+use super::clients::binding;
+
 /// The lowest feature level at which a moved keyspace keeps its identity and its mod revisions.
 pub const EXACT_LEVEL: u32 = 4;
 /// How far above the source cluster's last revision a moved keyspace starts to serve, if the move
@@ -30,6 +32,8 @@ pub struct Order {
     pub is_wanted: bool,
     /// The target cluster's client URLs. Empty if clients keep using the same endpoint.
     pub endpoints: Vec<String>,
+    /// The target cluster's users that clients of the same name replace, even if they are in use.
+    pub adopted_users: Vec<String>,
 }
 
 /// The state of a keyspace move from a source cluster to a target cluster.
@@ -58,6 +62,19 @@ pub enum Next {
     /// Compares the checksums of source and target after this completed round of copying.
     Verify(pb::Progress),
     Stop(Outcome),
+}
+
+impl Next {
+    /// Returns whether this step gives the target its clients, or leads to it serving them.
+    pub fn transfers_clients(&self) -> bool {
+        match self {
+            Self::Source(step) | Self::Target(step) => {
+                !matches!(step, Step::Thaw(_) | Step::Discard(_))
+            }
+            Self::Configure(_) => true,
+            Self::Copy(_) | Self::Verify(_) | Self::Stop(_) => false,
+        }
+    }
 }
 
 fn mix(first: u64, second: u64) -> u64 {
@@ -217,6 +234,10 @@ fn fill(
             }
             _ => Next::Target(prepare(source, from, target)),
         };
+    }
+    // This also runs after the seal, so the activation has every change of a user before the seal.
+    if let Some(step) = binding(from, to, target.feature_level, &order.adopted_users) {
+        return Next::Target(step);
     }
     if let Some(request) = configure(order, from, to) {
         return Next::Configure(request);

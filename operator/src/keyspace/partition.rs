@@ -225,6 +225,7 @@ impl<'a> Partition<'a> {
                 .cluster(to)
                 .map(|it| it.endpoints.clone())
                 .unwrap_or_default(),
+            adopted_users: Vec::new(),
         };
         let (from, to) = (from.clone(), to.clone());
         Ok(Some(Call::Move { from, to, order }))

@@ -52,9 +52,12 @@ impl<A: Addresses> Contact<A> {
 
     /// Looks up the keyspace with this name in the member's cluster.
     pub async fn read(&mut self, name: &str) -> Result<pb::ListResponse, Error> {
-        let name = name.to_owned();
+        let request = pb::ListRequest {
+            name: name.to_owned(),
+            credentials: false,
+        };
         let list = async |mut client: Client| {
-            match client.list_keyspaces(pb::ListRequest { name }).await {
+            match client.list_keyspaces(request).await {
                 // A member too old to know this RPC implies that its cluster has no keyspaces.
                 Err(status) if status.code() == Code::Unimplemented => {
                     Ok(Response::new(pb::ListResponse::default()))
@@ -90,6 +93,12 @@ impl<A: Addresses> Side for Contact<A> {
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), Error> {
         let step = async |mut client: Client| client.move_keyspace(request).await;
         self.ask(CHANGE_TIMEOUT, step).await.map(drop)
+    }
+
+    /// On Kubernetes, the only client is a certificate whose name contains the resource's UID.
+    /// `quorate up` compares the declared passwords of its client before it starts the mover.
+    async fn unverified_users(&mut self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
     }
 }
 

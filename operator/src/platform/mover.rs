@@ -7,9 +7,10 @@ use futures_util::future::join;
 use quorate_api::keyspace::v1::move_request::{Empty, Import, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
 
+use crate::keyspace::clients::Obstacle;
 use crate::keyspace::moving::{Next, Order, Outcome, next, prepare};
 
-/// The calls of `quorate.keyspace.v1.Keyspaces` to one cluster.
+/// The calls that a move makes to one cluster.
 pub trait Side {
     /// Why a call has failed.
     type Error;
@@ -27,6 +28,9 @@ pub trait Side {
     ) -> impl Future<Output = Result<pb::ExportResponse, Self::Error>>;
     /// Calls `Move`.
     fn step(&mut self, request: pb::MoveRequest) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Returns the users that may have different passwords in the two clusters. It is called only
+    /// if one of the clusters is too old to transfer credentials.
+    fn unverified_users(&mut self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
 }
 
 /// One attempt to move a keyspace. It may be dropped at any point, and repeated.
@@ -71,6 +75,11 @@ impl<S: Side> Mover<'_, S> {
                 [&source, &target].map(|it| it.keyspaces.first().cloned().unwrap_or_default());
             let is_active = !source.keyspaces.is_empty() && from.stage() == Stage::Active;
             *may_be_frozen |= !is_active;
+            if next.transfers_clients()
+                && let Some(why) = self.check_old_clusters(&source, &target).await?
+            {
+                return Ok(Outcome::Failed(why));
+            }
             let is_readable = match next {
                 Next::Stop(outcome) => return Ok(outcome),
                 Next::Source(step) => {
@@ -105,6 +114,23 @@ impl<S: Side> Mover<'_, S> {
                     .await?;
             }
         }
+    }
+
+    /// Returns why the move must stop, if it needs credentials that a cluster cannot transfer.
+    async fn check_old_clusters(
+        &mut self,
+        source: &pb::ListResponse,
+        target: &pb::ListResponse,
+    ) -> Result<Option<String>, S::Error> {
+        let keyspace = source.keyspaces.first().or(target.keyspaces.first());
+        let Some((obstacle, keyspace)) = Obstacle::of(source, target).zip(keyspace) else {
+            return Ok(None);
+        };
+        let mut users = self.source.unverified_users().await?;
+        if obstacle == Obstacle::OldTarget {
+            users.extend(self.target.unverified_users().await?);
+        }
+        Ok(obstacle.rejection(keyspace, &users))
     }
 
     /// Copies one page. Returns whether it was the round's last, or `None` if it was compacted.
@@ -181,8 +207,10 @@ impl<S: Side> Mover<'_, S> {
     }
 
     fn listing(&self) -> pb::ListRequest {
-        let name = self.order.name.clone();
-        pb::ListRequest { name }
+        pb::ListRequest {
+            name: self.order.name.clone(),
+            credentials: true,
+        }
     }
 
     fn request(&self, read: &pb::Keyspace, step: Step) -> pb::MoveRequest {

@@ -13,7 +13,8 @@ use serde_json::json;
 use super::keyspaces::{cluster, stored_with};
 use crate::crd::{KvKeyspace, KvKeyspaceStatus, RetentionPolicy};
 use crate::ids::UnixMs;
-use crate::keyspace::moving::{EXACT_LEVEL, Outcome};
+use crate::keyspace::clients::CREDENTIALS_LEVEL;
+use crate::keyspace::moving::Outcome;
 use crate::keyspace::{Call, Home, Observed, Reason, Step, clusters_named, placed};
 use crate::platform::keyspace_pass::{Applied, Host, reconcile};
 use crate::platform::kubernetes::Error;
@@ -64,7 +65,7 @@ impl World {
         pb::ListResponse {
             keyspaces: Vec::from_iter(self.stores[name].row.clone()),
             cluster_id: u64::from(name.as_bytes()[0]),
-            feature_level: EXACT_LEVEL,
+            feature_level: CREDENTIALS_LEVEL,
             ..pb::ListResponse::default()
         }
     }
@@ -177,6 +178,13 @@ impl Side for Link<'_> {
                     row.progress = import.progress;
                     Stage::Filling
                 }
+                MoveStep::Bind(bind) => {
+                    let bound = bind.credentials.iter().flat_map(|all| &all.clients);
+                    row.settings.get_or_insert_default().clients =
+                        bound.map(|credential| credential.client.clone()).collect();
+                    row.credentials = bind.credentials;
+                    Stage::Filling
+                }
                 MoveStep::Freeze(_) => Stage::Frozen,
                 MoveStep::Seal(_) => {
                     row.generation = request.generation;
@@ -184,6 +192,10 @@ impl Side for Link<'_> {
                 }
                 MoveStep::Thaw(_) => Stage::Active,
                 MoveStep::Activate(_) | MoveStep::Serve(_) => {
+                    assert!(
+                        row.credentials.take().is_some(),
+                        "the clients are not bound"
+                    );
                     row.created_revision = row.keys.cast_signed() + 1;
                     Stage::Active
                 }
@@ -199,6 +211,10 @@ impl Side for Link<'_> {
         })
         .await;
         Ok(())
+    }
+
+    async fn unverified_users(&mut self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
     }
 }
 

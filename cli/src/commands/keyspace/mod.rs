@@ -244,11 +244,19 @@ fn explain(status: Status) -> Status {
 }
 
 pub async fn list(client: &Client, name: &str) -> Result<pb::ListResponse, Failure> {
+    let request = pb::ListRequest {
+        name: name.to_owned(),
+        credentials: false,
+    };
+    list_with(client, request).await
+}
+
+async fn list_with(client: &Client, request: pb::ListRequest) -> Result<pb::ListResponse, Failure> {
     let call = async |channel| {
-        let request = pb::ListRequest {
-            name: name.to_owned(),
-        };
-        api::keyspaces(channel).list(request).await.map_err(explain)
+        api::keyspaces(channel)
+            .list(request.clone())
+            .await
+            .map_err(explain)
     };
     client.read("listing keyspaces", call).await
 }

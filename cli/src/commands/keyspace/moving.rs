@@ -13,7 +13,7 @@ use quorate_operator::partitions::{
 };
 
 use super::transfer::IMPORT_ID;
-use super::{Named, client_of, find, list, require_active, set};
+use super::{Named, client_of, find, list, list_with, require_active, set};
 use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
@@ -30,8 +30,9 @@ Examples:
   quorate keyspace move shop --context pool-a --to pool-c --cancel
 
 The keys are copied while clients keep working, and clients are rejected for a moment at the end. \
-The old cluster then sends them to the endpoints of the --to context. If the command is \
-interrupted, run it again to continue. --timeout applies to each call, and defaults to 2m.")]
+The old cluster then sends them to the endpoints of the --to context. The clients' users and \
+passwords move with the keyspace. If the command is interrupted, run it again to continue. \
+--timeout applies to each call, and defaults to 2m.")]
 pub struct MoveArgs {
     #[command(flatten)]
     keyspace: Named,
@@ -41,6 +42,10 @@ pub struct MoveArgs {
     /// Remove the unfinished copy instead. A move that is at its last step is completed.
     #[arg(long)]
     cancel: bool,
+    /// Let the client NAME replace the target's unrelated user of that name, which loses its
+    /// password, roles and tokens. Can be repeated.
+    #[arg(long = "adopt-user", value_name = "NAME")]
+    adopted_users: Vec<String>,
 }
 
 /// Returns `common` with a default timeout long enough for a call that reads a whole keyspace.
@@ -95,9 +100,6 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
     if stored.move_id == IMPORT_ID {
         require_active(&stored)?;
     }
-    if stored.stage() == Stage::Active && !args.cancel {
-        check_users(&stored, [&source, &target], &args.to).await?;
-    }
     let order = Order {
         id: begun.map_or_else(
             || move_id(from.cluster_id, &stored, to.cluster_id),
@@ -106,6 +108,7 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
         name,
         is_wanted: !args.cancel,
         endpoints,
+        adopted_users: args.adopted_users,
     };
     let outcome = drive(&order, &mut source, &mut target).await;
     let repeat = "Run the same command to continue the move, or add --cancel";
@@ -170,26 +173,6 @@ pub(super) async fn step(
     client.write("copying the keyspace", call).await
 }
 
-/// Fails if the target lacks the user of one of the keyspace's clients. A move copies no users, so
-/// a client that logs in with a password would be locked out.
-async fn check_users(
-    keyspace: &pb::Keyspace,
-    clusters: [&Client; 2],
-    to: &str,
-) -> Result<(), Failure> {
-    let call = rpc!(auth.user_list(AuthUserListRequest {}));
-    let ours = clusters[0].read("listing users", call).await?.users;
-    let theirs = clusters[1].read("listing users", call).await?.users;
-    let mut clients = keyspace.settings.iter().flat_map(|it| &it.clients);
-    match clients.find(|it| ours.contains(it) && !theirs.contains(it)) {
-        None => Ok(()),
-        Some(user) => Err(Failure::refused(format!(
-            "the target has no user {user:?}, so this client could not log in there. Add it with \
-             `quorate user add --context {to}`. Nothing was changed."
-        ))),
-    }
-}
-
 /// Runs the move with a progress bar until it finishes or fails.
 async fn drive(
     order: &Order,
@@ -225,6 +208,9 @@ async fn drive(
 fn advise(keyspace: &pb::Keyspace, common: &Common, to: &str) {
     let name = &keyspace.name;
     eprintln!("Keyspace {name} has moved. Point its clients to the endpoints of {to}.");
+    eprintln!(
+        "They keep their credentials. Passwords that {to} had for their names are no longer valid."
+    );
     if keyspace
         .routes
         .as_ref()
@@ -243,7 +229,7 @@ impl Side for Client {
     type Error = Failure;
 
     async fn list(&mut self, request: pb::ListRequest) -> Result<pb::ListResponse, Failure> {
-        list(self, &request.name).await
+        list_with(self, request).await
     }
 
     async fn set(&mut self, request: pb::SetRequest) -> Result<(), Failure> {
@@ -257,5 +243,10 @@ impl Side for Client {
 
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), Failure> {
         step(self, request).await.map(drop)
+    }
+
+    async fn unverified_users(&mut self) -> Result<Vec<String>, Failure> {
+        let call = rpc!(auth.user_list(AuthUserListRequest {}));
+        Ok(self.read("listing users", call).await?.users)
     }
 }

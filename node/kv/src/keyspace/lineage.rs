@@ -1,6 +1,6 @@
 //! The state that survives a keyspace's move or removal: identity, mod revisions and tombstones.
 
-use super::{Keyspace, KeyspaceError};
+use super::{ClientCredentials, Keyspace, KeyspaceError};
 use crate::auth::AuthError;
 use crate::error::Error;
 use crate::types::Revision;
@@ -15,6 +15,8 @@ pub struct Lineage {
     pub identity: Option<u64>,
     /// The mod revisions that copied keys had in their source cluster, which clients still see.
     pub origins: Origins,
+    /// The credentials that a move has brought. They are kept only until the activation.
+    pub credentials: Option<Arc<ClientCredentials>>,
 }
 
 /// Encodes nothing. A `Lineage` is stored in separate records, to keep the keyspace format stable.

@@ -4,6 +4,7 @@
 //! `access` enforces the confinement, and the service adds and strips the prefix.
 //! `docs/internals/keyspaces.md` explains the design.
 
+mod credentials;
 mod export;
 mod lineage;
 mod moves;
@@ -14,6 +15,7 @@ mod rows;
 mod tests;
 mod types;
 
+pub use credentials::{ClientCredentials, Credential};
 pub use export::Changes;
 pub(crate) use lineage::identity_of;
 pub use lineage::{Lineage, Origins, Tombstone};
@@ -23,7 +25,7 @@ pub(crate) use rows::{Row, Rows};
 pub use types::*;
 
 use crate::types::Interval;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// An immutable snapshot of all keyspaces.
@@ -169,9 +171,9 @@ impl Keyspaces {
     pub(crate) fn check_clients(
         &self,
         name: &str,
-        settings: &Settings,
+        clients: &BTreeSet<Arc<str>>,
     ) -> Result<(), KeyspaceError> {
-        for client in &settings.clients {
+        for client in clients {
             if let Some(other) = self.of_client(client).filter(|it| &*it.name != name) {
                 return Err(KeyspaceError::ClientTaken {
                     client: Arc::clone(client),

@@ -2,9 +2,12 @@
 //!
 //! `docs/internals/keyspace-moves.md` explains the protocol.
 
+use super::ClientCredentials;
 use crate::types::{LeaseId, Revision};
 use bytes::Bytes;
 use quorate_base::codec::codec;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// A keyspace's stage in a move between clusters. Only an active keyspace serves clients and lets
 /// its leases expire.
@@ -111,6 +114,13 @@ pub enum MoveStep {
         /// The store's revision is raised above this value.
         above: Revision,
     },
+    /// Sets the target's clients, and stores their credentials until the activation.
+    Bind {
+        /// The clients with the credentials that they have in the source cluster.
+        credentials: ClientCredentials,
+        /// The unrelated users of this cluster that clients of the same name may replace.
+        adopted: BTreeSet<Arc<str>>,
+    },
 }
 
 codec! {
@@ -135,6 +145,7 @@ codec! {
         7 = PrepareExact { identity, progress },
         8 = ImportExact { page, modified, progress },
         9 = Serve { above },
+        10 = Bind { credentials, adopted },
     }
 }
 

@@ -1,6 +1,6 @@
 //! The revision log records that store keyspaces, and how they are loaded at startup.
 
-use super::{Keyspace, Keyspaces, Tombstone};
+use super::{ClientCredentials, Keyspace, Keyspaces, Tombstone};
 use crate::rebuild::{decode_row, decode_unless_gone};
 use crate::types::Revision;
 use quorate_base::codec::{DecodeError, codec};
@@ -17,6 +17,8 @@ pub(crate) enum Row {
     Origins(u64, Revision),
     /// The tombstone of this client.
     Tombstone(Arc<str>),
+    /// The credentials that a move has brought for the keyspace with this ID.
+    Credentials(u64),
 }
 
 codec! {
@@ -26,6 +28,7 @@ codec! {
         2 = Identity(id),
         3 = Origins(id, first),
         4 = Tombstone(client),
+        5 = Credentials(id),
     }
 }
 
@@ -37,6 +40,7 @@ pub(crate) struct Rows {
     identities: BTreeMap<u64, u64>,
     origins: BTreeMap<(u64, Revision), Arc<Vec<Revision>>>,
     tombstones: BTreeMap<Arc<str>, Tombstone>,
+    credentials: BTreeMap<u64, Arc<ClientCredentials>>,
 }
 
 impl Rows {
@@ -49,6 +53,7 @@ impl Rows {
                 set(&mut self.origins, (id, first), decode_unless_gone(row)?)
             }
             Row::Tombstone(client) => set(&mut self.tombstones, client, decode_unless_gone(row)?),
+            Row::Credentials(id) => set(&mut self.credentials, id, decode_unless_gone(row)?),
         }
         Ok(())
     }
@@ -62,6 +67,7 @@ impl Rows {
         for (name, mut keyspace) in self.keyspaces {
             let (id, lineage) = (keyspace.id, &mut keyspace.lineage);
             lineage.identity = self.identities.get(&id).copied();
+            lineage.credentials = self.credentials.get(&id).cloned();
             let pages = self.origins.range((id, Revision(0))..(id + 1, Revision(0)));
             pages.for_each(|((_, first), page)| lineage.origins.add(*first, Arc::clone(page)));
             table.set(&name, Some(Arc::new(keyspace)));

@@ -1,6 +1,7 @@
 //! Keyspaces as plain values, and the commands that change them.
 
-use super::{Lineage, MoveStep, RouteChange, Routing, Stage, identity_of};
+use super::credentials::HASH_BYTES_MAX;
+use super::{Credential, Lineage, MoveStep, RouteChange, Routing, Stage, identity_of};
 use crate::auth::ROOT;
 use crate::error::Error;
 use crate::types::{Interval, LeaseId, Revision};
@@ -165,6 +166,23 @@ pub enum KeyspaceError {
         client: Arc<str>,
         keyspace: Arc<str>,
     },
+    #[error(
+        "client {0:?} has the name of an unrelated user in the target cluster: delete that user, \
+         or replace it with `quorate keyspace move --adopt-user {0}`, which ends its password, its \
+         roles and its tokens"
+    )]
+    UserTaken(Arc<str>),
+    #[error(
+        "client {0:?} has the name of a user in the target cluster, and the move has not brought \
+         its credentials: repeat the move with version 0.3.0 or later, or delete that user and add \
+         it again after the move"
+    )]
+    CredentialMissing(Arc<str>),
+    #[error(
+        "the password hash of client {0:?} exceeds {HASH_BYTES_MAX} bytes: set a new password with \
+         `quorate user passwd` in the source cluster"
+    )]
+    InvalidHash(Arc<str>),
     #[error("keyspace {0} already exists: change it with `quorate keyspace set`")]
     Exists(Arc<str>),
     #[error("keyspace {0} does not exist: list the keyspaces with `quorate keyspace list`")]
@@ -185,13 +203,14 @@ pub enum KeyspaceError {
     #[error("authentication cannot be disabled while keyspaces exist: remove them first")]
     AuthRequired,
     #[error(
-        "{} feature level {}, and this cluster is at level {}: upgrade every member, and run \
-         `quorate feature-level raise`",
-        if .0.0 < FeatureLevel::KEYSPACES.0 { "keyspaces require" } else { "this step requires" },
-        if .0.0 < FeatureLevel::KEYSPACES.0 { FeatureLevel::KEYSPACES } else { FeatureLevel::LINEAGES },
-        .0
+        "{} feature level {required}, and this cluster is at level {current}: upgrade every \
+         member, and run `quorate feature-level raise`",
+        if .required.0 == FeatureLevel::KEYSPACES.0 { "keyspaces require" } else { "this step requires" }
     )]
-    Level(FeatureLevel),
+    Level {
+        required: FeatureLevel,
+        current: FeatureLevel,
+    },
     #[error("the keyspace is suspended")]
     Suspended,
     #[error("the keyspace is moving")]
@@ -252,8 +271,16 @@ pub fn prefix(name: &str) -> Bytes {
 }
 
 impl KeyspaceOp {
-    /// Returns the feature level from which every member can decode this command.
-    pub fn level(&self) -> FeatureLevel {
+    /// Checks that every member of a cluster at the level `current` can decode this command.
+    pub fn check_level(&self, current: FeatureLevel) -> Result<(), KeyspaceError> {
+        let required = self.level();
+        if current < required {
+            return Err(KeyspaceError::Level { required, current });
+        }
+        Ok(())
+    }
+
+    fn level(&self) -> FeatureLevel {
         let Self::Move { step, .. } = self else {
             return FeatureLevel::KEYSPACES;
         };
@@ -261,11 +288,12 @@ impl KeyspaceOp {
             MoveStep::PrepareExact { .. }
             | MoveStep::ImportExact { .. }
             | MoveStep::Serve { .. } => FeatureLevel::LINEAGES,
+            MoveStep::Bind { .. } => FeatureLevel::MOVED_CREDENTIALS,
             _ => FeatureLevel::KEYSPACES,
         }
     }
 
-    /// Checks the names, which needs no state.
+    /// Checks the names and the password hashes, which needs no state.
     pub fn validate(&self) -> Result<(), KeyspaceError> {
         let (Self::Set { name, .. }
         | Self::Remove { name, .. }
@@ -278,20 +306,40 @@ impl KeyspaceOp {
         if !is_label {
             return Err(KeyspaceError::InvalidName);
         }
-        let Self::Set { settings, .. } = self else {
-            return Ok(());
-        };
-        let is_valid = |client: &Arc<str>| {
-            (1..=CLIENT_BYTES_MAX).contains(&client.len()) && !client.contains(char::is_control)
-        };
-        if settings.clients.len() > CLIENTS_MAX || !settings.clients.iter().all(is_valid) {
-            return Err(KeyspaceError::InvalidClients);
+        match self {
+            Self::Set { settings, .. } => validate_clients(settings.clients.iter()),
+            Self::Move { step, .. } => validate_step(step),
+            Self::Remove { .. } | Self::Compact { .. } => Ok(()),
         }
-        if settings.clients.contains(ROOT) {
-            return Err(KeyspaceError::RootClient);
-        }
-        Ok(())
     }
+}
+
+fn validate_clients<'a>(
+    mut clients: impl ExactSizeIterator<Item = &'a Arc<str>> + Clone,
+) -> Result<(), KeyspaceError> {
+    let is_valid = |client: &Arc<str>| {
+        (1..=CLIENT_BYTES_MAX).contains(&client.len()) && !client.contains(char::is_control)
+    };
+    if clients.len() > CLIENTS_MAX || !clients.clone().all(is_valid) {
+        return Err(KeyspaceError::InvalidClients);
+    }
+    if clients.any(|client| &**client == ROOT) {
+        return Err(KeyspaceError::RootClient);
+    }
+    Ok(())
+}
+
+fn validate_step(step: &MoveStep) -> Result<(), KeyspaceError> {
+    let MoveStep::Bind { credentials, .. } = step else {
+        return Ok(());
+    };
+    validate_clients(credentials.keys())?;
+    for (client, credential) in credentials {
+        if matches!(credential, Credential::Password(hash) if hash.len() > HASH_BYTES_MAX) {
+            return Err(KeyspaceError::InvalidHash(Arc::clone(client)));
+        }
+    }
+    Ok(())
 }
 
 impl Keyspace {

@@ -25,9 +25,7 @@ impl Store {
         op: &KeyspaceOp,
         command: &Command,
     ) -> Result<Response, Error> {
-        if self.feature_level() < op.level() {
-            return Err(KeyspaceError::Level(self.feature_level()).into());
-        }
+        op.check_level(self.feature_level())?;
         op.validate()?;
         let table = self.shared.keyspaces.load_full();
         match op {
@@ -102,7 +100,8 @@ impl Store {
         if matches!(before.stage, Stage::Frozen { .. } | Stage::Moved { .. }) {
             return Err(KeyspaceError::InMove(before.name));
         }
-        table.check_clients(name, settings)?;
+        table.check_clients(name, &settings.clients)?;
+        self.check_unbound_clients(table, &before, &settings.clients)?;
         Ok(Keyspace {
             generation,
             settings: settings.clone(),
@@ -200,10 +199,12 @@ impl Store {
 
     pub(super) fn remove_keyspace(&mut self, keyspace: &Keyspace, command: &Command) {
         self.save_keyspace(&keyspace.name, None);
-        self.empty_keyspace(&mut keyspace.clone(), command);
+        let mut removed = keyspace.clone();
+        self.save_credentials(&mut removed, None);
+        self.empty_keyspace(&mut removed, command);
     }
 
-    /// Deletes a keyspace's keys in one revision, along with its leases and its `Lineage`.
+    /// Deletes a keyspace's keys in one revision, along with its leases, identity and origins.
     pub(super) fn empty_keyspace(&mut self, keyspace: &mut Keyspace, command: &Command) {
         self.forget_lineage(keyspace);
         let made = self.made(command);

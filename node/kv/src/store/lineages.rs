@@ -71,7 +71,10 @@ impl Store {
         let stays =
             |client: &&Arc<str>| after.is_some_and(|it| it.settings.clients.contains(*client));
         for client in before.settings.clients.iter().filter(|it| !stays(it)) {
-            if is_filling(&before) && table.tombstone(client).is_some() {
+            // A copy that never served leaves the name as it was before the move bound it.
+            if is_filling(&before)
+                && (table.tombstone(client).is_some() || before.brought(client).is_some())
+            {
                 continue;
             }
             let tombstone = Tombstone {

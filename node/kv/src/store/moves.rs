@@ -84,6 +84,10 @@ impl Store {
                 self.import(&mut keyspace, page, Some(modified), command)?;
                 keyspace.stage = filling(progress);
             }
+            MoveStep::Bind {
+                credentials,
+                adopted,
+            } => self.bind_clients(table, &mut keyspace, credentials, adopted)?,
             MoveStep::Freeze => keyspace.stage = Stage::Frozen { move_id },
             MoveStep::Seal { endpoints, .. } => {
                 let endpoints = endpoints.clone();
@@ -91,8 +95,8 @@ impl Store {
                     (Stage::Moved { move_id, endpoints }, expected);
             }
             MoveStep::Thaw => self.resume(&mut keyspace),
-            MoveStep::Activate => self.activate(&mut keyspace, Revision(0), command),
-            MoveStep::Serve { above } => self.activate(&mut keyspace, *above, command),
+            MoveStep::Activate => self.activate(table, &mut keyspace, Revision(0), command)?,
+            MoveStep::Serve { above } => self.activate(table, &mut keyspace, *above, command)?,
             MoveStep::Discard => {
                 self.remove_keyspace(&keyspace, command);
                 return Ok(Arc::new(keyspace));
@@ -103,7 +107,14 @@ impl Store {
         Ok(keyspace)
     }
 
-    fn activate(&mut self, keyspace: &mut Keyspace, above: Revision, command: &Command) {
+    fn activate(
+        &mut self,
+        table: &Keyspaces,
+        keyspace: &mut Keyspace,
+        above: Revision,
+        command: &Command,
+    ) -> Result<(), Error> {
+        self.install_credentials(table, keyspace)?;
         if matches!(keyspace.stage, Stage::Moved { .. }) {
             // Store the keyspace's identity first: a derived one depends on `created`, set below.
             let identity = keyspace.identity(self.shared.members.load().cluster.id);
@@ -113,6 +124,7 @@ impl Store {
         keyspace.created = self.leap(&keyspace.prefix(), above, command);
         keyspace.compacted = keyspace.created;
         self.resume(keyspace);
+        Ok(())
     }
 
     fn check_step(
@@ -131,7 +143,11 @@ impl Store {
             MoveStep::Import { .. } | MoveStep::Activate => !(is_target && is_exact),
             MoveStep::ImportExact { .. } => is_exact || !is_target,
             MoveStep::Serve { above } => above.0 <= REVISION_MAX,
-            MoveStep::Freeze | MoveStep::Thaw | MoveStep::Seal { .. } | MoveStep::Discard => true,
+            MoveStep::Bind { .. }
+            | MoveStep::Freeze
+            | MoveStep::Thaw
+            | MoveStep::Seal { .. }
+            | MoveStep::Discard => true,
         };
         if !is_valid {
             return Err(KeyspaceError::InvalidStep);
@@ -141,6 +157,7 @@ impl Store {
             | MoveStep::PrepareExact { .. }
             | MoveStep::Import { .. }
             | MoveStep::ImportExact { .. }
+            | MoveStep::Bind { .. }
             | MoveStep::Activate
             | MoveStep::Discard => is_target,
             MoveStep::Serve { .. } => {

@@ -1,5 +1,6 @@
 //! Tests that the store confines a keyspace's clients without the help of the service.
 
+mod credentials;
 mod lineages;
 mod moves;
 
@@ -305,7 +306,10 @@ fn recreated_keyspace_sees_no_data_of_its_predecessor() {
 #[test]
 fn creating_a_keyspace_fails_unless_its_preconditions_hold() {
     let mut old = Cluster::at(FeatureLevel::BOUNDED_AUTH);
-    let level = KeyspaceError::Level(FeatureLevel::BOUNDED_AUTH);
+    let level = KeyspaceError::Level {
+        required: FeatureLevel::KEYSPACES,
+        current: FeatureLevel::BOUNDED_AUTH,
+    };
     assert_eq!(old.save("a", &[], Serving::Active), Err(level.into()));
 
     let mut cluster = Cluster::new();

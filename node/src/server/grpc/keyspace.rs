@@ -1,6 +1,6 @@
 //! Converts the calls of `quorate.keyspace.v1` from and to their messages.
 
-use super::keyspace_moves::{export, step};
+use super::keyspace_moves::{credentials_message, export, step};
 use super::methods::KeyspaceRpc;
 use super::protobuf::{decode, encode};
 use crate::service::{Call, Listed, Status};
@@ -40,12 +40,16 @@ pub async fn list(call: Call<'_>, request: pb::ListRequest) -> Result<pb::ListRe
         generation: tombstone.generation,
         move_id: tombstone.moved.map_or(0, |(id, _)| id),
     };
+    let message = |listed: &Listed| {
+        let mut message = keyspace(listed, found.cluster_id);
+        if request.credentials {
+            let credentials = listed.keyspace.credentials(&found.auth);
+            message.credentials = credentials.map(credentials_message);
+        }
+        message
+    };
     Ok(pb::ListResponse {
-        keyspaces: found
-            .keyspaces
-            .iter()
-            .map(|it| keyspace(it, found.cluster_id))
-            .collect(),
+        keyspaces: found.keyspaces.iter().map(message).collect(),
         tombstones: found.tombstones.into_iter().map(tombstone).collect(),
         feature_level: found.feature_level.0,
         cluster_id: found.cluster_id,
@@ -188,5 +192,6 @@ fn keyspace(listed: &Listed, cluster_id: u64) -> pb::Keyspace {
         leases: usage.leases,
         used_bytes: usage.bytes,
         compact_revision: keyspace.compacted.0.max(0),
+        credentials: None,
     }
 }

@@ -4,10 +4,14 @@ use crate::service::{Call, Status};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_api::keyspace::v1 as pb;
+use quorate_api::keyspace::v1::credential::User;
 use quorate_api::keyspace::v1::cursor::Position;
 use quorate_api::keyspace::v1::move_request::Step;
 use quorate_api::routes::check_endpoints;
-use quorate_kv::keyspace::{Changes, Entry, Keyspace, KeyspaceError, KeyspaceOp, MoveStep, Page};
+use quorate_kv::keyspace::{
+    Changes, ClientCredentials, Credential, Entry, Keyspace, KeyspaceError, KeyspaceOp, MoveStep,
+    Page,
+};
 use quorate_kv::{self as kv, LeaseId, Reader, Revision};
 use std::sync::Arc;
 
@@ -100,6 +104,10 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
             let above = Revision(serve.above_revision).max(floor.unwrap_or_default());
             MoveStep::Serve { above }
         }
+        Some(Step::Bind(bind)) => MoveStep::Bind {
+            credentials: credentials(bind.credentials.unwrap_or_default()),
+            adopted: bind.adopted_users.into_iter().map(Into::into).collect(),
+        },
         Some(Step::Freeze(_)) => MoveStep::Freeze,
         Some(Step::Thaw(_)) => MoveStep::Thaw,
         Some(Step::Seal(seal)) => {
@@ -122,6 +130,32 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
     };
     let generation = call.move_keyspace(op, bytes).await?.generation;
     Ok(pb::MoveResponse { generation })
+}
+
+fn credentials(message: pb::Credentials) -> ClientCredentials {
+    let entry = |message: pb::Credential| {
+        let credential = match message.user {
+            None => Credential::NoUser,
+            Some(User::NoPassword(_)) => Credential::NoPassword,
+            Some(User::PasswordHash(hash)) => Credential::Password(hash),
+        };
+        (message.client.into(), credential)
+    };
+    message.clients.into_iter().map(entry).collect()
+}
+
+pub(super) fn credentials_message(credentials: ClientCredentials) -> pb::Credentials {
+    let message = |(client, credential): (Arc<str>, Credential)| pb::Credential {
+        client: client.to_string(),
+        user: match credential {
+            Credential::NoUser => None,
+            Credential::NoPassword => Some(User::NoPassword(true)),
+            Credential::Password(hash) => Some(User::PasswordHash(hash)),
+        },
+    };
+    pb::Credentials {
+        clients: credentials.into_iter().map(message).collect(),
+    }
 }
 
 fn page(page: pb::Page) -> Page {

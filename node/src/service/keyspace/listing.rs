@@ -5,6 +5,7 @@ use crate::service::call::{Call, Service};
 use crate::service::errors::Status;
 use crate::service::permissions::Request;
 use quorate_base::feature_level::FeatureLevel;
+use quorate_kv::auth::Auth;
 use quorate_kv::keyspace::{Keyspace, Stage, Tombstone, Usage};
 use quorate_kv::{Reader, Revision};
 use std::sync::Arc;
@@ -14,6 +15,8 @@ pub struct Listing {
     /// The keyspaces, ordered by name.
     pub keyspaces: Vec<Listed>,
     pub tombstones: Vec<(Arc<str>, Tombstone)>,
+    /// The users after the keyspaces were read, so they include every change before a seal.
+    pub auth: Arc<Auth>,
     pub cluster_id: u64,
     pub feature_level: FeatureLevel,
     /// The store's revision after the keyspaces were read.
@@ -72,6 +75,7 @@ impl Service {
         Listing {
             keyspaces,
             tombstones: tombstones.collect(),
+            auth: reader.auth(),
             cluster_id: members.cluster.id,
             feature_level: members.feature_level,
             revision: reader.revision(),

@@ -24,7 +24,7 @@ use super::call::Call;
 use super::errors::{Code, Status};
 use super::kv::{mismatch, propose};
 use super::permissions::Request;
-use quorate_kv::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, MoveStep};
+use quorate_kv::keyspace::{Keyspace, KeyspaceOp, MoveStep};
 use quorate_kv::{self as kv, Op, Response};
 use std::sync::Arc;
 
@@ -65,9 +65,7 @@ impl Call<'_> {
             .fresh_reader(Request::KeyspaceManagement)
             .await?;
         let level = reader.members().feature_level;
-        if level < op.level() {
-            return Err(kv::Error::from(KeyspaceError::Level(level)).into());
-        }
+        op.check_level(level).map_err(kv::Error::from)?;
         check()?;
         let keyspace = match propose(self.client, Op::Keyspace(op.clone())).await?.1 {
             Response::Keyspace(keyspace) => keyspace,
@@ -92,6 +90,7 @@ fn described(op: &KeyspaceOp) -> Option<&'static str> {
                 "started to move a keyspace to this cluster"
             }
             MoveStep::Import { .. } | MoveStep::ImportExact { .. } => return None,
+            MoveStep::Bind { .. } => "received the credentials of a keyspace's clients",
             MoveStep::Freeze => "froze a keyspace to move it",
             MoveStep::Thaw => "thawed a keyspace",
             MoveStep::Seal { .. } => "moved a keyspace to another cluster",

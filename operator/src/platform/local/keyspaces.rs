@@ -13,8 +13,9 @@ use tokio::time::{Instant, sleep};
 use super::manifest::{self as local_manifest, Manifest};
 use super::{Ended, Ports, Until};
 use crate::crd::{FINALIZER, KvClusterStatus, KvKeyspace, KvKeyspaceStatus, RetentionPolicy};
-use crate::keyspace::{self, Cluster, Home, Observed, Reason, Step};
+use crate::keyspace::{self, Call, Cluster, Home, Observed, Reason, Step};
 use crate::manifest;
+use crate::platform::auth::declaration;
 use crate::platform::io::now;
 use crate::platform::keyspace_pass::{Applied, Host, reconcile};
 use crate::platform::keyspaces::{Contact, apply};
@@ -102,6 +103,39 @@ fn check(keyspace: &KvKeyspace, manifest: &Manifest, clusters: &[String]) -> Res
     Ok(())
 }
 
+/// Checks that both clusters of a move declare the same password for `user`. Each cluster enforces
+/// its declaration, so the target would otherwise replace the password that the move brings.
+fn check_same_password(
+    manifest: &Manifest,
+    user: &str,
+    from: &str,
+    to: &str,
+) -> Result<(), String> {
+    if declared_password(manifest, user, from)? == declared_password(manifest, user, to)? {
+        return Ok(());
+    }
+    Err(format!(
+        "The move from {from} to {to} would change the password of keyspace {user}. Declare the \
+         user {user} with the same Secret in spec.auth.users of both clusters"
+    ))
+}
+
+/// Returns the password that a cluster declares for `user`, or `None` if it declares none.
+fn declared_password(
+    manifest: &Manifest,
+    user: &str,
+    cluster: &str,
+) -> Result<Option<String>, String> {
+    let found = local_manifest::parse(manifest.path(), &manifest.text, Some(cluster))?;
+    let Some(auth) = &found.spec.auth else {
+        return Ok(None);
+    };
+    let secrets = manifest::secrets(&manifest.text, &found, auth.secret_names())?;
+    let users = declaration(auth, &secrets)?.0.users.unwrap_or_default().all;
+    let declared = users.into_iter().find(|declared| declared.name == user);
+    Ok(declared.and_then(|declared| declared.password))
+}
+
 /// Reconciles the keyspaces until a condition of `until` is met.
 pub(super) async fn run(
     manifest: &mut Manifest,
@@ -127,7 +161,9 @@ pub(super) async fn run(
             }
             Ok(all) => {
                 for keyspace in all.iter().filter(|_| has_started) {
-                    waiting_for = pass(keyspace, &clusters, &mut report).await.or(waiting_for);
+                    waiting_for = pass(keyspace, manifest, &clusters, &mut report)
+                        .await
+                        .or(waiting_for);
                 }
             }
         }
@@ -145,11 +181,13 @@ pub(super) async fn run(
 /// Reconciles a keyspace once, and returns what it is still waiting for, if anything.
 async fn pass(
     keyspace: &KvKeyspace,
+    manifest: &Manifest,
     clusters: &BTreeMap<String, ClusterReport>,
     report: &mut impl FnMut(KeyspaceProgress<'_>),
 ) -> Option<String> {
     let contacts = BTreeMap::new();
     let mut host = LocalHost {
+        manifest,
         clusters,
         contacts,
         report,
@@ -172,6 +210,7 @@ fn unsettled(status: &KvKeyspaceStatus) -> Option<&str> {
 }
 
 struct LocalHost<'a, R> {
+    manifest: &'a Manifest,
     clusters: &'a BTreeMap<String, ClusterReport>,
     contacts: BTreeMap<String, Contact<Ports>>,
     report: &'a mut R,
@@ -198,7 +237,18 @@ impl<R: FnMut(KeyspaceProgress<'_>)> Host for LocalHost<'_, R> {
 
     async fn apply(&mut self, _: &mut KvKeyspace, step: &Step) -> Result<Applied, Error> {
         match step {
-            Step::Call(call) => Ok(apply(&mut self.contacts, call).await?),
+            Step::Call(call) => {
+                let mut call = Call::clone(call);
+                if let Call::Move { from, to, order } = &mut call
+                    && order.is_wanted
+                {
+                    check_same_password(self.manifest, &order.name, from, to)
+                        .map_err(Error::Refused)?;
+                    // The target's user has the client's password, so it is that client.
+                    order.adopted_users.push(order.name.clone());
+                }
+                Ok(apply(&mut self.contacts, &call).await?)
+            }
             other => Err(Error::Refused(format!(
                 "the step {} needs Kubernetes",
                 other.name()

@@ -23,12 +23,12 @@ use quorate_raft::mark;
 use std::sync::Arc;
 
 /// A connection to one cluster, authenticated as the root user.
-struct Link {
+pub struct Link {
     world: Arc<World>,
     tape: Tape,
 }
 
-fn links(worlds: &Pair) -> [Link; 2] {
+pub fn links(worlds: &Pair) -> [Link; 2] {
     worlds.clone().map(|world| Link {
         tape: Tape::new(world.random()),
         world,
@@ -36,7 +36,7 @@ fn links(worlds: &Pair) -> [Link; 2] {
 }
 
 impl Link {
-    fn call<T: Send + 'static, F: Future<Output = Result<T, Status>>>(
+    pub fn call<T: Send + 'static, F: Future<Output = Result<T, Status>>>(
         &mut self,
         call: impl FnOnce(Client) -> F + Send + 'static,
     ) -> Result<T, ()> {
@@ -52,9 +52,12 @@ impl Link {
         Err(())
     }
 
-    fn read(&mut self, name: &str) -> Option<pb::ListResponse> {
-        let name = name.to_owned();
-        wait(self.list(pb::ListRequest { name })).ok()
+    pub fn read(&mut self, name: &str) -> Option<pb::ListResponse> {
+        let request = pb::ListRequest {
+            name: name.to_owned(),
+            credentials: true,
+        };
+        wait(self.list(request)).ok()
     }
 
     fn save(&mut self, name: &str, generation: u64, routes: Option<pb::RouteChange>) -> Option<()> {
@@ -136,6 +139,11 @@ impl Side for Link {
         mark!("keyspace: a move is completed", is_activation);
         Ok(())
     }
+
+    async fn unverified_users(&mut self) -> Result<Vec<String>, ()> {
+        let listed = self.call(|client| async move { client.call(Terms::default()).users().await });
+        listed.map(|(_, users)| users)
+    }
 }
 
 pub fn start(worlds: &Pair) {
@@ -203,6 +211,7 @@ fn relocate(
         id: move_id(listed[from].cluster_id, source, listed[to].cluster_id),
         is_wanted: is_wanted.unwrap_or(false),
         endpoints: Vec::new(),
+        adopted_users: Vec::new(),
     };
     let [source, target] = links.get_disjoint_mut([from, to]).ok()?;
     let mover = Mover {
