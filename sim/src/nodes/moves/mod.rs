@@ -1,9 +1,11 @@
 //! Two clusters whose keyspaces move between them or change their routes, under all faults.
 //!
 //! Each cluster is a [`World`] with its own machines, faults and administrator. `administrators`
-//! runs the production mover and route planner, and `writers` checks what tenants observe.
+//! runs the production mover and route planner, `writers` checks what tenants observe, and
+//! `passwords` checks their credentials.
 
 mod administrators;
+mod passwords;
 mod writers;
 
 use super::machine::Machine;
@@ -37,6 +39,7 @@ pub fn history(worlds: &Pair) -> Result<Summary, Violation> {
         faults::start(world);
     }
     administrators::start(worlds);
+    passwords::start(worlds);
     let writers = writers::start(worlds);
     let first = &worlds[0];
     first.run_for(10 * first.options.ticks)?;
