@@ -2,6 +2,9 @@
 //!
 //! After each action, exactly one cluster has a tenant's keys with their mod revisions, and the
 //! tenant's revision has not decreased. A tenant's former cluster must reject it even as root.
+//!
+//! Each cluster starts with different passwords for the tenants' names. Only the password that was
+//! set last in a tenant's cluster may open its keyspace, wherever the keyspace has moved since.
 
 use super::model::{PATIENCE, pause};
 use crate::compat::Generator;
@@ -19,7 +22,8 @@ use std::time::Duration;
 
 type Action = fn(&mut TenantDrill, usize) -> Result<()>;
 
-const ACTIONS: [(&str, Action); 5] = [
+const ACTIONS: [(&str, Action); 6] = [
+    ("change a tenant's password", TenantDrill::change_password),
     ("remove a tenant and reuse its name", TenantDrill::reuse),
     ("move a tenant", TenantDrill::relocate),
     ("restore a tenant", TenantDrill::restore_tenant),
@@ -54,6 +58,8 @@ pub struct TenantDrill {
     tenants: [Tenant; 2],
     /// The earlier states of each of the two tenants, with their timestamps.
     marks: [Vec<(String, Tenant)>; 2],
+    /// Every password that each of the two names has had in either cluster. The last is current.
+    passwords: [Vec<String>; 2],
     count: u64,
     pub actions: Vec<&'static str>,
     pub commands: Vec<String>,
@@ -78,6 +84,7 @@ impl TenantDrill {
             random,
             tenants: Default::default(),
             marks: Default::default(),
+            passwords: Default::default(),
             count: 0,
             actions: Vec::new(),
             commands: Vec::new(),
@@ -87,12 +94,18 @@ impl TenantDrill {
     pub fn run(&mut self, actions: usize) -> Result<()> {
         for cluster in 0..2 {
             self.sites[cluster].start_all("")?;
-            let (endpoint, role) = (self.sites[cluster].endpoint(0), "root");
+            let endpoint = self.sites[cluster].endpoint(0);
             let admin = Admin::enable(endpoint.clone())?;
-            for user in NAMES {
-                admin.add_user(user)?;
-                admin.call("auth/user/grant", &json!({"user": user, "role": role}))?;
+            for (who, user) in NAMES.into_iter().enumerate() {
+                let password = first_password(cluster, who);
+                admin.call(
+                    "auth/user/add",
+                    &json!({"name": user, "password": password}),
+                )?;
+                self.passwords[who].push(password);
             }
+            // A move must adopt the first name. It replaces the second, which has no roles.
+            self.grant_root(cluster, 0)?;
             self.quorate(&format!(
                 "context add c{cluster} --endpoints={endpoint} --user=root"
             ))?;
@@ -150,7 +163,36 @@ impl TenantDrill {
     }
 
     fn call(&self, cluster: usize, who: usize, route: &str, body: &Value) -> Result<Value> {
-        Admin::logged_in(self.sites[cluster].endpoint(0), NAMES[who])?.call(route, body)
+        let password = self.passwords[who].last().context("no password")?;
+        self.log_in(cluster, who, password)?.call(route, body)
+    }
+
+    fn log_in(&self, cluster: usize, who: usize, password: &str) -> Result<Admin> {
+        Admin::with_password(self.sites[cluster].endpoint(0), NAMES[who], password)
+    }
+
+    /// Returns whether a cluster serves a read to a tenant's name with this password.
+    fn serves(&self, cluster: usize, who: usize, password: &str) -> bool {
+        let client = self.log_in(cluster, who, password);
+        client.is_ok_and(|client| client.call("kv/range", &json!({"key": "AA=="})).is_ok())
+    }
+
+    fn call_as_root(&self, cluster: usize, route: &str, body: &Value) -> Result<()> {
+        let root = Admin::logged_in(self.sites[cluster].endpoint(0), "root")?;
+        root.call(route, body).map(drop)
+    }
+
+    fn grant_root(&self, cluster: usize, who: usize) -> Result<()> {
+        let grant = json!({"user": NAMES[who], "role": "root"});
+        self.call_as_root(cluster, "auth/user/grant", &grant)
+    }
+
+    fn change_password(&mut self, who: usize) -> Result<()> {
+        let password = format!("password-{}", self.passwords[who].len());
+        let change = json!({"name": NAMES[who], "password": password});
+        self.call_as_root(self.tenants[who].home, "auth/user/changepw", &change)?;
+        self.passwords[who].push(password);
+        Ok(())
     }
 
     fn read(&self, cluster: usize, who: usize) -> Result<BTreeMap<String, u64>> {
@@ -200,11 +242,16 @@ impl TenantDrill {
             "{name} has {keys:?} instead of {:?}",
             tenant.keys
         );
-        let is_rejected = !tenant.has_left || self.read(1 - tenant.home, who).is_err();
-        ensure!(
-            is_rejected,
-            "{name} is served by the cluster that it has left"
-        );
+        for (age, password) in self.passwords[who].iter().rev().enumerate() {
+            ensure!(
+                age == 0 || !self.serves(tenant.home, who, password),
+                "{name} is opened by {password}, which is not its current password"
+            );
+            ensure!(
+                !tenant.has_left || !self.serves(1 - tenant.home, who, password),
+                "{name} is served by the cluster that it has left"
+            );
+        }
         Ok(())
     }
 
@@ -217,7 +264,8 @@ impl TenantDrill {
             has_left: before.life > 0 && (before.home != home || before.has_left),
             ..Tenant::default()
         };
-        Ok(())
+        self.grant_root(home, who)?;
+        self.change_password(who)
     }
 
     fn reuse(&mut self, who: usize) -> Result<()> {
@@ -261,7 +309,16 @@ impl TenantDrill {
 
     fn relocate(&mut self, who: usize) -> Result<()> {
         let from = self.tenants[who].home;
-        self.keyspace(from, "move", who, &format!("--to=c{}", 1 - from))?;
+        match self.keyspace(from, "move", who, &format!("--to=c{}", 1 - from)) {
+            Err(error) if error.to_string().contains("unrelated user") => {
+                self.check(who)?;
+                ensure!(
+                    self.serves(1 - from, who, &first_password(1 - from, who)),
+                    "a rejected move has locked out the target's user"
+                );
+            }
+            moved => drop(moved?),
+        }
         self.settle(who)
     }
 
@@ -274,7 +331,7 @@ impl TenantDrill {
     fn start_and_kill_move(&mut self, who: usize) -> Result<String> {
         let from = self.tenants[who].home;
         let line = format!(
-            "keyspace move {} --context=c{from} --to=c{}",
+            "keyspace move {0} --adopt-user={0} --context=c{from} --to=c{1}",
             NAMES[who],
             1 - from
         );
@@ -307,7 +364,7 @@ impl TenantDrill {
     /// Finishes an interrupted keyspace move as documented, and deletes the keyspace's old copy.
     fn settle(&mut self, who: usize) -> Result<()> {
         let from = self.tenants[who].home;
-        let to = format!("--to=c{}", 1 - from);
+        let to = format!("--to=c{} --adopt-user={}", 1 - from, NAMES[who]);
         let home = loop {
             let states = [self.state(from, who)?, self.state(1 - from, who)?];
             match states.each_ref().map(String::as_str) {
@@ -330,7 +387,8 @@ impl TenantDrill {
         };
         let tenant = &mut self.tenants[who];
         tenant.has_left |= std::mem::replace(&mut tenant.home, home) != home;
-        Ok(())
+        // A user that a move has replaced has no roles.
+        self.grant_root(home, who)
     }
 
     /// Returns the state of a tenant's keyspace in a cluster, which is empty if it has none.
@@ -345,6 +403,10 @@ impl TenantDrill {
             .and_then(|it| it["state"].as_str());
         Ok(state.unwrap_or_default().to_owned())
     }
+}
+
+fn first_password(cluster: usize, who: usize) -> String {
+    format!("{}-in-c{cluster}", NAMES[who])
 }
 
 /// The gateway sends 64-bit numbers as strings.

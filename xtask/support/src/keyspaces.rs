@@ -1,6 +1,6 @@
 //! Enables authentication on a test cluster, and adds keyspaces through the JSON gateway.
 //!
-//! Every user's password is its name.
+//! Every user that it adds has its name as its password.
 
 use crate::{http, wait};
 use anyhow::{Context, Result, ensure};
@@ -36,12 +36,17 @@ impl Admin {
 
     /// Logs in as any user, whose calls then have only that user's permissions.
     pub fn logged_in(endpoint: String, user: &str) -> Result<Self> {
+        Self::with_password(endpoint, user, user)
+    }
+
+    /// Logs in as a user whose password is not its name.
+    pub fn with_password(endpoint: String, user: &str, password: &str) -> Result<Self> {
         let mut admin = Self {
             agent: http::agent(),
             endpoint,
             token: String::new(),
         };
-        admin.token = admin.log_in(user)?;
+        admin.token = admin.authenticate(user, password)?;
         Ok(admin)
     }
 
@@ -61,7 +66,11 @@ impl Admin {
 
     /// Returns a token of this user.
     pub fn log_in(&self, name: &str) -> Result<String> {
-        let login = json!({"name": name, "password": name});
+        self.authenticate(name, name)
+    }
+
+    fn authenticate(&self, name: &str, password: &str) -> Result<String> {
+        let login = json!({"name": name, "password": password});
         let response = self.call("auth/authenticate", &login)?;
         Ok(response["token"].as_str().context("no token")?.to_owned())
     }
