@@ -67,6 +67,9 @@ pub fn run(name: &str) -> Result<()> {
         if format >= 5 {
             commands.extend(write_lineages(&client, &dir)?);
         }
+        if format >= 6 {
+            write_moved_credentials(&client)?;
+        }
         let file = dir.join("snapshot.db");
         client.json(&format!(
             "snapshot save {} --user=root:root",
@@ -240,6 +243,31 @@ fn write_lineages(client: &Client, dir: &Path) -> Result<[String; 2]> {
         "get  --prefix --user=imported:imported",
     ]
     .map(str::to_owned))
+}
+
+/// Adds the target of an unfinished move, which stores each kind of credential.
+fn write_moved_credentials(client: &Client) -> Result<()> {
+    let admin = Admin::logged_in(client.endpoint.clone(), "root")?;
+    let prepare = json!({"name": "arriving", "move_id": 3, "prepare": {"identity": 1}});
+    let generation = admin.call("keyspace/move", &prepare)?["generation"].take();
+    let listed = admin.call(
+        "keyspace/list",
+        &json!({"name": "shop", "credentials": true}),
+    )?;
+    let hash = &listed["keyspaces"][0]["credentials"]["clients"][0]["password_hash"];
+    ensure!(hash.is_string(), "no password hash in {listed}");
+    let clients = json!([
+        {"client": "arriving-certificate"},
+        {"client": "arriving-password", "password_hash": hash},
+        {"client": "arriving-user", "no_password": true},
+    ]);
+    let bind = json!({
+        "name": "arriving",
+        "generation": generation,
+        "move_id": 3,
+        "bind": {"credentials": {"clients": clients}},
+    });
+    admin.call("keyspace/move", &bind).map(drop)
 }
 
 /// Adds a keyspace with keys, a lease and a compaction, and a suspended one. Returns the commands
