@@ -35,6 +35,9 @@ pub enum Fault {
     /// A file sync fails. The unsynced sectors then read as old or new content and are marked
     /// clean, so a retry succeeds without saving them.
     SyncFails,
+    /// The thin pool under the volume is full, so the sync of a file that has grown into new pages
+    /// fails. Those pages are then unreadable until they are written again or truncated.
+    PoolIsFull,
     /// A write fails with an I/O error after writing part of its data.
     WriteFails,
     /// A write is acknowledged and never happens.
@@ -98,6 +101,19 @@ impl Change {
         match self {
             Self::Put(name, _) | Self::Remove(name) => [Some(name), None],
             Self::Rename(from, to) => [Some(from), Some(to)],
+        }
+    }
+
+    /// Updates the paths inside the directory `from`, which has been renamed to `to`.
+    fn follow_directory(&mut self, from: &str, to: &str) {
+        let names = match self {
+            Self::Put(name, _) | Self::Remove(name) => vec![name],
+            Self::Rename(old, new) => vec![old, new],
+        };
+        for name in names {
+            if let Some(within) = name.strip_prefix(&format!("{from}/")) {
+                *name = format!("{to}/{within}");
+            }
         }
     }
 

@@ -176,4 +176,17 @@ mod tests {
         assert_eq!(found, expected.into_iter().chain([None]).collect());
         assert_eq!(disk.crash_states(5).count(), 5);
     }
+
+    #[test]
+    fn unsynced_change_moves_with_its_renamed_directory() {
+        let disk = SimDisk::new(1);
+        disk.create_dir("a").unwrap();
+        disk.sync_dir("").unwrap();
+        disk.open("a/file", OpenMode::CreateNew).unwrap();
+        disk.rename("a", "b").unwrap();
+        disk.create_dir("a").unwrap();
+        disk.sync_dir("").unwrap();
+        let found: BTreeSet<_> = disk.crash_states(100).map(|disk| disk.files()).collect();
+        assert_eq!(found, [vec![], vec!["b/file".to_owned()]].into());
+    }
 }

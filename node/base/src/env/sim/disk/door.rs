@@ -106,6 +106,12 @@ impl Disk for SimDisk {
                 .any(|name| parent(name) == dir)
             {
                 change.carry_out(&mut state.durable_names);
+                // Earlier changes inside a renamed directory belong to it, not to its old name.
+                if let Change::Rename(from, to) = &change {
+                    for earlier in &mut state.changes {
+                        earlier.follow_directory(from, to);
+                    }
+                }
             } else {
                 state.changes.push(change);
             }

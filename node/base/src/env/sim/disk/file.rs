@@ -43,6 +43,12 @@ impl Inode {
         }
     }
 
+    /// Returns the dirty sectors in pages for which the device has not allocated space yet.
+    fn unallocated(&self) -> Vec<usize> {
+        let pages = self.durable.len().div_ceil(PAGE_SECTORS * SECTOR_BYTES);
+        self.dirty.range(pages * PAGE_SECTORS..).copied().collect()
+    }
+
     pub(super) fn drop_clean(&mut self) {
         for sector in 0..self.pending.len().div_ceil(SECTOR_BYTES) {
             let range = sector_range(sector, self.pending.len());
@@ -198,10 +204,14 @@ impl File for SimFile {
     fn sync(&self) -> io::Result<()> {
         let mut state = self.state()?;
         state.operate(true)?;
-        if state
-            .take_fault(|fault| *fault == Fault::SyncFails)
-            .is_some()
-        {
+        let unallocated = inode(&mut state, self.inode).unallocated();
+        let fault = state.take_fault(|fault| {
+            *fault == Fault::SyncFails || (*fault == Fault::PoolIsFull && !unallocated.is_empty())
+        });
+        if fault == Some(Fault::PoolIsFull) {
+            inode(&mut state, self.inode).unreadable.extend(unallocated);
+        }
+        if fault.is_some() {
             let mut rng = state.rng.clone();
             inode(&mut state, self.inode).fail_sync(&mut rng);
             state.rng = rng;
