@@ -43,6 +43,7 @@ pub mod space;
 #[cfg(test)]
 mod tests;
 mod twin;
+mod unreadable;
 pub mod wal;
 
 pub use error::Error;

@@ -37,7 +37,8 @@
 //! of keys and metadata.
 //!
 //! Caveat: if one disk fault destroys both the end of the last synced batch and the watermark,
-//! which is in another file, recovery sees a torn write. The WAL still covers that batch.
+//! which is in another file, recovery sees a torn write. It truncates the batch only if the WAL
+//! still covers it.
 
 mod choose;
 mod compact;
@@ -85,7 +86,7 @@ pub use crate::error::Error;
 use frame::Mark;
 use quorate_base::env::Disk;
 use quorate_base::env::threads::Thread;
-use quorate_raft::EntryId;
+use quorate_raft::{EntryId, LogIndex};
 use recover::Batch;
 use segment::Segment;
 use shared::{MarkPoint, Shared, note_row};
@@ -107,6 +108,8 @@ pub struct Options {
     pub identity: u64,
     /// Whether a thread flushes; without one, the owner calls [`RevisionLog::flush_step`].
     pub background: bool,
+    /// An entry that the log is known to have synced. Recovery never truncates the log before it.
+    pub synced_min: LogIndex,
 }
 
 impl Default for Options {
@@ -118,6 +121,7 @@ impl Default for Options {
             flush_delay_ms: 100,
             identity: 0,
             background: true,
+            synced_min: LogIndex(0),
         }
     }
 }

@@ -36,7 +36,10 @@ pub fn peek_row(
             _ => {}
         };
         let bytes = file.len().map_err(Error::read(&path))?;
-        if let Some(trailer) = segment::read_trailer(&opened, bytes)? {
+        // Do not look for a trailer in the last segment, whose unsynced end may be unreadable.
+        if listed != manifest.active()
+            && let Some(trailer) = segment::read_trailer(&opened, bytes)?
+        {
             seal::visit_index(&opened, &trailer, &mut visit)?;
             mark = trailer.last_mark.or(mark);
         } else {

@@ -5,10 +5,13 @@
 //! | Valid records after the last mark | Any | Incomplete batch: truncate after the mark |
 //! | An invalid frame in the last segment | None past the frame | Torn: truncate after the mark |
 //! | An invalid frame in the last segment | A later mark, a footer or the watermark | Corrupt |
+//! | An invalid frame in the last segment | [`Options::synced_min`] | Corrupt |
 //! | The last segment is too short | The watermark | Corrupt |
 //! | The last segment has a footer | - | Interrupted roll: remove the footer and continue |
 //! | An earlier segment is damaged or missing | The manifest | Corrupt |
 //! | An unlisted segment | - | Left by an incomplete change: remove it |
+//!
+//! A frame in a block that the device cannot read is an invalid frame.
 //!
 //! Truncation loses no data. The WAL is released only up to the entry synced here, and is replayed
 //! from the mark. Every step can be repeated after a crash (N10, F9).
@@ -103,6 +106,8 @@ pub(super) fn open(
         .mark
         .or(manifest.installed.as_ref().map(|i| i.mark))
         .unwrap_or_default();
+    let is_replayable = mark.applied.index >= options.synced_min;
+    truncate_active(file.as_ref(), dir, active, end, is_replayable)?;
     // Remove leftover files only now that the log is known to be intact.
     manifest::remove_orphans(disk.as_ref(), dir, &manifest.segments)?;
     snapshot::remove_left_overs(disk.as_ref(), dir, mark)?;
@@ -280,8 +285,8 @@ fn visit_sealed(
     Ok(())
 }
 
-/// Opens the last segment, truncates a torn end or a footer, and reports its records. Returns the
-/// file and the offset at which to append. All data before that offset is durable.
+/// Opens the last segment, and reports the records of its complete batches. Returns the file and
+/// the offset at which to append. All data before that offset is durable.
 fn open_active(
     disk: &dyn Disk,
     dir: &str,
@@ -304,12 +309,29 @@ fn open_active(
         gathered.visit(found, at, visit)
     })?;
     gathered.mark = tail.mark.or(gathered.mark);
-    if tail.end < len {
-        mark!("history: a torn end is cut off");
-        file.set_len(tail.end).map_err(Error::write("cut", &path))?;
-        file.sync_all().map_err(Error::write("sync", &path))?;
-    }
     Ok((file, tail.end))
+}
+
+/// Removes a torn end or a footer after `end`. Unless the WAL can replay every entry from there,
+/// those bytes were synced, and may be the only copy.
+fn truncate_active(
+    file: &dyn File,
+    dir: &str,
+    listed: Listed,
+    end: u64,
+    is_replayable: bool,
+) -> Result<(), Error> {
+    let path = segment::path(dir, listed.id);
+    if file.len().map_err(Error::read(&path))? == end {
+        return Ok(());
+    }
+    if !is_replayable {
+        let opened = Opened::new(file, &path, listed.id, listed.nonce);
+        return Err(opened.corrupt(end, "a batch that is no longer in the WAL is invalid"));
+    }
+    mark!("history: a torn end is cut off");
+    file.set_len(end).map_err(Error::write("cut", &path))?;
+    file.sync_all().map_err(Error::write("sync", &path))
 }
 
 /// Passes an unsealed segment's records up to `end`, as found by `examine_tail`, to `visit`.
@@ -356,7 +378,7 @@ pub(super) fn examine_tail(
         torn_at: None,
     };
     let mut batch = Batch::default();
-    let mut scanner = segment.scan(HEADER_BYTES, len);
+    let mut scanner = segment.scan_unsynced(HEADER_BYTES, len);
     let bad = loop {
         match scanner.next()? {
             Step::End => break None,

@@ -5,9 +5,13 @@
 
 use super::frame::{self, ALIGN_BYTES, Header};
 use crate::error::Error;
+use crate::unreadable::read_around;
 use quorate_base::env::{File, read_full, resize_zeroed};
+use quorate_raft::mark;
+use std::ops::Range;
 
 const READ_BYTES: usize = 1 << 20;
+pub(super) const UNREADABLE: &str = "the device cannot read the data";
 
 /// An open segment file, with its path, number and nonce.
 #[derive(Clone, Copy)]
@@ -37,7 +41,7 @@ impl<'f> Opened<'f> {
         }
     }
 
-    /// Reads the frames from `from` up to `limit`.
+    /// Reads the frames from `from` up to `limit`. A failed read is [`Error::Read`].
     pub fn scan(&self, from: u64, limit: u64) -> Scanner<'f> {
         Scanner {
             segment: *self,
@@ -45,6 +49,16 @@ impl<'f> Opened<'f> {
             position: from,
             buffer: Vec::new(),
             buffer_start: from,
+            unreadable: None,
+        }
+    }
+
+    /// Like [`Opened::scan`], but a frame in an unreadable block is an invalid frame. Use it for
+    /// data that may not have been synced.
+    pub fn scan_unsynced(&self, from: u64, limit: u64) -> Scanner<'f> {
+        Scanner {
+            unreadable: Some(Vec::new()),
+            ..self.scan(from, limit)
         }
     }
 }
@@ -55,6 +69,8 @@ pub(super) struct Scanner<'f> {
     position: u64,
     buffer: Vec<u8>,
     buffer_start: u64,
+    /// The unreadable parts of the buffer, as file offsets. `None` if a failed read is an error.
+    unreadable: Option<Vec<Range<u64>>>,
 }
 
 pub(super) struct Frame<'b> {
@@ -103,7 +119,11 @@ impl Scanner<'_> {
         }
         let nonce = self.segment.nonce;
         let head = self.fill(offset, frame::HEADER_BYTES.min(left))?;
-        let Some(header) = frame::decode_header(head, nonce, offset) else {
+        let header = frame::decode_header(head, nonce, offset);
+        if self.is_unreadable(offset, frame::HEADER_BYTES) {
+            return Ok(Step::Bad { what: UNREADABLE });
+        }
+        let Some(header) = header else {
             return Ok(Step::Bad {
                 what: "invalid frame header",
             });
@@ -120,7 +140,11 @@ impl Scanner<'_> {
                 what: "a frame extends past the end of the segment",
             });
         }
-        if !frame::body_is_whole(&header, &bytes[frame::HEADER_BYTES..], nonce, offset) {
+        let is_valid = frame::body_is_whole(&header, &bytes[frame::HEADER_BYTES..], nonce, offset);
+        if self.is_unreadable(offset, frame_len) {
+            return Ok(Step::Bad { what: UNREADABLE });
+        }
+        if !is_valid {
             return Ok(Step::Bad {
                 what: "frame checksum mismatch",
             });
@@ -152,15 +176,26 @@ impl Scanner<'_> {
         }
     }
 
+    /// Returns whether any of the `len` buffered bytes from `offset` could not be read.
+    fn is_unreadable(&self, offset: u64, len: usize) -> bool {
+        let mut blocks = self.unreadable.iter().flatten();
+        blocks.any(|block| block.start < offset + len as u64 && offset < block.end)
+    }
+
     /// Returns `len` bytes from `offset`, or fewer at the end of the file.
     fn fill(&mut self, offset: u64, len: usize) -> Result<&[u8], Error> {
         let buffered = self.buffer_start..self.buffer_start + self.buffer.len() as u64;
         if offset < buffered.start || offset + len as u64 > buffered.end {
             let left = usize::try_from(self.limit - offset).unwrap_or(usize::MAX);
             resize_zeroed(&mut self.buffer, len.max(READ_BYTES).min(left));
-            let read = read_full(self.segment.file, &mut self.buffer, offset);
-            self.buffer
-                .truncate(read.map_err(Error::read(self.segment.path))?);
+            if let Some(unreadable) = &mut self.unreadable {
+                *unreadable = read_around(self.segment.file, &mut self.buffer, offset);
+                mark!("history: a block is unreadable", !unreadable.is_empty());
+            } else {
+                let read = read_full(self.segment.file, &mut self.buffer, offset);
+                self.buffer
+                    .truncate(read.map_err(Error::read(self.segment.path))?);
+            }
             self.buffer_start = offset;
         }
         let at = (offset - self.buffer_start) as usize;

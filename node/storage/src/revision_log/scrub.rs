@@ -10,7 +10,7 @@
 use super::manifest::Listed;
 use super::read::LogReader;
 use super::recover;
-use super::scan::Opened;
+use super::scan::{Opened, UNREADABLE};
 use super::segment::{self, HEADER_BYTES, TRAILER_BYTES};
 use super::shared::Shared;
 use crate::error::Error;
@@ -90,7 +90,7 @@ impl Scrubber {
                 path: segment::path(&self.shared.dir, listed.id),
                 segment: listed.id,
                 offset: self.at.1,
-                what: "the device cannot read the data",
+                what: UNREADABLE,
             });
         }
         if let Err(error @ Error::Corrupt { .. }) = &scrubbed {

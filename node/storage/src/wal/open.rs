@@ -17,7 +17,8 @@ use crate::recovery::{
 };
 use crate::space::segment_bytes_max;
 use crate::twin::{self, Claim, Twin};
-use quorate_base::env::{Disk, OpenMode, read_full, resize_zeroed};
+use crate::unreadable::read_around;
+use quorate_base::env::{Disk, OpenMode, resize_zeroed};
 use quorate_raft::{Entry, EntryId, HardState, SnapshotMeta, mark};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -163,7 +164,6 @@ fn read_segment(
     mode: OpenMode,
     bytes: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    const PIECE: usize = 4096;
     let shown = || disk.display(path);
     let file = disk.open(path, mode).context("open", shown)?;
     if mode == OpenMode::Existing {
@@ -173,18 +173,8 @@ fn read_segment(
     let length = file.len().context("read", shown)?.min(u64::from(u32::MAX));
     bytes.clear();
     resize_zeroed(bytes, usize::try_from(length).unwrap_or(usize::MAX));
-    if read_full(&*file, bytes, 0).is_ok() {
-        return Ok(());
-    }
-    // Part of the file is unreadable. Read it block by block, and fill the bad blocks with bytes
-    // that are neither a record nor zeros, so that the recovery table classifies them.
-    for start in (0..bytes.len()).step_by(PIECE) {
-        let end = (start + PIECE).min(bytes.len());
-        if read_full(&*file, &mut bytes[start..end], start as u64).is_err() {
-            mark!("log: a block is unreadable");
-            bytes[start..end].fill(0xff);
-        }
-    }
+    let unreadable = read_around(&*file, bytes, 0);
+    mark!("log: a block is unreadable", !unreadable.is_empty());
     Ok(())
 }
 

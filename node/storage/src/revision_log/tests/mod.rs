@@ -8,3 +8,4 @@ mod harness;
 mod model;
 mod snapshots;
 mod tail;
+mod unreadable;
