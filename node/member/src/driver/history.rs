@@ -1,11 +1,15 @@
-//! Locates the revision log in the data directory, and moves a damaged one aside.
+//! The directories of a member's revision logs: replaces a damaged log, and deletes old ones.
 //!
-//! The damaged copy is kept until an intact one exists again. This module does not know what the
-//! revision log contains or why it is abandoned.
+//! Damage can be temporary, and a damaged log can hold the last copy of a record. Replacing a log
+//! therefore only renames it. [`Driver::delete_old_history`] is the one place that deletes it.
+//!
+//! This module does not know what a revision log contains or why it is replaced.
 
+use crate::driver::Driver;
+use crate::driver::turns::Runner;
 use crate::transport::Local;
-use quorate_base::env::Disk;
-use quorate_raft::LogIndex;
+use quorate_base::env::{Disk, OpenMode};
+use quorate_raft::{LogIndex, mark};
 use quorate_storage as storage;
 use quorate_storage::revision_log::Options;
 use std::io;
@@ -15,8 +19,12 @@ use std::sync::Arc;
 pub const HISTORY_DIR: &str = "history";
 /// Where an unjoined node keeps a restored revision log until it bootstraps its cluster.
 pub const RESTORE_DIR: &str = "restore";
-/// Where a damaged revision log is kept until the member has an intact one again.
-pub const DAMAGED_HISTORY_DIR: &str = "history.damaged";
+/// Where a member whose revision log is unusable runs on an empty one, and receives a snapshot.
+pub const REPLACEMENT_DIR: &str = "history.new";
+/// Where a replaced revision log is kept. Further ones get the suffixes `.2`, `.3` and so on.
+const DAMAGED_DIR: &str = "history.damaged";
+/// An empty file that makes a start read every record, and not only the segments' indexes.
+const SUSPECT_FILE: &str = "history.suspect";
 
 /// The location of the revision log, and this member's identity for sending snapshots of it.
 pub struct History {
@@ -25,33 +33,119 @@ pub struct History {
     pub local: Local,
     /// The last index of the write-ahead log at startup.
     pub log_found: LogIndex,
+    /// The entry that the revision log must have synced before the [`leftovers`] are deleted, or
+    /// `None` if there are none.
+    pub cleanup_at: Option<LogIndex>,
     pub level_writer: storage::FeatureLevelWriter,
 }
 
-/// Durably moves the revision log aside, so that the next start finds none and rebuilds it.
-pub fn set_history_aside(disk: &dyn Disk) -> Result<(), storage::Error> {
-    set_aside(disk).map_err(|source| storage::Error::Io {
-        action: "set aside",
-        path: disk.display(HISTORY_DIR),
-        source,
-    })
-}
-
-/// Renames the damaged revision log, or deletes it if an earlier damaged copy is already kept.
-/// After a crash partway, the next start finds no revision log either.
-fn set_aside(disk: &dyn Disk) -> io::Result<()> {
-    if disk.exists(DAMAGED_HISTORY_DIR)? {
-        remove_tree(disk, HISTORY_DIR)?;
-    } else if disk.exists(HISTORY_DIR)? {
-        disk.rename(HISTORY_DIR, DAMAGED_HISTORY_DIR)?;
+impl Driver {
+    /// Deletes the [`leftovers`] once no repair is in progress, and the revision log is intact and
+    /// has synced everything that they could hold.
+    pub(super) fn delete_old_history(&mut self) {
+        let Some(cleanup_at) = self.history.cleanup_at else {
+            return;
+        };
+        // Deleting is slow, so a thread that serves clients leaves it to the member's own thread.
+        if self.runner != Runner::Owner || self.core.is_repairing() || self.exchange.is_some() {
+            return;
+        }
+        let store = self.core.store();
+        if store.log().synced().index < cleanup_at || store.reader().damage().is_some() {
+            return;
+        }
+        mark!("history: an old log is deleted");
+        self.history.cleanup_at = None;
+        let disk = &*self.history.disk;
+        let deleted = leftovers(disk).and_then(|names| {
+            let delete =
+                |name: &String| remove_tree(disk, name).map_err(failed("delete", disk, name));
+            names.iter().try_for_each(delete).map(|()| names)
+        });
+        match deleted {
+            Ok(names) => tracing::info!(?names, "deleted the files that a repair had left behind"),
+            Err(error) => tracing::warn!(
+                error = std::error::Error::source(&error).map(tracing::field::display),
+                dir = disk.display(""),
+                "cannot delete the files that a repair has left behind; the next start tries again"
+            ),
+        }
     }
-    disk.sync_dir("")
 }
 
-/// Deletes the revision log that was moved aside. Call this once an intact one exists.
-pub fn forget_damaged(disk: &dyn Disk) {
-    if let Err(error) = remove_tree(disk, DAMAGED_HISTORY_DIR) {
-        tracing::warn!(%error, "cannot delete the damaged revision log that was moved aside");
+/// Returns the directories other than [`HISTORY_DIR`] that may hold a revision log of this member.
+pub fn other_logs(disk: &dyn Disk) -> Result<Vec<String>, storage::Error> {
+    let is_damaged = |name: &str| match name.strip_prefix(DAMAGED_DIR) {
+        Some("") => true,
+        Some(suffix) => (suffix.strip_prefix('.')).is_some_and(|it| it.parse::<u32>().is_ok()),
+        None => false,
+    };
+    let mut names = disk.list("").map_err(failed("list", disk, ""))?;
+    names.retain(|name| name == REPLACEMENT_DIR || is_damaged(name));
+    // This puts the replacement first, and the oldest damaged log last.
+    names.sort_by(|one, other| other.cmp(one));
+    Ok(names)
+}
+
+/// Returns everything that a repair of the revision log has added to the data directory.
+pub fn leftovers(disk: &dyn Disk) -> Result<Vec<String>, storage::Error> {
+    let mut names = other_logs(disk)?;
+    if is_suspect(disk)? {
+        names.push(SUSPECT_FILE.to_owned());
+    }
+    Ok(names)
+}
+
+/// Durably makes the closed log in `from` the member's revision log, and keeps the current one. A
+/// crash can leave no [`HISTORY_DIR`]. The next start then finds both among the [`other_logs`].
+pub fn replace_history(disk: &dyn Disk, from: &str) -> Result<(), storage::Error> {
+    keep_as_damaged(disk, HISTORY_DIR)?;
+    rename(disk, from, HISTORY_DIR)
+}
+
+/// Durably renames the closed log in `dir`, if there is one, to a name that is not in use.
+pub fn keep_as_damaged(disk: &dyn Disk, dir: &str) -> Result<(), storage::Error> {
+    let names = disk.list("").map_err(failed("list", disk, ""))?;
+    if !names.iter().any(|name| name == dir) {
+        return Ok(());
+    }
+    let mut free = DAMAGED_DIR.to_owned();
+    let mut number = 1;
+    while names.contains(&free) {
+        number += 1;
+        free = format!("{DAMAGED_DIR}.{number}");
+    }
+    rename(disk, dir, &free)
+}
+
+fn rename(disk: &dyn Disk, from: &str, to: &str) -> Result<(), storage::Error> {
+    let renamed = disk.rename(from, to).and_then(|()| disk.sync_dir(""));
+    renamed.map_err(failed("rename", disk, from))
+}
+
+/// Durably records that the revision log has damage which opening it does not find.
+pub fn mark_suspect(disk: &dyn Disk) -> Result<(), storage::Error> {
+    let created = disk.open(SUSPECT_FILE, OpenMode::OpenOrCreate);
+    let synced = created.and_then(|_| disk.sync_dir(""));
+    synced.map_err(failed("create", disk, SUSPECT_FILE))
+}
+
+/// Returns whether [`mark_suspect`] was called since the last completed repair.
+pub fn is_suspect(disk: &dyn Disk) -> Result<bool, storage::Error> {
+    let exists = disk.exists(SUSPECT_FILE);
+    exists.map_err(failed("look for", disk, SUSPECT_FILE))
+}
+
+fn failed(
+    action: &'static str,
+    disk: &dyn Disk,
+    path: &str,
+) -> impl FnOnce(io::Error) -> storage::Error + use<> {
+    let path = disk.display(path);
+    move |source| storage::Error::Io {
+        action,
+        path,
+        source,
     }
 }
 

@@ -258,6 +258,7 @@ impl Driver {
         }
         self.core.maybe_end_repair();
         self.carry_out()?;
+        self.delete_old_history();
         self.count(clock_ns);
         self.publish();
         self.maybe_end()?;
@@ -388,7 +389,7 @@ impl Driver {
         self.core.collect();
         let reader = self.core.store().reader();
         self.shared.reader.store(Some(Arc::new(reader)));
-        history::forget_damaged(&*self.history.disk);
+        self.history.cleanup_at = self.history.cleanup_at.and(Some(self.core.applied().index));
         tracing::info!(
             applied = %self.core.applied(),
             "repaired: this member votes and acknowledges writes again"

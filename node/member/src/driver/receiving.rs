@@ -5,7 +5,6 @@
 //! whether the member needs it.
 
 use crate::driver::event::{Event, ReceivedSnapshot};
-use crate::driver::history::HISTORY_DIR;
 use crate::driver::shared::Shared;
 use crate::reply::Reply;
 use crate::transport::{BEAT, Beat, IncomingSnapshot, SnapshotOffer, SnapshotTurn, TransferError};
@@ -45,7 +44,8 @@ impl Receiving {
         save_seconds: Histogram,
     ) -> Result<Self, TransferError> {
         let (trusted, manifest) = (shared.trusted_segments(), &offer.manifest);
-        let receiver = SnapshotReceiver::begin_after(&trusted, disk, HISTORY_DIR, manifest, beat)
+        let dir = shared.history_dir();
+        let receiver = SnapshotReceiver::begin_after(&trusted, disk, dir, manifest, beat)
             .map_err(TransferError::snapshot)?;
         check_position(&offer.meta, receiver.meta(), &receiver.mark())?;
         Ok(Self {

@@ -1,6 +1,7 @@
 //! The state that a member's driver shares with other threads.
 
 use crate::cluster_clock::{ClusterClock, Reading};
+use crate::driver::history::{HISTORY_DIR, REPLACEMENT_DIR};
 use crate::driver::pace::{Pace, Syncs};
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
@@ -47,6 +48,8 @@ pub struct Shared {
     pub backup_hold: Option<Arc<Hold>>,
     /// The segments of the snapshot that was installed last.
     pub installed: ArcSwap<Verified>,
+    /// Whether the member runs on an empty revision log until a snapshot replaces its damaged one.
+    pub lacks_state: AtomicBool,
 }
 
 /// Returns the encoded state of this member's continuous backup.
@@ -91,6 +94,14 @@ impl Shared {
         let level = FeatureLevel(self.feature_level.load(Ordering::Relaxed));
         time.is_cautious = level < FeatureLevel::TIMESTAMPS;
         time.read(self.clock.unix_ms(), self.now_ms())
+    }
+
+    /// Returns the directory of the open revision log, which also receives snapshots.
+    pub fn history_dir(&self) -> &'static str {
+        match self.lacks_state.load(Ordering::Acquire) {
+            true => REPLACEMENT_DIR,
+            false => HISTORY_DIR,
+        }
     }
 
     /// Returns the local segments that an incoming snapshot can reuse without verifying them. These

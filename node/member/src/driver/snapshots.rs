@@ -16,15 +16,18 @@
 use crate::driver::background::BackgroundThread;
 use crate::driver::disk::DiskJob;
 use crate::driver::event::{Event, ReceivedSnapshot};
-use crate::driver::history::HISTORY_DIR;
+use crate::driver::history::{HISTORY_DIR, REPLACEMENT_DIR, replace_history};
 use crate::driver::sending::{Kept, Sending};
+use crate::driver::shared::Shared;
 use crate::driver::{Driver, Ended};
 use crate::reply::Reply;
 use crate::transport::SnapshotTurn;
 use prometheus::IntGauge;
+use quorate_base::env::Disk;
 use quorate_base::env::threads::{spawn, wait_for};
 use quorate_kv as kv;
 use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotMeta, SnapshotWanted, Term, mark};
+use quorate_storage::revision_log::Options;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -201,15 +204,15 @@ impl Driver {
         let thread = BackgroundThread::start("history", move || {
             // Free the memory of the old keys before the new ones are loaded.
             drop(keys.take()?);
-            match receiver.install(&options) {
+            let installed = receiver.install(&options);
+            match &installed {
                 Ok(_) => shared.installed.store(Arc::new(receiver.verified())),
                 Err(error) => {
                     shared.installed.store(Arc::default());
                     tracing::warn!(%error, "failed to install a snapshot");
                 }
             }
-            let opened = kv::Store::open(Arc::clone(&disk), HISTORY_DIR, options);
-            let opened = Box::new(opened.map(|(store, _)| store));
+            let opened = Box::new(reopen(&shared, &disk, options, installed.is_ok()));
             // The node may have stopped during the installation.
             let _ = shared.turns.inbox.push_always(Event::StateOpened(opened));
             None
@@ -286,4 +289,27 @@ impl Driver {
             self.shared.ticks.fetch_add(ticks, Ordering::Relaxed);
         }
     }
+}
+
+/// Opens the state after an attempt to install a snapshot. If the member lacked its state, the
+/// snapshot is durable now, and replaces the damaged revision log.
+fn reopen(
+    shared: &Shared,
+    disk: &Arc<dyn Disk>,
+    options: Options,
+    is_installed: bool,
+) -> Result<kv::Store, kv::Fatal> {
+    let open = |dir| kv::Store::open(Arc::clone(disk), dir, options).map(|(store, _)| store);
+    if shared.lacks_state.load(Ordering::Acquire) {
+        // An installation can also fail after it has taken effect.
+        if !is_installed {
+            let store = open(REPLACEMENT_DIR)?;
+            if store.applied().index == LogIndex(0) {
+                return Ok(store);
+            }
+        }
+        replace_history(&**disk, REPLACEMENT_DIR)?;
+        shared.lacks_state.store(false, Ordering::Release);
+    }
+    open(HISTORY_DIR)
 }

@@ -4,11 +4,12 @@
 //! repaired from the leader. A sole voter exits without changing anything. This module does not
 //! know which bytes are damaged or how entries are transferred.
 
-use crate::driver::history::{DAMAGED_HISTORY_DIR, HISTORY_DIR, forget_damaged, set_history_aside};
+use crate::driver::history::{HISTORY_DIR, REPLACEMENT_DIR, keep_as_damaged, replace_history};
 use crate::driver::receiving::decode_meta;
 use crate::lifecycle::epoch;
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::WAL_DIR;
+use crate::lifecycle::history::{Candidates, Found, LogStart};
 use quorate_base::env::Disk;
 use quorate_kv as kv;
 use quorate_raft::{
@@ -18,9 +19,6 @@ use quorate_storage::revision_log::{Installed, Opened, Options};
 use quorate_storage::{Examined, Identity, Recovered, Verdict, Wal, WalOptions};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// The revision log's manifest. If it is missing, there is no revision log.
-const HISTORY_MANIFEST: &str = "history/MANIFEST";
 
 /// The index of a membership entry, and its voters.
 type Voters = (LogIndex, BTreeSet<MemberId>);
@@ -113,69 +111,73 @@ impl Directory {
         !self.identity.recovering && others()
     }
 
-    /// Opens the state machine. If it is damaged or ends before the log starts, it is moved aside.
-    /// It is then rebuilt from the log if that still starts at the first entry, and otherwise from
-    /// the leader. Also returns whether a snapshot from the leader is needed.
+    /// Opens the state machine from a revision log that the write-ahead log continues. If there is
+    /// none, the state starts empty. It is then rebuilt from the write-ahead log if that has every
+    /// entry, and otherwise from the leader. Also returns whether the leader's snapshot is needed.
     fn open_history(
         &self,
         disk: &Arc<dyn Disk>,
         options: Options,
         recovered: &Recovered,
     ) -> Result<(kv::Store, Opened, bool), LifecycleError> {
-        let base = recovered.base.as_ref();
-        let base = base.map_or(LogIndex(0), |base| base.last.index);
-        let open = || kv::Store::open(Arc::clone(disk), HISTORY_DIR, options);
-        let manifest_is_there = disk.exists(HISTORY_MANIFEST).unwrap_or(false);
-        let damage = if base > LogIndex(0) && !manifest_is_there {
-            format!("{} is missing", disk.display(HISTORY_MANIFEST))
-        } else {
-            let opened = match open() {
-                // Retry once, because a read error may be transient and the alternative is to
-                // discard the entire revision log.
-                Err(kv::Fatal::Log(error)) if error.is_damage() => open(),
-                opened => opened,
-            };
-            match opened {
-                Ok((store, _)) if is_foreign(&self.identity, &store) => {
-                    format!("{} belongs to another cluster", disk.display(HISTORY_DIR))
-                }
-                Ok((store, opened)) if store.applied().index >= base => {
-                    forget_damaged(&**disk);
-                    return Ok((store, opened, false));
-                }
-                Ok((store, _)) => format!(
-                    "{} ends at entry {}, but the write-ahead log starts after entry {base}",
-                    disk.display(HISTORY_DIR),
-                    store.applied().index
-                ),
-                Err(kv::Fatal::Log(error)) if error.is_damage() => error.to_string(),
-                Err(other) => return Err(other.into()),
+        let candidates = Candidates {
+            disk,
+            options,
+            cluster_uuid: self.identity.cluster_uuid,
+            start: LogStart::of(recovered),
+        };
+        match candidates.find()? {
+            Found::Current(store, opened) => return Ok((*store, opened, false)),
+            Found::Other(dir) => {
+                tracing::warn!(
+                    dir = disk.display(&dir),
+                    "found an intact revision log from an unfinished repair; using it"
+                );
+                replace_history(&**disk, &dir)?;
             }
-        };
-        let lost = base > LogIndex(0);
-        if lost && !self.has_other_voters(recovered) {
-            return Err(LifecycleError::SingleVoterWithoutState { damage });
+            Found::Damage(damage) if candidates.start == LogStart::First => {
+                mark!("history: rebuilt from the log");
+                tracing::error!(
+                    damage,
+                    "this member's revision log is damaged; rebuilding it from the write-ahead \
+                     log. The damaged files are kept until that is complete"
+                );
+                keep_as_damaged(&**disk, HISTORY_DIR)?;
+            }
+            Found::Damage(damage) if !self.has_other_voters(recovered) => {
+                return Err(LifecycleError::SingleVoterWithoutState { damage });
+            }
+            Found::Damage(damage) => {
+                tracing::error!(
+                    damage,
+                    "this member's revision log is damaged; rebuilding it from a snapshot. The \
+                     damaged files stay in place until the leader has sent one, and a restart \
+                     examines them again"
+                );
+                let (store, opened) = open_replacement(disk, options)?;
+                return Ok((store, opened, true));
+            }
         }
-        mark!("history: rebuilt from the log", !lost);
-        let from = if lost {
-            "a snapshot"
-        } else {
-            "the write-ahead log"
-        };
-        tracing::error!(
-            damage,
-            aside = disk.display(DAMAGED_HISTORY_DIR),
-            "this member's revision log is damaged; moving it aside and rebuilding it from {from}"
-        );
-        set_history_aside(&**disk)?;
-        let (store, opened) = open()?;
-        Ok((store, opened, lost))
+        let (store, opened) = kv::Store::open(Arc::clone(disk), HISTORY_DIR, options)?;
+        Ok((store, opened, false))
     }
 }
 
-fn is_foreign(identity: &Identity, store: &kv::Store) -> bool {
-    let theirs = store.reader().members().cluster.uuid;
-    theirs != [0; 16] && theirs != identity.cluster_uuid
+/// Opens the empty revision log that receives the leader's snapshot. It reuses the one from an
+/// earlier start, so that a transfer resumes.
+fn open_replacement(
+    disk: &Arc<dyn Disk>,
+    options: Options,
+) -> Result<(kv::Store, Opened), LifecycleError> {
+    let open = || kv::Store::open(Arc::clone(disk), REPLACEMENT_DIR, options);
+    match open() {
+        Ok((store, opened)) if store.applied().index == LogIndex(0) => return Ok((store, opened)),
+        Ok(unusable) => drop(unusable),
+        Err(kv::Fatal::Log(error)) if error.is_damage() => {}
+        Err(other) => return Err(other.into()),
+    }
+    keep_as_damaged(&**disk, REPLACEMENT_DIR)?;
+    Ok(open()?)
 }
 
 /// Returns the voters of the latest membership in either log. The revision log is ahead after an

@@ -5,7 +5,7 @@
 //! caller, HTTP or gRPC.
 
 use crate::driver::event::Event;
-use crate::driver::history::HISTORY_DIR;
+use crate::driver::history::{HISTORY_DIR, leftovers};
 use crate::lifecycle::epoch::is_fenced;
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::{FIRST_EPOCH, NewMember, WAL_DIR};
@@ -80,7 +80,10 @@ impl Lifecycle {
         }
         if let Some(old) = self.dir.identity() {
             let invalid = |error: storage::Error| AdminError::Invalid(error.to_string());
-            let parts = [WAL_DIR, HISTORY_DIR];
+            // Move the old member's other revision logs too, or the new one could start from them.
+            let leftovers = leftovers(&*self.env.disk).map_err(invalid)?;
+            let mut parts = vec![WAL_DIR, HISTORY_DIR];
+            parts.extend(leftovers.iter().map(String::as_str));
             let aside = self.dir.displace(old.member_id, &parts).map_err(invalid)?;
             tracing::warn!(member = %old.member_id, aside, "moved the removed member's data aside");
         }

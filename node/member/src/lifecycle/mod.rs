@@ -22,18 +22,21 @@ pub mod directory;
 mod epoch;
 pub mod error;
 pub mod genesis;
+mod history;
 mod join;
 mod recover;
 pub mod restore;
 pub mod running;
 mod start;
+#[cfg(test)]
+pub mod tests;
 
 use crate::config::{InitialState, NodeConfig, Start};
 use crate::core::input::{AdminCall, AdminReply, Input};
 use crate::driver::Ended;
 use crate::driver::disk::LogInUse;
 use crate::driver::event::Event;
-use crate::driver::history::set_history_aside;
+use crate::driver::history::mark_suspect;
 use crate::driver::shared::Shared;
 use crate::lifecycle::epoch::is_fenced;
 use crate::lifecycle::error::LifecycleError;
@@ -173,10 +176,10 @@ impl Lifecycle {
                         continue;
                     }
                     Ended::HistoryLost(reason) => {
-                        set_history_aside(&*self.env.disk)?;
+                        mark_suspect(&*self.env.disk)?;
                         return Err(LifecycleError::Failed(format!(
-                            "{reason}. The revision log was moved aside; restart the member to \
-                             rebuild it from the other members"
+                            "{reason}. Restart the member: it then verifies its revision log, and \
+                             rebuilds it if the damage remains"
                         )));
                     }
                     Ended::Swapped(error) => return Err(error.into()),

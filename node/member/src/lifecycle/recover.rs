@@ -16,14 +16,13 @@
 //!
 //! This module does not decide whether quorum is lost.
 
-use crate::driver::history::HISTORY_DIR;
 use crate::lifecycle::directory::newest_voters;
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::WAL_DIR;
+use crate::lifecycle::history::{Candidates, Found, LogStart};
 use crate::lifecycle::{Idle, Lifecycle};
 use crate::types::{AdminError, Recover, RequestError};
-use quorate_kv as kv;
-use quorate_storage::{Identity, Verdict, Wal, WalOptions};
+use quorate_storage::{Identity, Verdict, Wal};
 use std::sync::Arc;
 
 impl Lifecycle {
@@ -64,7 +63,7 @@ impl Lifecycle {
     }
 
     /// Checks that this directory can start the epoch alone. It leaves the log open, and changes
-    /// nothing else.
+    /// nothing but the torn ends of the logs.
     pub(super) fn check_recovery(&mut self, recover: Recover) -> Result<(), AdminError> {
         let invalid =
             |text: String| Err(AdminError::Invalid(format!("{text}. Nothing was changed")));
@@ -106,8 +105,8 @@ impl Lifecycle {
         if self.opened.is_some() {
             return Ok(());
         }
-        let mut options = WalOptions::new(identity.directory_id, identity.incarnation);
-        options.was_member = true;
+        let directory = self.directory(*identity);
+        let options = directory.log_options();
         let disk = Arc::clone(&self.env.disk);
         let examined =
             Wal::examine(disk, WAL_DIR, options).map_err(|error| format!("{error}: {REMEDY}"))?;
@@ -117,13 +116,20 @@ impl Lifecycle {
                 "its write-ahead log is damaged ({damage}): {REMEDY}"
             ));
         }
-        let begins_late = examined.recovered().base.is_some();
-        let state = kv::Store::peek_members(&*self.env.disk, HISTORY_DIR);
-        if begins_late && !matches!(state, Ok(Some(_))) {
-            return Err(format!(
-                "its revision log is damaged, and its write-ahead log no longer has the entries to \
-                 rebuild it: {REMEDY}"
-            ));
+        let candidates = Candidates {
+            disk: &directory.disk,
+            options: directory.history_options(),
+            cluster_uuid: identity.cluster_uuid,
+            start: LogStart::of(examined.recovered()),
+        };
+        if candidates.start != LogStart::First {
+            let found = candidates.find();
+            if let Found::Damage(_) = found.map_err(|error| format!("{error}: {REMEDY}"))? {
+                return Err(format!(
+                    "its revision log is damaged, and its write-ahead log no longer has the \
+                     entries to rebuild it: {REMEDY}"
+                ));
+            }
         }
         let opened = examined
             .recover()

@@ -49,9 +49,8 @@ impl Running {
     ) -> Result<Self, LifecycleError> {
         let pid = std::process::id();
         let max_level = &mut peers.dialer.capabilities.max_level;
-        if let Some(limit) = config.max_feature_level {
-            *max_level = FeatureLevel(limit).clamp(FeatureLevel::FIRST, *max_level);
-        }
+        let limit = config.max_feature_level.map_or(*max_level, FeatureLevel);
+        *max_level = limit.clamp(FeatureLevel::FIRST, *max_level);
         let (dir, _) = DataDir::open_up_to(*max_level, Arc::clone(&env.disk), &mut *env.rng, pid)?;
         let removed = dir.identity().map(|identity| identity.removed);
         let seen = PeersSeen::open(Arc::clone(&env.disk), dir.directory_id(), removed.is_some())?;
@@ -74,6 +73,7 @@ impl Running {
             backup_hold: (config.backup.is_some())
                 .then(|| Arc::new(Hold::new(config.hot.quota_backend_bytes))),
             installed: ArcSwap::default(),
+            lacks_state: false.into(),
             time: Mutex::default(),
             backup_reports: Mutex::default(),
             pace: Mutex::default(),

@@ -3,7 +3,7 @@
 use crate::core::{Core, CoreConfig, PROMOTE_LAG_MAX, TICKS_PER_HEARTBEAT};
 use crate::driver::addresses::check_addresses;
 use crate::driver::disk::DiskThread;
-use crate::driver::history::History;
+use crate::driver::history::{History, leftovers};
 use crate::driver::timed::TimedDisk;
 use crate::driver::{Driver, Ended};
 use crate::lifecycle::Lifecycle;
@@ -11,7 +11,7 @@ use crate::lifecycle::directory::Directory;
 use crate::lifecycle::error::LifecycleError;
 use crate::transport::Local;
 use quorate_base::env::Disk;
-use quorate_raft::{Config, Node};
+use quorate_raft::{Config, Node, Repair};
 use quorate_storage::Identity;
 use quorate_storage::space::catchup_bytes_max;
 use std::sync::Arc;
@@ -24,11 +24,7 @@ const CORE_READS_MAX: usize = 1024;
 
 impl Lifecycle {
     pub(super) fn run_member(&mut self, identity: Identity) -> Result<Ended, LifecycleError> {
-        let directory = Directory {
-            disk: Arc::clone(&self.env.disk),
-            identity,
-            peers_seen: self.seen.lock().knows_others(),
-        };
+        let directory = self.directory(identity);
         let (mut wal, recovered) = match self.opened.take() {
             Some(opened) => opened,
             None => directory.open_log(directory.log_options())?,
@@ -49,6 +45,9 @@ impl Lifecycle {
         check_addresses(identity.member_id.0, ours, &store.reader().members())?;
         let last = restored.entries.last().map(|entry| entry.id.index);
         let log_found = last.unwrap_or(restored.snapshot.last.index);
+        let cleanup_at = (!leftovers(&*history_disk)?.is_empty()).then_some(log_found);
+        let lacks_state = restored.repair == Some(Repair::State);
+        (self.shared.lacks_state).store(lacks_state, Ordering::Release);
         let seed = self.env.rng.next_u64();
         let raft = Node::new(self.raft_config(&identity, seed), restored)
             .map_err(LifecycleError::Contradiction)?;
@@ -64,6 +63,7 @@ impl Lifecycle {
             options,
             local: self.local(&identity),
             log_found,
+            cleanup_at,
             level_writer: self.dir.feature_level_writer(),
         };
         let transport = Arc::clone(&self.transport);
@@ -74,6 +74,14 @@ impl Lifecycle {
         };
         self.shared.reader.store(None);
         Ok(ended)
+    }
+
+    pub(super) fn directory(&self, identity: Identity) -> Directory {
+        Directory {
+            disk: Arc::clone(&self.env.disk),
+            identity,
+            peers_seen: self.seen.lock().knows_others(),
+        }
     }
 
     /// Returns the disk for the revision log, wrapped so that its syncs are timed.

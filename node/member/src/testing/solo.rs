@@ -105,6 +105,7 @@ impl Solo {
                 applied: Notify::new(),
                 backup_hold: None,
                 installed: ArcSwap::default(),
+                lacks_state: false.into(),
                 time: Mutex::default(),
                 backup_reports: Mutex::default(),
                 pace: Mutex::default(),

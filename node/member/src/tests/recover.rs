@@ -273,6 +273,7 @@ fn p39_data_from_before_quorum_recovery_is_moved_aside_on_rejoin() {
     survive(&mut cluster, 0);
     recover(&cluster, 0, 2).unwrap();
     cluster.await_leader();
+    std::fs::create_dir(cluster.path(1).join("history.damaged")).unwrap();
     cluster.start(1);
     cluster.await_phase(1, Phase::Fenced);
     let view = cluster.membership(0);
@@ -303,5 +304,7 @@ fn p39_data_from_before_quorum_recovery_is_moved_aside_on_rejoin() {
         status.member_id == 301 && status.leader != 0 && status.epoch == 2
     });
     let kept = cluster.path(1).join(format!("displaced-{old:016x}"));
-    assert!(kept.join("wal").exists(), "the old data is kept");
+    for part in ["wal", "history", "history.damaged"] {
+        assert!(kept.join(part).exists(), "{part} is kept");
+    }
 }

@@ -107,6 +107,15 @@ fn await_release(cluster: &TestCluster, slot: usize) {
     });
 }
 
+/// Waits until a member has deleted everything that a repair of its revision log has left behind.
+fn await_one_revision_log(cluster: &TestCluster, slot: usize) {
+    cluster.wait_long_for("the old revision logs to be deleted", || {
+        let entries = fs::read_dir(cluster.dir(slot)).unwrap();
+        let mut names = entries.map(|entry| entry.unwrap().file_name());
+        !names.any(|name| name.to_string_lossy().starts_with("history."))
+    });
+}
+
 /// Stops a follower gracefully, damages its directory, restarts it, and kills another member. Later
 /// acknowledgments then depend on the repaired member.
 fn repairs_itself(cluster: &mut TestCluster, what: &str, harm: Harm, round: usize) {
@@ -133,10 +142,7 @@ fn repairs_itself(cluster: &mut TestCluster, what: &str, harm: Harm, round: usiz
     cluster.kill(victim);
     cluster.start(victim);
     cluster.await_whole(victim);
-    assert!(
-        !cluster.dir(victim).join("history.damaged").exists(),
-        "{what}"
-    );
+    await_one_revision_log(cluster, victim);
     let key = format!("after-{round}");
     assert_eq!(get(cluster, victim, &key).as_deref(), Some("x"), "{what}");
     cluster.start(other);
@@ -178,6 +184,48 @@ fn f10_member_with_damaged_revision_log_and_trimmed_wal_gets_a_snapshot() {
         await_release(&cluster, victim);
         repairs_itself(&mut cluster, what, *harm, round);
     }
+}
+
+#[test]
+fn cluster_returns_after_a_released_version_set_every_revision_log_aside() {
+    let mut cluster = TestCluster::of_static(3);
+    let leader = cluster.await_leader();
+    put(&cluster, leader, "early");
+    cluster.put_large(leader);
+    (0..3).for_each(|slot| await_release(&cluster, slot));
+    for slot in 0..3 {
+        cluster.stop(slot);
+        let dir = cluster.dir(slot);
+        fs::rename(dir.join("history"), dir.join("history.damaged")).unwrap();
+    }
+    (0..3).for_each(|slot| cluster.start(slot));
+    cluster.await_leader();
+    for slot in 0..3 {
+        assert_eq!(get(&cluster, slot, "early").as_deref(), Some("x"));
+        await_one_revision_log(&cluster, slot);
+    }
+}
+
+#[test]
+fn quorum_recovery_rejects_a_revision_log_that_a_start_would_reject() {
+    let mut cluster = TestCluster::bootstrapped();
+    cluster.put_large(0);
+    await_release(&cluster, 0);
+    let cluster_uuid = cluster.handle(0).status().cluster_uuid.unwrap();
+    cluster.stop(0);
+    // The membership is still readable, but synced data is missing.
+    let last = files(&cluster.dir(0).join("history"), "rev").pop().unwrap();
+    cut(&last, fs::metadata(&last).unwrap().len() - 8);
+    cluster.tell_epoch(0, 2);
+    cluster.start(0);
+    cluster.await_phase(0, crate::Phase::Fenced);
+    let recover = crate::types::Recover {
+        cluster_uuid,
+        epoch: 2,
+    };
+    let rejected = cluster.block_on(cluster.handle(0).recover(recover));
+    let text = rejected.unwrap_err().to_string();
+    assert!(text.contains("its revision log is damaged"), "{text}");
 }
 
 /// Returns every file with its contents, except the lock and identity files, which each start

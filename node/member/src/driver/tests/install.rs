@@ -9,14 +9,14 @@ use crate::core::input::Input;
 use crate::core::tests::fixture::{core_config, entry, put, raft_config};
 use crate::driver::disk::DiskThread;
 use crate::driver::event::{Event, ReceivedSnapshot};
-use crate::driver::history::{HISTORY_DIR, History};
+use crate::driver::history::{HISTORY_DIR, History, leftovers};
 use crate::driver::shared::Shared;
 use crate::driver::sink::PeerSink;
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
 use crate::driver::{Driver, Ended};
-use crate::lifecycle::directory::{follow_snapshot, restored};
 use crate::lifecycle::genesis::{self, NewMember, WAL_DIR};
+use crate::lifecycle::tests::start;
 use crate::metrics::Metrics;
 use crate::peer::PeerMessage;
 use crate::reply::{Answer, Reply};
@@ -50,14 +50,14 @@ const LOGGED: u64 = 10;
 /// The last index of the snapshot.
 pub const NEW: u64 = 40;
 /// The leader's member ID.
-const LEADER: u64 = 9;
+pub const LEADER: u64 = 9;
 
 pub fn member() -> NewMember {
     member_at([1, 2, 3], 0)
 }
 
 /// Describes one of three members that listen on these ports.
-fn member_at(ports: [u16; 3], number: usize) -> NewMember {
+pub fn member_at(ports: [u16; 3], number: usize) -> NewMember {
     let list = ports.map(|port| InitialMember {
         name: format!("m{port}"),
         peer_url: format!("http://127.0.0.1:{port}"),
@@ -69,13 +69,13 @@ fn member_at(ports: [u16; 3], number: usize) -> NewMember {
 /// The leader's incarnation, which the member under test has recorded.
 pub const LEADER_LIFE: OwnIncarnation = OwnIncarnation::new([9; 16], 1, 9);
 
-fn log(new: &NewMember, last: u64) -> Vec<Entry> {
+pub fn log(new: &NewMember, last: u64) -> Vec<Entry> {
     let first = new.first_entry.clone();
     let rest = (2..=last).map(|index| entry(TERM, index, &put(1, index, &[index as u8; 300])));
     first.into_iter().chain(rest).collect()
 }
 
-fn options() -> Options {
+pub fn options() -> Options {
     Options {
         segment_bytes: 4096,
         background: false,
@@ -166,18 +166,13 @@ pub fn snapshot_at(new: &NewMember, last: u64) -> (Snapshot, SnapshotMeta, u64) 
 
 /// Opens a member's directory as a start does.
 pub fn open(disk: &SimDisk, new: &NewMember, incarnation: u64) -> (Wal, Core) {
-    let (mut wal, mut recovered) = wal(disk, incarnation);
-    let (store, opened) = Store::open(disk.door(), HISTORY_DIR, options()).unwrap();
-    if let Some(installed) = &opened.installed {
-        follow_snapshot(&mut wal, &mut recovered, installed).unwrap();
-    }
-    let restored = restored(recovered, store.applied(), false);
+    let (wal, store, restored) = start(disk, new, incarnation);
     let raft = Node::new(raft_config(new.member_id), restored).unwrap();
     (wal, Core::new(core_config(new), raft, store))
 }
 
 /// A running member, without peers.
-fn driver(disk: &SimDisk, new: &NewMember) -> Driver {
+pub fn driver(disk: &SimDisk, new: &NewMember) -> Driver {
     driver_with(disk, new, Arc::new(SystemClock::new()), Vec::new())
 }
 
@@ -220,6 +215,7 @@ pub fn running<T>(
         applied: Notify::new(),
         backup_hold: None,
         installed: ArcSwap::default(),
+        lacks_state: (core.is_repairing() && core.applied().index.0 == 0).into(),
         time: Mutex::default(),
         backup_reports: Mutex::default(),
         pace: Mutex::default(),
@@ -271,6 +267,7 @@ pub fn running<T>(
             dialer: Dialer::real(None),
         },
         log_found: LogIndex(0),
+        cleanup_at: (!leftovers(disk).unwrap().is_empty()).then_some(LogIndex(core.status().last)),
         level_writer: level_writer(),
     };
     let driver = Driver::new(core, thread, Arc::new(transport), shared, metrics, history);
@@ -301,9 +298,12 @@ pub fn hear_leader_of(driver: &mut Driver, leader: u64, term: u64) {
 
 /// Writes and verifies a complete snapshot next to the state, without installing it.
 pub fn received(disk: Arc<dyn Disk>, snapshot: &Snapshot) -> SnapshotReceiver {
+    received_in(disk, HISTORY_DIR, snapshot)
+}
+
+fn received_in(disk: Arc<dyn Disk>, dir: &str, snapshot: &Snapshot) -> SnapshotReceiver {
     let manifest = snapshot.manifest();
-    let mut receiver =
-        SnapshotReceiver::begin(disk, HISTORY_DIR, &manifest, &mut || Ok(())).unwrap();
+    let mut receiver = SnapshotReceiver::begin(disk, dir, &manifest, &mut || Ok(())).unwrap();
     let missing: Vec<u32> = receiver.missing().collect();
     for number in missing {
         let chunk = snapshot.chunk(number, true).unwrap();
@@ -321,12 +321,27 @@ fn arrived(
     meta: &SnapshotMeta,
     from: u64,
 ) -> (ReceivedSnapshot, Answer<LogIndex>) {
+    offered(received(disk.door(), snapshot), meta, from)
+}
+
+/// Returns a snapshot from the leader that has arrived where `driver` receives snapshots.
+pub fn arrived_at(driver: &Driver, snapshot: &Snapshot, meta: &SnapshotMeta) -> ReceivedSnapshot {
+    let disk = Arc::clone(&driver.history.disk);
+    let receiver = received_in(disk, driver.shared.history_dir(), snapshot);
+    offered(receiver, meta, LEADER).0
+}
+
+fn offered(
+    receiver: SnapshotReceiver,
+    meta: &SnapshotMeta,
+    from: u64,
+) -> (ReceivedSnapshot, Answer<LogIndex>) {
     let (done, told) = Reply::channel();
     let snapshot = ReceivedSnapshot {
         from,
         term: Term(TERM),
         meta: meta.clone(),
-        receiver: received(disk.door(), snapshot),
+        receiver,
         turn: SnapshotTurn::take(&Arc::default()).unwrap(),
         done,
     };
@@ -488,7 +503,7 @@ fn snapshot_installs_even_if_its_entries_arrive_in_the_meantime() {
 }
 
 #[test]
-fn f10_revision_log_is_discarded_if_its_damage_blocks_wal_replay() {
+fn f10_revision_log_is_given_up_if_its_damage_blocks_wal_replay() {
     let new = member();
     let (disk, _) = follower(&new);
     let mut driver = driver(&disk, &new);

@@ -2,4 +2,5 @@
 
 mod disk_jobs;
 pub mod install;
+mod replacement;
 mod transfer;
