@@ -5,6 +5,10 @@ use quorate_kv::{
     ClusterInfo, Command, Compact, Member, MemberOp, Op, Pruned, Put, RequestId, Revision, Store,
 };
 use quorate_raft::{EntryId, LogIndex, Term};
+use quorate_sim::mixture::Mixture;
+use quorate_sim::nodes;
+use quorate_sim::trace::Trace;
+use quorate_sim::verdict::verdict;
 use quorate_storage::revision_log::{Error, Flushed, Options};
 use std::sync::Arc;
 
@@ -195,4 +199,33 @@ fn store_sizes_are_unchanged_by_a_restart() {
     assert!(before.in_use < before.total, "{before:?}");
     drop(machine);
     assert_eq!(Machine::open(&disk).store.reader().sizes(), before);
+}
+
+#[test]
+fn f05_cluster_recovers_after_the_thin_pool_of_all_members_was_full() {
+    let mut options = nodes::Options::draw(10_000_001);
+    for kind in nodes::Options::kinds() {
+        kind.take_away(&mut options);
+    }
+    // Write enough that the write-ahead logs are trimmed, and so cannot rebuild the state.
+    let options = nodes::Options {
+        voters: 3,
+        disk_errors: 1,
+        calm_ms: 3000,
+        clients: 5,
+        pause_ms: 100,
+        value_bytes: 5000,
+        kept_entries: 1,
+        disk_mib: 16,
+        ..options
+    };
+    let mut trace = Trace::tail(usize::MAX);
+    verdict(&options, &mut trace).unwrap();
+    for name in ["m0", "m1", "m2"] {
+        let exit = format!("{name} has exited");
+        let is_failed_sync = |line: &str| line.contains(&exit) && line.contains(".rev");
+        assert!(trace.lines().any(is_failed_sync), "{name}");
+    }
+    assert!(trace.lines().any(|line| line.contains("full thin pool")));
+    assert!(!trace.lines().any(|line| line.contains("is damaged")));
 }

@@ -1,4 +1,4 @@
-//! Faults that destroy a member's durable data.
+//! Faults that destroy a member's durable data, or that leave blocks of its files unreadable.
 //!
 //! Each fault stays within Quorate's guarantees: the other voters have the data, and the loss is
 //! detectable.
@@ -6,11 +6,14 @@
 use super::machine::Machine;
 use super::world::{World, sleep_ms};
 use quorate_base::env::Rng;
-use quorate_base::env::sim::{SECTOR_BYTES, SimDisk, Tape};
+use quorate_base::env::sim::{Fault, SECTOR_BYTES, SimDisk, Tape};
 use quorate_member::{MemberStatus, Phase};
 use quorate_raft::{EntryId, mark};
 use quorate_storage::{Verdict, Wal, WalOptions};
 use std::sync::Arc;
+
+/// The first seed in which a thin pool can fill up. Lower seeds must keep replaying identically.
+const FIRST_THIN_POOL_SEED: u64 = 10_000_001;
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -40,6 +43,20 @@ pub fn dispensable(world: &World, machine: &Machine) -> Option<Arc<MemberStatus>
     let votes = voters.iter().any(|(voter, _)| voter.id == status.member_id);
     let runs = matches!(status.phase, Phase::Joined | Phase::Repairing) && status.term > 0;
     (runs && votes && voters.len().min(world.options.voters as usize) >= 3).then_some(status)
+}
+
+/// Returns whether the next disk error affects all machines, because they share a thin pool.
+pub fn is_pool_full(world: &World, tape: &mut Tape) -> bool {
+    world.options.seed >= FIRST_THIN_POOL_SEED && tape.chance(300)
+}
+
+/// Fails a sync on every machine, and leaves the unsynced blocks unreadable. No synced data is
+/// lost, so every member must recover without another one's help.
+pub fn fill_pool(world: &World) {
+    for machine in world.machines.iter().filter(|it| !it.disk.has_fault()) {
+        machine.note("has a full thin pool");
+        machine.disk.inject(Fault::PoolIsFull);
+    }
 }
 
 /// Damages any file. The member must repair itself.

@@ -132,6 +132,7 @@ fn strike(world: &World, machine: &Arc<Machine>, fault: Fault, tape: &mut Tape) 
         Fault::Suspend => machine.suspend(|| _ = world.pause(tape, 15_000)),
         // Inject one error at a time, because two consecutive failures count as damage.
         Fault::FailDisk if machine.disk.has_fault() => {}
+        Fault::FailDisk if damage::is_pool_full(world, tape) => damage::fill_pool(world),
         Fault::FailDisk => {
             let faults = [
                 DiskFault::ReadFails(tape.below(60)),
