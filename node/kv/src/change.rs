@@ -15,8 +15,11 @@ use super::types::{Interval, LeaseId, Put};
 use super::walk::{Direction, View, Walk};
 use bytes::Bytes;
 use quorate_base::env::locks::RwLockWriteGuard;
-use quorate_storage::revision_log::{Record, Revision, RevisionLog};
+use quorate_storage::revision_log::{Record, Revision, RevisionLog, Source};
 use std::ops::ControlFlow;
+
+/// A lease's keys are deleted in groups of about this size, because each group is copied first.
+const GROUP_BYTES_MAX: usize = 256 << 10;
 
 fn revision(main: i64, sub: u32) -> Revision {
     Revision {
@@ -32,6 +35,13 @@ pub(super) enum RangeDeletion {
     Whole,
     /// One record and one sub-revision per key, as members with on-disk format 1 wrote it.
     KeyByKey,
+}
+
+/// The parts of a key's latest version that a put can keep.
+struct Current {
+    value: Bytes,
+    lease: LeaseId,
+    source: Source,
 }
 
 pub(super) struct Change<'a> {
@@ -91,20 +101,25 @@ impl<'a> Change<'a> {
     ///
     /// The caller has already rejected `ignore_value` or `ignore_lease` on a missing key.
     pub(super) fn put(&mut self, put: &Put) -> Result<Option<Version>, Fatal> {
-        let (mut value, mut lease) = (put.value.clone(), put.lease);
-        if put.ignore_value || put.ignore_lease {
-            let (old_value, old_lease) = self.current(&put.key)?;
-            value = if put.ignore_value { old_value } else { value };
-            lease = if put.ignore_lease { old_lease } else { lease };
+        if !put.ignore_value && !put.ignore_lease {
+            return Ok(self.write(&put.key, &put.value, None, put.lease, None));
         }
-        Ok(self.write(&put.key, &value, lease, None))
+        let current = self.current(&put.key)?;
+        let lease = match put.ignore_lease {
+            true => current.lease,
+            false => put.lease,
+        };
+        Ok(match put.ignore_value {
+            true => self.write(&put.key, &current.value, Some(current.source), lease, None),
+            false => self.write(&put.key, &put.value, None, lease, None),
+        })
     }
 
     /// Writes a key copied from another cluster, keeping its create revision and version.
     pub(super) fn import(&mut self, entry: &Entry) {
         let origin = Some((entry.created.0, entry.version));
         if entry.version > 0 {
-            self.write(&entry.key, &entry.value, entry.lease, origin);
+            self.write(&entry.key, &entry.value, None, entry.lease, origin);
         } else {
             self.delete(&Interval::Key(entry.key.clone()));
         }
@@ -119,10 +134,12 @@ impl<'a> Change<'a> {
         self.start = self.start.max(revision - 1);
     }
 
+    /// Stores a version. `source` is the record from which `value` was read, if any.
     fn write(
         &mut self,
         key: &Bytes,
         value: &[u8],
+        source: Option<Source>,
         lease: LeaseId,
         origin: Option<(i64, i64)>,
     ) -> Option<Version> {
@@ -151,7 +168,10 @@ impl<'a> Change<'a> {
                 made,
             };
             digest.add(&record);
-            let location = log.append(&record);
+            let location = match source {
+                Some(source) => log.append_copy(&record, source),
+                None => log.append(&record),
+            };
             journal.push(Owner::of_key(key), main, sub, location);
             Version {
                 main,
@@ -200,7 +220,13 @@ impl<'a> Change<'a> {
     pub(super) fn end_lease(&mut self, id: LeaseId) {
         loop {
             let state = self.lock.get_or_insert_with(|| self.shared.state.write());
-            let keys = Vec::from_iter(state.leases.keys(id).take(CHUNK_ENTRIES));
+            let mut bytes = 0;
+            let fits = |key: &Bytes| {
+                let has_room = bytes < GROUP_BYTES_MAX;
+                bytes += key.len();
+                has_room
+            };
+            let keys = Vec::from_iter(state.leases.keys(id).take(CHUNK_ENTRIES).take_while(fits));
             if keys.is_empty() {
                 return state.leases.set(id, None);
             }
@@ -242,7 +268,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    fn current(&mut self, key: &Bytes) -> Result<(Bytes, LeaseId), Fatal> {
+    fn current(&mut self, key: &Bytes) -> Result<Current, Fatal> {
         self.release();
         let pin = self.shared.log.pin();
         let version = {
@@ -254,7 +280,12 @@ impl<'a> Change<'a> {
                 .copied()
         };
         let version = version.expect("the check before execution follows every write of the txn");
-        Ok(range::read(&pin, &version)?)
+        let (value, lease) = range::read(&pin, &version)?;
+        Ok(Current {
+            value,
+            lease,
+            source: pin.into_source(version.location),
+        })
     }
 
     fn next_revision(&mut self) -> (i64, u32) {

@@ -3,6 +3,7 @@
 mod gate;
 mod keyspaces;
 mod large_delete;
+mod large_entries;
 mod model;
 mod property;
 mod readers;

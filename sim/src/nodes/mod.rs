@@ -17,6 +17,7 @@ mod admin;
 mod backups;
 mod bucket;
 mod clients;
+mod copier;
 mod coroutine;
 mod crash_states;
 mod damage;
@@ -167,6 +168,9 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
     world.spawn(revisions::follow);
     (0..world.options.watchers).for_each(|_| world.spawn(watchers::run));
     (0..world.options.holders).for_each(|_| world.spawn(holders::run));
+    if world.options.value_bytes >= 1000 {
+        world.spawn(copier::run);
+    }
     world.run_for(10 * world.options.ticks)?;
 
     world.enter(Stage::Healing);

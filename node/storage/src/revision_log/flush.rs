@@ -123,9 +123,10 @@ impl Flush {
                 "the tail has a gap at {}",
                 self.written
             );
-            let write = self.file.write_all_at(&chunk.bytes, chunk.start);
+            let bytes = shared.bytes_of(chunk)?;
+            let write = self.file.write_all_at(&bytes, self.written);
             write.map_err(Error::write("write", &path))?;
-            self.written = chunk.end();
+            self.written += bytes.len() as u64;
         }
         assert!(
             self.written == mark.end,

@@ -23,6 +23,7 @@
 //! | `segment`, `seal`, `scan` | A segment's header, footer and trailer; sequential reads |
 //! | `manifest`, `watermark` | The list of segments; the position known to be durable |
 //! | `tail`, `flush` | Frames in memory, and writing them to disk |
+//! | `copy` | Keeping copied values out of memory |
 //! | `recover` | Recovery to the last complete mark |
 //! | `read` | Reading records under a pin |
 //! | `choose`, `rewrite`, `compact` | Rewriting segments without obsolete records |
@@ -42,6 +43,7 @@
 
 mod choose;
 mod compact;
+mod copy;
 mod defragment;
 mod feed;
 mod flush;
@@ -68,6 +70,7 @@ mod watermark;
 mod tests;
 
 pub use compact::{Compacted, Compactor, KeyIndex, Moved};
+pub use copy::Source;
 pub use defragment::{Defragmentation, Pending};
 pub use feed::{Fed, Packed, Place, pack_record, unpack_records};
 pub use frame::META_BYTES_MAX;
@@ -204,11 +207,17 @@ impl RevisionLog {
     /// # Panics
     /// If the record is longer than 256 MiB. The request size limit is far lower.
     pub fn append(&mut self, record: &Record<'_>) -> Location {
+        let location = self.encode(record);
+        self.push();
+        location
+    }
+
+    /// Encodes the next record into `frame`, and adds it to the batch. The caller buffers it.
+    fn encode(&mut self, record: &Record<'_>) -> Location {
         let crc = frame::encode_record(&mut self.frame, self.active.nonce, self.end, record);
         self.batch.add(crc);
         let len = u32::try_from(self.frame.len()).expect("BODY_BYTES_MAX bounds a frame");
         let location = Location::new(self.active.id, self.end, len);
-        self.push();
         self.revision = self.revision.max(record.revision());
         match *record {
             Record::Meta { kind, key, bytes } => {
@@ -306,9 +315,14 @@ impl RevisionLog {
         self.shared.progress.lock().synced.applied
     }
 
-    /// Returns the number of bytes in memory that are not durable yet.
+    /// Returns the number of bytes that are not durable yet.
     pub fn tail_bytes(&self) -> u64 {
         self.shared.view.read().tail.bytes()
+    }
+
+    /// Returns the memory that the records which are not durable yet occupy, in bytes.
+    pub fn tail_memory_bytes(&self) -> u64 {
+        self.shared.view.read().tail.memory_bytes()
     }
 
     /// Returns whether applying should pause until the flusher has caught up.

@@ -44,7 +44,7 @@ impl LogReader {
         let epoch = Arc::clone(&self.shared.view.read().epoch);
         Pin {
             shared: Arc::clone(&self.shared),
-            _epoch: epoch,
+            epoch,
         }
     }
 
@@ -89,7 +89,7 @@ impl LogReader {
 pub struct Pin {
     shared: Arc<Shared>,
     /// A reference count that keeps compaction from deleting the segments that this pin may need.
-    _epoch: Arc<()>,
+    pub(super) epoch: Arc<()>,
 }
 
 impl Pin {
@@ -103,7 +103,7 @@ impl Pin {
         if let Some(record) = self.shared.recent.get(location) {
             return Ok(record);
         }
-        self.read_verified(location)
+        (self.shared.read_verified(location))
             .inspect_err(|error| self.shared.note_unreadable(error))
     }
 
@@ -145,10 +145,13 @@ impl Pin {
         }
         Ok(())
     }
+}
 
-    fn read_verified(&self, location: Location) -> Result<Stored, Error> {
+impl Shared {
+    /// Reads a record from the tail or the disk. The caller must keep its segment from deletion.
+    pub fn read_verified(&self, location: Location) -> Result<Stored, Error> {
         let (in_tail, segment) = {
-            let view = self.shared.view.read();
+            let view = self.view.read();
             let (id, offset) = (location.segment(), location.offset());
             match view.tail.get(id, offset, location.disk_bytes()) {
                 Some(frame) => (Some(frame), view.segments.get(&id).cloned()),
@@ -159,12 +162,12 @@ impl Pin {
             segment: location.segment(),
         })?;
         if let Some(frame) = in_tail {
-            return verified(frame, &segment, location);
+            return verified(self.bytes_of(frame)?, &segment, location);
         }
         let span = location.offset()..end(location);
-        let frame = self.shared.handles.read(&self.shared, &segment, span)?;
+        let frame = self.handles.read(self, &segment, span)?;
         let record = verified(frame, &segment, location)?;
-        self.shared.recent.put(location, &record);
+        self.recent.put(location, &record);
         Ok(record)
     }
 }

@@ -51,7 +51,7 @@ impl Location {
             "offset {offset} of a record is not aligned"
         );
         let slot = u32::try_from(offset / frame::ALIGN_BYTES)
-            .expect("a segment is sealed long before 32 GiB: BATCH_BYTES_MAX bounds a batch");
+            .expect("a segment is sealed long before 32 GiB: no command appends that much");
         Self { segment, slot, len }
     }
 

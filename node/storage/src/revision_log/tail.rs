@@ -2,9 +2,12 @@
 //!
 //! Frames are collected in an open chunk. The chunk is frozen when it is full or about to be
 //! written. Readers and the flusher then share it without copying. A frame never spans chunks.
+//! A frame that lacks its value (see `copy.rs`) has a separate chunk.
 //!
 //! This module must not know about files or what a frame contains.
 
+use super::copy::Source;
+use super::record::Location;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -15,12 +18,35 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub(super) struct Chunk {
     pub segment: u32,
     pub start: u64,
+    /// The number of bytes that the chunk has on disk.
+    pub len: u64,
+    /// All of those bytes, or only the ones before the value if there is a `source`.
     pub bytes: Bytes,
+    pub source: Option<Source>,
 }
 
 impl Chunk {
+    fn new(segment: u32, start: u64, bytes: Bytes) -> Self {
+        Self {
+            segment,
+            start,
+            len: bytes.len() as u64,
+            bytes,
+            source: None,
+        }
+    }
+
     pub fn end(&self) -> u64 {
-        self.start + self.bytes.len() as u64
+        self.start + self.len
+    }
+
+    /// Returns the frames from offset `start` to `end`. A chunk with a source has only one frame.
+    fn frames(&self, start: u64, end: u64) -> Self {
+        if self.source.is_some() {
+            return self.clone();
+        }
+        let cut = |offset: u64| (offset - self.start) as usize;
+        Self::new(self.segment, start, self.bytes.slice(cut(start)..cut(end)))
     }
 }
 
@@ -51,6 +77,11 @@ impl Tail {
         self.frozen_bytes + self.open.len() as u64
     }
 
+    pub fn memory_bytes(&self) -> u64 {
+        let of_chunk = |chunk: &Chunk| size_of::<Chunk>() + chunk.bytes.len();
+        (self.frozen.iter().map(of_chunk).sum::<usize>() + self.open.len()) as u64
+    }
+
     fn end(&self) -> u64 {
         self.open_start + self.open.len() as u64
     }
@@ -70,6 +101,22 @@ impl Tail {
         }
     }
 
+    /// Appends a frame of `len` bytes that consists of `head`, the value of `source`, and padding.
+    pub fn push_copy(&mut self, head: Bytes, len: u32, source: Source) {
+        self.freeze();
+        self.push_frozen(Chunk {
+            len: len.into(),
+            source: Some(source),
+            ..Chunk::new(self.segment, self.open_start, head)
+        });
+    }
+
+    /// Returns the source of the frame at `location`, if the tail holds it without its value.
+    pub fn source_of(&self, location: Location) -> Option<Source> {
+        let chunk = self.frozen_at(location.segment(), location.offset())?;
+        chunk.source.clone()
+    }
+
     pub fn roll(&mut self, segment: u32, offset: u64) {
         assert!(
             segment > self.segment,
@@ -82,23 +129,24 @@ impl Tail {
     }
 
     /// Returns the frame at `offset`, or `None` if it is only on disk.
-    pub fn get(&self, segment: u32, offset: u64, len: u32) -> Option<Bytes> {
+    pub fn get(&self, segment: u32, offset: u64, len: u32) -> Option<Chunk> {
         if segment == self.segment && offset >= self.open_start {
             let at = usize::try_from(offset - self.open_start).ok()?;
             let frame = self.open.get(at..at.checked_add(len as usize)?)?;
-            return Some(Bytes::copy_from_slice(frame));
+            return Some(Chunk::new(segment, offset, Bytes::copy_from_slice(frame)));
         }
+        let chunk = self.frozen_at(segment, offset)?;
+        let end = offset + u64::from(len);
+        (end <= chunk.end()).then(|| chunk.frames(offset, end))
+    }
+
+    fn frozen_at(&self, segment: u32, offset: u64) -> Option<&Chunk> {
         let after = self
             .frozen
             .partition_point(|c| (c.segment, c.start) <= (segment, offset));
         // The preceding chunk may belong to an earlier segment. Then the frame is only on disk.
         let chunk = self.frozen.get(after.checked_sub(1)?)?;
-        if chunk.segment != segment {
-            return None;
-        }
-        let at = usize::try_from(offset - chunk.start).ok()?;
-        let end = at.checked_add(len as usize)?;
-        (end <= chunk.bytes.len()).then(|| chunk.bytes.slice(at..end))
+        (chunk.segment == segment && offset < chunk.end()).then_some(chunk)
     }
 
     /// Freezes and returns the chunks of `segment` from offset `from` to `to`, without copying.
@@ -115,13 +163,7 @@ impl Tail {
         for chunk in self.frozen.iter().filter(|c| c.segment == segment) {
             let (start, end) = (chunk.start.max(from), chunk.end().min(to));
             if start < end {
-                let cut = |offset: u64| (offset - chunk.start) as usize;
-                let bytes = chunk.bytes.slice(cut(start)..cut(end));
-                chunks.push(Chunk {
-                    segment,
-                    start,
-                    bytes,
-                });
+                chunks.push(chunk.frames(start, end));
             }
         }
         chunks
@@ -133,7 +175,7 @@ impl Tail {
             if chunk.segment > segment || (chunk.segment == segment && chunk.end() > end) {
                 break;
             }
-            self.frozen_bytes -= chunk.bytes.len() as u64;
+            self.frozen_bytes -= chunk.len;
             self.frozen.pop_front();
         }
     }
@@ -145,13 +187,12 @@ impl Tail {
         // Preallocate the next chunk at a similar size, to avoid repeated reallocation.
         let next = Vec::with_capacity(self.open.len().next_power_of_two().min(CHUNK_BYTES));
         let bytes = Bytes::from(std::mem::replace(&mut self.open, next));
-        let chunk = Chunk {
-            segment: self.segment,
-            start: self.open_start,
-            bytes,
-        };
+        self.push_frozen(Chunk::new(self.segment, self.open_start, bytes));
+    }
+
+    fn push_frozen(&mut self, chunk: Chunk) {
         self.open_start = chunk.end();
-        self.frozen_bytes += chunk.bytes.len() as u64;
+        self.frozen_bytes += chunk.len;
         self.frozen.push_back(chunk);
     }
 }

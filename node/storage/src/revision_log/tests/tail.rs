@@ -25,9 +25,9 @@ fn write_buffer_lookup_never_returns_data_of_another_segment() {
     let mut tail = Tail::new(1, 320);
     tail.push(&mut vec![1; 64]);
     tail.roll(2, 64);
-    assert_eq!(tail.get(1, 320, 64).unwrap(), vec![1; 64]);
+    assert_eq!(tail.get(1, 320, 64).unwrap().bytes, vec![1; 64]);
     // Segment 9 represents a compacted segment. A lookup in it must not return segment 1's data.
-    assert_eq!(tail.get(9, 64, 64), None);
+    assert!(tail.get(9, 64, 64).is_none());
 }
 
 #[test]
