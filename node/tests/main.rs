@@ -3,6 +3,7 @@
 mod auth;
 mod auth_matrix;
 mod auto_compaction;
+mod catching_up;
 mod embedded;
 mod inspect;
 mod keyspaces;

@@ -25,6 +25,8 @@ use std::sync::Arc;
 const FORMAT: u8 = 3;
 /// The bytes that hold the timestamp. Their position is fixed, so they can be filled in later.
 const STAMP: Range<usize> = 1..9;
+/// The encoded tags of [`Op::Put`], [`Op::DeleteRange`] and [`Op::Txn`].
+const KEY_OP_TAGS: [u8; 3] = [1, 2, 3];
 /// The maximum nesting depth of a transaction, which both validation and decoding enforce. etcd has
 /// no such limit, but each level uses up part of `--max-txn-ops`, whose default allows this depth.
 pub const TXN_DEPTH_MAX: usize = DEPTH_MAX;
@@ -308,6 +310,22 @@ impl Command {
     /// Like [`Command::decode`], for the bytes of a log entry. Values are not copied.
     pub fn decode_shared(input: &Arc<[u8]>) -> Result<Self, DecodeError> {
         Self::decode(&Bytes::from_owner(Arc::clone(input)))
+    }
+
+    /// Returns whether an encoded command can change who may access a key. It is cheap for commands
+    /// on keys, which it does not decode. An unreadable command is never executed.
+    pub fn changes_access(input: &Arc<[u8]>) -> bool {
+        let mut from = Reader::new(input, 0);
+        let tag = read_header(&mut from).and_then(|_| from.byte());
+        if tag.is_ok_and(|tag| KEY_OP_TAGS.contains(&tag)) {
+            return false;
+        }
+        match Self::decode_shared(input).map(|command| command.op) {
+            Ok(Op::Keyspace(KeyspaceOp::Compact { .. })) => false,
+            Ok(Op::Keyspace(KeyspaceOp::Move { step, .. })) => step.entries().is_empty(),
+            Ok(Op::Auth(_) | Op::Keyspace(_)) => true,
+            Ok(_) | Err(_) => false,
+        }
     }
 
     /// Reads only the request ID, which is readable even if the operation exceeds a limit.

@@ -13,7 +13,7 @@ use crate::ids::added_member_id;
 use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
 use crate::reply::Reply;
 use crate::types::{
-    AdminError, Bootstrap, CanStop, Join, MemberStatus, MembershipView, Origin, Recover,
+    AdminError, Bootstrap, CanStop, CatchUp, Join, MemberStatus, MembershipView, Origin, Recover,
     RequestError,
 };
 use quorate_kv::auth::Credentials;
@@ -126,8 +126,14 @@ impl Handle {
     }
 
     /// Returns a reader of the state machine, or `None` while this node has no complete state.
+    /// It may be served to clients only if [`Handle::catch_up`] allows that.
     pub fn reader(&self) -> Option<Arc<kv::Reader>> {
         self.shared.reader.load_full()
+    }
+
+    /// Returns how far this member has caught up. It is cheaper than [`Handle::status`].
+    pub fn catch_up(&self) -> CatchUp {
+        self.shared.status.load().catch_up
     }
 
     /// Returns a number that grows while the member's event loop runs, or 0 if there is no loop.

@@ -57,6 +57,6 @@ pub use limits::Limits;
 pub use quorate_base::feature_level::FeatureLevel;
 pub use quorate_kv::Member;
 pub use types::{
-    AdminError, Bootstrap, Handover, Join, MemberStatus, MembershipView, Origin, Phase, Recover,
-    RequestError, Resources, Role, Versions,
+    AdminError, Bootstrap, CatchUp, Handover, Join, MemberStatus, MembershipView, Origin, Phase,
+    Recover, RequestError, Resources, Role, Versions,
 };

@@ -271,12 +271,36 @@ pub struct PeerView {
     pub connected: bool,
 }
 
+/// How far a member has caught up since its start, which determines whether it may serve its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CatchUp {
+    /// The member is fetching or applying entries, or still expects a leader. It serves nothing.
+    Pending,
+    /// The member has no leader, and its access rules may be outdated. It serves nothing.
+    Blocked,
+    /// The member has no leader, but its access rules are no older than any that it has served. It
+    /// serves its local state until it finds a leader.
+    LocalOnly,
+    /// The member has applied everything that was committed before its start. This is final.
+    Complete,
+}
+
+impl CatchUp {
+    /// Returns whether clients may read the member's state.
+    pub const fn may_serve(self) -> bool {
+        matches!(self, Self::LocalOnly | Self::Complete)
+    }
+}
+
 /// A cheap snapshot of the member's status. It is replaced atomically, so its fields are
 /// consistent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
     /// The lifecycle state, which determines whether this node serves requests.
     pub phase: Phase,
+    /// Whether the state is recent enough to be served.
+    pub catch_up: CatchUp,
     /// etcd's 64-bit cluster ID; 0 while unjoined.
     pub cluster_id: u64,
     /// The cluster's UUID, or `None` while unjoined.

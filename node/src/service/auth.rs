@@ -95,9 +95,10 @@ impl Client {
             service.started().await.ok()?;
             service.handle.read_barrier().await.ok()?;
         }
+        // A session only names the user. Its permissions come from the state that is served.
         service
             .handle
-            .reader()?
+            .reader_for_status()?
             .session(&Sha256::digest(secret).into(), service.now_ms())
     }
 

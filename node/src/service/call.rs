@@ -2,6 +2,7 @@
 
 use super::budget::Share;
 use super::errors::{self, Status};
+use super::gate::GatedHandle;
 use super::keyspace::{Tenant, Tenants};
 use super::overload::Admission;
 use super::response::Lists;
@@ -131,7 +132,7 @@ pub(super) struct Briefing {
 /// The client API of one member, independent of gRPC and HTTP. All connections share it.
 pub struct Service {
     pub(super) config: Config,
-    pub(super) handle: Handle,
+    pub(super) handle: GatedHandle,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) settings: Arc<Settings>,
@@ -153,10 +154,8 @@ pub struct Service {
     /// Serializes metrics scrapes, each of which sets the gauges and then renders them.
     pub(super) rendering: Mutex<()>,
     pub(super) briefing: Mutex<Option<Briefing>>,
-    /// Whether requests have stopped waiting for the member to catch up after its start.
-    pub(super) is_awake: AtomicBool,
-    /// Whether the member has applied everything that was committed before its start.
-    pub(super) has_caught_up: AtomicBool,
+    /// Whether a status request has waited in vain for the member to catch up.
+    pub(super) is_start_slow: AtomicBool,
     /// The cost of the smallest write that was rejected for lack of space and would still be
     /// rejected, or `u64::MAX` if there is none.
     pub(super) refused_bytes: AtomicU64,
@@ -191,8 +190,7 @@ impl Service {
             briefing: Mutex::default(),
             points: Mutex::default(),
             rendering: Mutex::default(),
-            is_awake: AtomicBool::new(false),
-            has_caught_up: AtomicBool::new(false),
+            is_start_slow: AtomicBool::new(false),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),
@@ -200,7 +198,7 @@ impl Service {
             growing: Semaphore::new(growth_bytes_max(config.limits.state_bytes) as usize),
             was_memory_full: AtomicBool::new(false),
             config,
-            handle,
+            handle: GatedHandle::new(handle),
             clock,
             metrics,
             settings,
@@ -280,9 +278,20 @@ impl Service {
         answer.unwrap_or(Err(errors::DEADLINE_EXCEEDED))
     }
 
+    /// Returns the state, or the reason why it cannot be served.
     pub(super) fn reader(&self) -> Result<Arc<Reader>, Status> {
-        let reader = self.handle.reader();
-        reader.ok_or_else(|| self.phase_error(&self.handle.status()))
+        self.handle.reader().ok_or_else(|| self.state_error())
+    }
+
+    /// Like [`Service::reader`], for the sizes and alarms that a member reports while catching up.
+    pub(super) fn reader_for_status(&self) -> Result<Arc<Reader>, Status> {
+        let reader = self.handle.reader_for_status();
+        reader.ok_or_else(|| self.phase_error(&self.member()))
+    }
+
+    fn state_error(&self) -> Status {
+        let obstacle = self.start_obstacle();
+        obstacle.unwrap_or_else(|| self.phase_error(&self.member()))
     }
 
     /// Returns the error for requests that the member cannot serve in its current phase.

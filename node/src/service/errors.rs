@@ -196,7 +196,13 @@ pub const STILL_JOINING: Status = Status::fixed(
     "quorate: this member is still joining its cluster; see its log for details",
 );
 
-/// The member has restarted and does not know the current revision yet.
+/// The member has a leader, but has not applied everything that was committed before its start.
+pub const CATCHING_UP: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member is still catching up with its cluster; try again, or use another endpoint",
+);
+
+/// The member has started without a leader, so its revision or access rules may be outdated.
 pub const NOT_CAUGHT_UP: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this member has not reached a quorum since it started; try again, or use another endpoint",

@@ -4,9 +4,10 @@
 //! service.
 
 use super::call::Service;
+use super::errors::Status;
 use quorate_base::env::within;
 use quorate_kv::AlarmKind;
-use quorate_member::{Phase, RequestError, Role};
+use quorate_member::{CatchUp, Phase, RequestError, Role};
 use std::time::Duration;
 
 const READY_INTERVAL: Duration = Duration::from_millis(25);
@@ -71,12 +72,12 @@ impl Check {
 }
 
 impl Service {
-    /// Returns whether clients are served, which is from when the state is open until shutdown.
+    /// Returns whether clients are served, which is from when it has caught up until shutdown.
     pub fn is_serving(&self) -> bool {
         self.handle.status().phase == Phase::Joined && self.handle.reader().is_some()
     }
 
-    /// Waits until this member serves, knows a leader and has published its name.
+    /// Waits until this member has caught up, knows a leader and has published its name.
     pub async fn ready(&self) {
         loop {
             let own = self.member();
@@ -84,8 +85,9 @@ impl Service {
                 .members
                 .iter()
                 .any(|it| it.id == own.member_id && it.has_started());
-            if self.is_serving() && own.leader != 0 && is_published {
-                return self.wake_up().await;
+            let has_caught_up = own.catch_up == CatchUp::Complete;
+            if self.is_serving() && has_caught_up && own.leader != 0 && is_published {
+                return;
             }
             self.clock.timer(READY_INTERVAL).await;
         }
@@ -93,7 +95,7 @@ impl Service {
 
     /// Waits until this member has been removed, and has closed its state.
     pub async fn removed(&self) {
-        while self.member().phase != Phase::Removed || self.handle.reader().is_some() {
+        while self.member().phase != Phase::Removed || self.handle.reader_for_status().is_some() {
             self.clock.timer(REMOVED_INTERVAL).await;
         }
     }
@@ -104,7 +106,7 @@ impl Service {
             // Liveness always passes, because restarting a node that waits to be joined would not
             // help.
             Check::SerializableRead if probe == Probe::Live => Ok(()),
-            Check::SerializableRead => self.has_state(),
+            Check::SerializableRead => succeeds(self.reader()),
             Check::DataCorruption => self.is_intact(),
             Check::LinearizableRead => self.has_quorum().await,
             Check::NonLearner if self.handle.status().role == Role::Learner => {
@@ -150,8 +152,11 @@ impl Service {
         let alarm = alarms.find(|name| !excluded_alarms.iter().any(|it| it == name));
         let outcome = if let Some(name) = alarm {
             Err(format!("ALARM {name}"))
-        } else if serializable || member.role == Role::Learner {
-            self.has_state().map_err(range_error)
+        } else if serializable {
+            // This is used as a liveness probe, and a restart would not help a member to catch up.
+            succeeds(self.reader_for_status()).map_err(range_error)
+        } else if member.role == Role::Learner {
+            succeeds(self.reader()).map_err(range_error)
         } else if member.leader == 0 {
             Err("RAFT NO LEADER".to_owned())
         } else {
@@ -165,13 +170,6 @@ impl Service {
         outcome
     }
 
-    fn has_state(&self) -> Result<(), String> {
-        let reader = self.reader();
-        reader
-            .map(|_| ())
-            .map_err(|status| status.message.into_owned())
-    }
-
     /// Fails if this member knows of corruption in its WAL, found at startup, or in its revision
     /// log, found by any read since. Unlike in etcd, that does not depend on the `CORRUPT` alarm.
     fn is_intact(&self) -> Result<(), String> {
@@ -181,23 +179,33 @@ impl Service {
         if self.alarms().iter().any(|it| it.kind == AlarmKind::Corrupt) {
             return Err("alarm activated: CORRUPT".to_owned());
         }
-        match self.handle.reader().and_then(|reader| reader.damage()) {
+        match self
+            .handle
+            .reader_for_status()
+            .and_then(|reader| reader.damage())
+        {
             Some(damage) => Err(damage),
             None => Ok(()),
         }
     }
 
     async fn has_quorum(&self) -> Result<(), String> {
-        self.has_state()?;
+        succeeds(self.reader_for_status())?;
         if self.member().resources.sheds_clients {
             return Err(super::errors::DISK_STALLED.message.into_owned());
         }
         match within(&*self.clock, QUORUM_TIMEOUT, self.handle.read_barrier()).await {
-            Some(Ok(())) => Ok(()),
+            Some(Ok(())) => succeeds(self.reader()),
             Some(Err(error)) => Err(error.to_string()),
             None => Err("request timed out".to_owned()),
         }
     }
+}
+
+fn succeeds<T>(outcome: Result<T, Status>) -> Result<(), String> {
+    outcome
+        .map(drop)
+        .map_err(|status| status.message.into_owned())
 }
 
 fn range_error(why: String) -> String {

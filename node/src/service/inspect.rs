@@ -155,8 +155,10 @@ impl Call<'_> {
 
     /// Returns the caller's user name and permissions, and whether auth is enabled.
     pub async fn rights(self) -> Result<Rights, Status> {
+        self.client.service.settled().await;
         let _room = self.enter(Request::Overview).await?;
-        let (reader, credentials) = (self.client.service.reader()?, &self.client.credentials);
+        let reader = self.client.reader(Request::Overview)?;
+        let credentials = &self.client.credentials;
         Ok(Rights {
             is_auth_enabled: reader.auth().status.enabled,
             user: credentials.as_ref().map(|it| Arc::clone(&it.user)),
@@ -170,7 +172,9 @@ impl Call<'_> {
         let service = &self.client.service;
         let _room = self.enter(Request::Overview).await?;
         let standing = service.standing();
-        let briefing = service.briefing.lock().clone();
+        // The report describes the whole cluster, so outdated access rules must not disclose it.
+        let may_serve = standing.member.catch_up.may_serve();
+        let briefing = service.briefing.lock().clone().filter(|_| may_serve);
         let aged = |report: Briefing| (report.status, service.now_ms() - report.at_ms);
         Ok((standing, briefing.map(aged)))
     }

@@ -308,8 +308,6 @@ impl Service {
     async fn before_read(&self, is_serializable: bool) -> Result<(), Status> {
         if !is_serializable {
             self.handle.read_barrier().await?;
-        } else {
-            self.awake().await;
         }
         Ok(())
     }

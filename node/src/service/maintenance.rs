@@ -108,14 +108,15 @@ impl Service {
     /// Returns the active alarms in this member's local state.
     pub(super) fn alarms(&self) -> Vec<Alarm> {
         self.handle
-            .reader()
+            .reader_for_status()
             .map(|it| it.alarms())
             .unwrap_or_default()
     }
 
     /// Returns this member's local status, without contacting its peers.
     pub fn standing(&self) -> Standing {
-        let (reader, time) = (self.handle.reader(), self.handle.time());
+        let reader = self.handle.reader_for_status();
+        let time = self.handle.time();
         let last_ms = reader.as_ref().map_or(0, |it| it.last_change_ms());
         let lead_ms = last_ms.checked_sub(time.unix_ms);
         Standing {
@@ -160,14 +161,14 @@ impl Call<'_> {
         Ok(standing)
     }
 
-    /// Returns the status for etcd's `Status`, whose clients rely on the revision. It waits until
-    /// the member has a state that includes every acknowledged write, or has found no quorum.
+    /// Returns the status for etcd's `Status`, whose clients rely on the revision. It waits
+    /// briefly until the member has a state that includes every acknowledged write.
     pub(crate) async fn settled_status(self) -> Result<Standing, Status> {
         let service = &self.client.service;
         // Use a short timeout. Administrators query a member that cannot join to learn the reason.
-        service.state_opened(service.peer_timeout()).await?;
-        service.reader()?;
-        service.awake().await;
+        service.state_opened().await?;
+        service.reader_for_status()?;
+        service.settled().await;
         let standing = self.status().await?;
         standing.stored.ok_or(errors::STATE_NOT_OPEN)?;
         Ok(standing)

@@ -67,7 +67,7 @@ impl Service {
                 .with_label_values(&[&*hex(alarm.member), alarm.kind.name()])
                 .set(1);
         }
-        if let Some(reader) = self.handle.reader() {
+        if let Some(reader) = self.handle.reader_for_status() {
             of.auth_revision.set(signed(reader.auth().status.revision));
             of.memory_state_bytes.set(signed(reader.memory().bytes));
             of.leases.set(signed(reader.leases_total()));

@@ -16,8 +16,8 @@
 //! representation.
 //!
 //! Reading order: `call`, `kv`, `response`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
-//! `history`, `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `overload`,
-//! `space`, `budget`.
+//! `history`, `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `gate`,
+//! `overload`, `space`, `budget`.
 //!
 //! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
@@ -31,6 +31,7 @@ mod declared_auth;
 mod defragment;
 mod election;
 pub mod errors;
+mod gate;
 mod health;
 mod history;
 mod inspect;
@@ -46,7 +47,6 @@ mod response;
 mod samples;
 mod snapshot;
 mod space;
-mod startup;
 mod timers;
 mod watch;
 

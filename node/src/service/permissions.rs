@@ -280,10 +280,11 @@ impl Client {
     /// rejecting.
     pub(super) async fn permit(&self, asked: Request<'_>) -> Result<Scope, Status> {
         let check = || {
-            self.service
-                .handle
-                .reader()
-                .map(|reader| self.authorize_arrival(&reader, asked))
+            let reader = match asked.served_by() {
+                ServedBy::Nodes => self.service.handle.reader_for_status(),
+                ServedBy::Members | ServedBy::Voters => self.service.handle.reader(),
+            };
+            reader.map(|reader| self.authorize_arrival(&reader, asked))
         };
         let keyspace = match (check(), asked) {
             (Some(Ok(keyspace)), _) => keyspace,
@@ -298,7 +299,9 @@ impl Client {
             _ => {
                 // Ignore a failed read barrier: without a quorum, the local auth state decides.
                 let _ = self.service.handle.read_barrier().await;
-                let checked = check().unwrap_or(Err(errors::STATE_NOT_OPEN));
+                let obstacle = || self.service.start_obstacle();
+                let checked =
+                    check().ok_or_else(|| obstacle().unwrap_or(errors::STATE_NOT_OPEN))?;
                 checked.inspect_err(|_| self.follow_keyspace())?
             }
         };
@@ -310,8 +313,14 @@ impl<'a> Call<'a> {
     /// Admits and authorizes the call, or rejects it. Every call of etcd's API starts here.
     pub(super) async fn enter(self, asked: Request<'_>) -> Result<Entered<'a>, Status> {
         let served_by = asked.served_by();
-        if served_by != ServedBy::Nodes {
-            self.await_start().await?;
+        let service = &self.client.service;
+        // A learner rejects most calls whether or not it has caught up, so they need not wait.
+        let is_futile = served_by == ServedBy::Voters
+            && !service.handle.catch_up().may_serve()
+            && service.member().is_standby;
+        if served_by != ServedBy::Nodes && !is_futile {
+            let needs_quorum = served_by == ServedBy::Voters && !matches!(asked, Request::Watch(_));
+            self.await_member(needs_quorum).await?;
         }
         let _room = self.admit(served_by)?;
         if self.client.is_read_only && asked.may_change_something() {
@@ -328,10 +337,21 @@ impl<'a> Call<'a> {
     /// Waits while the member starts. A call that requires a leader also waits briefly for an
     /// election, both after the start and just after the leader was lost.
     pub(crate) async fn await_start(self) -> Result<(), Status> {
+        self.await_member(false).await
+    }
+
+    async fn await_member(self, needs_quorum: bool) -> Result<(), Status> {
         let service = &self.client.service;
-        service.started().await?;
+        match service.started().await {
+            // Clients know etcd's error for a call that fails for lack of a leader.
+            Err(error)
+                if error == errors::NOT_CAUGHT_UP && (needs_quorum || self.terms.needs_leader) =>
+            {
+                return Err(errors::NO_LEADER);
+            }
+            started => started?,
+        }
         if self.terms.needs_leader {
-            service.awake().await;
             service.failed_over().await;
         }
         Ok(())

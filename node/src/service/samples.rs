@@ -65,7 +65,7 @@ impl Service {
             let [_, watchers, ..] = self.hub.lock().counts();
             let point = Point {
                 at_ms: self.unix_ms(),
-                bytes: self.handle.reader().map(|it| it.sizes().in_use),
+                bytes: self.handle.reader_for_status().map(|it| it.sizes().in_use),
                 watchers,
                 leader_changes: self.metrics.member.leader_changes.get(),
                 reads: total(&reads) as f32 / seconds,
@@ -101,7 +101,7 @@ impl Service {
         let [reads, writes] = self.timers.reads_and_writes();
         Reading {
             monotonic_ms: self.now_ms(),
-            revision: self.handle.reader().map(|it| it.revision().0),
+            revision: self.handle.reader_for_status().map(|it| it.revision().0),
             reads,
             writes,
         }

@@ -110,7 +110,10 @@ impl Service {
 
     /// Returns whether memory is so full that a keyspace move into this cluster must stop.
     pub(super) fn is_memory_nearly_full(&self) -> bool {
-        let used_bytes = self.handle.reader().map_or(0, |it| it.memory().bytes);
+        let used_bytes = self
+            .handle
+            .reader_for_status()
+            .map_or(0, |it| it.memory().bytes);
         used_bytes > self.memory_limit().state_bytes / 8 * 7
     }
 
@@ -144,7 +147,7 @@ impl Service {
         }
         self.memory_shortage().or_else(|| {
             let quota_bytes = self.settings.quota_backend_bytes()?;
-            let sizes = self.handle.reader()?.sizes();
+            let sizes = self.handle.reader_for_status()?.sizes();
             let in_use_bytes = sizes.in_use;
             let is_refused = quota::check(cost_bytes, sizes, quota_bytes).is_err();
             is_refused.then_some(Shortage::Quota {
@@ -155,7 +158,10 @@ impl Service {
     }
 
     fn memory_shortage(&self) -> Option<Shortage> {
-        let (state, limit) = (self.handle.reader()?.memory(), self.memory_limit());
+        let (state, limit) = (
+            self.handle.reader_for_status()?.memory(),
+            self.memory_limit(),
+        );
         // Discount keys deleted at the compacted revision, as freeing them needs another write.
         let spared_bytes = match state.is_compacted {
             true => state.spared_bytes,
@@ -194,7 +200,7 @@ impl Service {
         let limits = &self.config.limits;
         let used_bytes = self
             .handle
-            .reader()
+            .reader_for_status()
             .map_or(0, |reader| reader.memory().bytes);
         let unused_bytes = limits.state_bytes.saturating_sub(used_bytes);
         RESPONSE_BYTES_MIN

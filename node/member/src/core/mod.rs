@@ -20,6 +20,7 @@ mod apply;
 mod backlog;
 mod batching;
 mod calls;
+mod catch_up;
 mod changes;
 mod comparison;
 mod disk_health;
@@ -170,6 +171,7 @@ pub struct Core {
     resources: resources::ResourceWatch,
 
     // The phase of this member.
+    progress: catch_up::Progress,
     /// Whether the state machine is closed because a snapshot is about to replace it.
     exchanging: bool,
     /// This member's removal has been applied, or a majority of the other voters reports it.
@@ -220,6 +222,7 @@ impl Core {
             comparison: Comparison::new(config.comparison.is_on()),
             levels: FeatureLevels::new(config.recorded_level, config.is_new_cluster),
             resources: resources::ResourceWatch::default(),
+            progress: catch_up::Progress::new(&raft),
             exchanging: false,
             removed: false,
             was_voter: false,
@@ -501,6 +504,7 @@ impl Core {
             }
         }
         self.leader.tick();
+        self.progress.tick(self.raft.leader().is_some());
         self.weigh_refusals();
         let election_ms = self.config.election_ms;
         let ms_max = REQUEST_MS_MAX + 2 * election_ms;
@@ -554,6 +558,9 @@ impl Core {
         }
         self.end_confirmed_rounds();
         self.flush_leases();
+        if self.reads.needs_first_barrier() && self.check_serves(false).is_ok() {
+            self.reads.request_round();
+        }
         if let Some(round) = self.reads.next_round() {
             match self.raft.read(round, &mut self.out) {
                 Ok(()) => {

@@ -34,6 +34,9 @@ pub struct Reads {
     confirmed: BTreeMap<LogIndex, Vec<WaitingRead>>,
     next: u64,
     len: usize,
+    /// Whether the next round starts even if no read waits for it.
+    is_requested: bool,
+    has_passed_barrier: bool,
 }
 
 impl Reads {
@@ -57,13 +60,29 @@ impl Reads {
         });
     }
 
+    /// Returns whether the state has reached the floor of any round, even one without reads.
+    pub fn has_passed_barrier(&self) -> bool {
+        self.has_passed_barrier
+    }
+
+    /// Returns whether no round has completed yet, and none is under way.
+    pub fn needs_first_barrier(&self) -> bool {
+        !self.has_passed_barrier && self.rounds.is_empty() && self.confirmed.is_empty()
+    }
+
+    /// Makes the next call of [`Reads::next_round`] return a round even if no read waits.
+    pub fn request_round(&mut self) {
+        self.is_requested = true;
+    }
+
     pub fn has_room(&self) -> bool {
         self.rounds.len() < READ_ROUNDS_MAX && self.confirmed.len() < CONFIRMED_MAX
     }
 
     /// Returns an unused ID for a round of all waiting reads, if another round may start (E2).
     pub fn next_round(&mut self) -> Option<ReadId> {
-        if self.waiting.is_empty() || !self.has_room() {
+        let is_requested = std::mem::take(&mut self.is_requested);
+        if self.waiting.is_empty() && !is_requested || !self.has_room() {
             return None;
         }
         self.next += 1;
@@ -90,7 +109,7 @@ impl Reads {
             return;
         };
         if floor <= applied {
-            self.finish(reads, &Ok(()));
+            self.pass(reads);
         } else {
             self.confirmed.entry(floor).or_default().extend(reads);
         }
@@ -110,7 +129,7 @@ impl Reads {
                 return;
             }
             let reads = entry.remove();
-            self.finish(reads, &Ok(()));
+            self.pass(reads);
         }
     }
 
@@ -142,6 +161,11 @@ impl Reads {
         all.extend(rounds.flat_map(|round| round.reads));
         all.extend(std::mem::take(&mut self.confirmed).into_values().flatten());
         self.finish(all, &Err(error.clone()));
+    }
+
+    fn pass(&mut self, reads: Vec<WaitingRead>) {
+        self.has_passed_barrier = true;
+        self.finish(reads, &Ok(()));
     }
 
     fn finish(&mut self, reads: Vec<WaitingRead>, result: &Result<(), RequestError>) {

@@ -88,6 +88,7 @@ impl Core {
             } else {
                 Phase::Joined
             },
+            catch_up: self.catch_up(),
             cluster_id: self.cluster_id(),
             cluster_uuid: Some(self.config.cluster_uuid),
             member_id: self.id(),

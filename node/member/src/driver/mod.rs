@@ -61,7 +61,7 @@ use crate::handle::Handle;
 use crate::metrics::{ApplyTimes, Metrics};
 use crate::reply::Reply;
 use crate::transport::Transport;
-use crate::types::{MemberStatus, RequestError};
+use crate::types::{CatchUp, MemberStatus, RequestError};
 use quorate_raft::mark;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -405,6 +405,9 @@ impl Driver {
                 _ => self.metrics.member.leader_changes.inc(),
             }
         }
+        if (self.published.as_ref()).is_some_and(|before| before.catch_up != status.catch_up) {
+            log_catch_up(&status);
+        }
         if self.published.as_ref() != Some(&status) {
             self.shared.status.store(Arc::new(status.clone()));
             self.published = Some(status);
@@ -441,6 +444,20 @@ impl Driver {
             return Err(Ended::Stopped);
         }
         Ok(())
+    }
+}
+
+fn log_catch_up(status: &MemberStatus) {
+    let applied = status.applied;
+    match status.catch_up {
+        CatchUp::Pending => tracing::info!(applied, "catching up before serving clients"),
+        CatchUp::Blocked => tracing::warn!(
+            applied,
+            "no leader: serving no data, because this member's users and permissions may be \
+             outdated. Start or reconnect a majority of the members"
+        ),
+        CatchUp::LocalOnly => tracing::warn!(applied, "no leader: serving the local state"),
+        CatchUp::Complete => tracing::info!(applied, "caught up with the cluster"),
     }
 }
 

@@ -68,6 +68,7 @@ pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
             Some(identity) if is_fenced(&identity, epoch_told) => Phase::Fenced,
             Some(_) => Phase::Joined,
         },
+        catch_up: crate::CatchUp::Pending,
         cluster_id: identity.map_or(0, |identity| identity.cluster_id),
         cluster_uuid: identity.map(|identity| identity.cluster_uuid),
         member_id: identity.map_or(0, |identity| identity.member_id.0),

@@ -7,7 +7,7 @@ use crate::driver::event::Event;
 use crate::driver::shared::Shared;
 use crate::driver::volume::Volume;
 use crate::handle::Handle;
-use crate::types::{MemberStatus, MembershipView, Phase, Role};
+use crate::types::{CatchUp, MemberStatus, MembershipView, Phase, Role};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::real::{RealDisk, SystemClock};
@@ -163,6 +163,11 @@ fn status(joined: bool) -> MemberStatus {
             Phase::Joined
         } else {
             Phase::Unjoined
+        },
+        catch_up: if joined {
+            CatchUp::Complete
+        } else {
+            CatchUp::Pending
         },
         cluster_id: if joined { 0xbeef } else { 0 },
         cluster_uuid: joined.then_some([7; 16]),

@@ -34,6 +34,17 @@ impl TestCore {
     /// Creates a member of a cluster of `voters` that has applied its first entry. Its state
     /// becomes durable only when the test calls `flush`.
     pub fn of(voters: usize, tail_bytes_max: u64) -> Self {
+        Self::with_log(voters, tail_bytes_max, |_| Vec::new(), LogIndex(1))
+    }
+
+    /// Like `of`, for a member that starts with further entries in its log, and with this commit
+    /// index. `later` returns the entries for the member's ID.
+    pub fn with_log(
+        voters: usize,
+        tail_bytes_max: u64,
+        later: impl FnOnce(u64) -> Vec<Entry>,
+        commit: LogIndex,
+    ) -> Self {
         let root = tempfile::tempdir().unwrap();
         let urls = |number| format!("http://127.0.0.1:{number}");
         let list: Vec<InitialMember> = (1..=voters)
@@ -61,8 +72,8 @@ impl TestCore {
                 term: Term(1),
                 vote: None,
             },
-            entries: vec![first],
-            commit: LogIndex(1),
+            entries: [vec![first], later(new.member_id)].concat(),
+            commit,
             ..Restored::default()
         };
         let raft = Node::new(raft_config(new.member_id), restored).unwrap();

@@ -11,6 +11,8 @@ fn follower() -> TestCore {
     let mut lone = TestCore::of(3, 1 << 20);
     let (commit, round) = (LogIndex(1), 1);
     lone.hear_raft(lone.peers[0], 2, Message::Heartbeat { commit, round });
+    let first_barrier = asked_round(&mut lone).unwrap();
+    confirm(&mut lone, 2, first_barrier);
     lone.take_sent();
     lone
 }

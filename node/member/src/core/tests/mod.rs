@@ -1,5 +1,6 @@
 //! Tests the core in isolation, without threads, log or network.
 
+mod catch_up;
 mod comparison;
 pub mod fixture;
 mod history;

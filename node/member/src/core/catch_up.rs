@@ -1,0 +1,82 @@
+//! Decides whether this member's state may be served to clients.
+//!
+//! The state holds the access rules along with the data. A member that replays the log therefore
+//! passes through states in which auth is off, or in which a deleted user still exists. It serves
+//! only once a read barrier has shown that it has left those states behind.
+//!
+//! No barrier completes without a leader. A restarted member then serves its local state, but only
+//! if its data directory proves both of these:
+//!
+//! - It had finished joining. Its own name is in the state, and it proposes that only after the
+//!   join, so the state has every entry that was committed by then.
+//! - A crash has not undone an access change that it had applied. It applies such an entry only
+//!   once that is durable in its own log, and has applied the last one in the log again.
+
+use crate::core::{Core, LEADERLESS_ELECTIONS};
+use crate::types::CatchUp;
+use quorate_kv::{Command, Member};
+use quorate_raft::{Entry, LogIndex, Node, Payload, mark};
+
+pub struct Progress {
+    /// The last access change that was in the log at the start, and that the state lacked.
+    access_change: LogIndex,
+    /// The number of ticks since the start, or since a leader was last known.
+    leaderless_ticks: u64,
+}
+
+impl Progress {
+    pub fn new(raft: &Node) -> Self {
+        let status = raft.status();
+        let unapplied = raft.entries_between(status.applied, status.last.index);
+        let last_change = |entries: Vec<Entry>| {
+            let change = entries.into_iter().rfind(changes_access);
+            change.map_or(LogIndex(0), |entry| entry.id.index)
+        };
+        Self {
+            access_change: unapplied.map_or(status.last.index, last_change),
+            leaderless_ticks: 0,
+        }
+    }
+
+    pub fn tick(&mut self, has_leader: bool) {
+        self.leaderless_ticks = match has_leader {
+            true => 0,
+            false => self.leaderless_ticks + 1,
+        };
+    }
+}
+
+fn changes_access(entry: &Entry) -> bool {
+    matches!(&entry.payload, Payload::Command(command) if Command::changes_access(command))
+}
+
+impl Core {
+    pub(super) fn catch_up(&self) -> CatchUp {
+        // Until a restored state has raised its revision, clients may have seen higher ones.
+        let is_usable = !self.is_repairing() && !self.store.awaits_leap();
+        if is_usable && self.reads.has_passed_barrier() {
+            return CatchUp::Complete;
+        }
+        let leaderless_ms = self.progress.leaderless_ticks * self.config.tick_ms;
+        let has_given_up = leaderless_ms >= LEADERLESS_ELECTIONS * self.config.election_ms;
+        if self.raft.leader().is_some() || !has_given_up {
+            return CatchUp::Pending;
+        }
+        let is_published = |member: &Member| member.id == self.id() && member.has_started();
+        let has_joined = self.members.iter().any(is_published);
+        let has_its_rules = self.applied().index >= self.progress.access_change;
+        mark!("catch-up: no leader during the join", !has_joined);
+        mark!("catch-up: an access change is in doubt", !has_its_rules);
+        match is_usable && has_joined && has_its_rules {
+            true => CatchUp::LocalOnly,
+            false => CatchUp::Blocked,
+        }
+    }
+
+    /// Returns whether the next committed entry changes the access rules, and must therefore wait
+    /// until it is durable in this member's log. Other entries need only a quorum's logs.
+    pub(super) fn awaits_own_sync(&self) -> bool {
+        let is_unsynced = |entry: &&Entry| entry.id.index > self.raft.durable();
+        (self.to_apply.front().filter(is_unsynced)).is_some_and(changes_access)
+    }
+}
