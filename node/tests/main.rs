@@ -4,6 +4,7 @@ mod auth;
 mod auth_matrix;
 mod auto_compaction;
 mod catching_up;
+mod copies;
 mod embedded;
 mod inspect;
 mod keyspaces;

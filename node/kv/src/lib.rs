@@ -49,6 +49,7 @@ mod browse;
 mod change;
 pub mod command;
 mod compactor;
+pub mod copies;
 mod counts;
 mod digest;
 pub mod error;

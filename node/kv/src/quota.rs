@@ -18,7 +18,8 @@ const PUT_OVERHEAD_BYTES: u64 = 256;
 /// The quota cost of one lease grant, in bytes.
 pub const LEASE_BYTES: u64 = 64;
 
-/// Returns the most bytes that `op` can add to the store, or 0 if a full store still allows it.
+/// Returns the most bytes that `op` can add to the store, or 0 if a full store still allows it. The
+/// values that it copies depend on the state, and are measured in [`crate::copies`].
 pub fn cost(op: &Op) -> u64 {
     match op {
         Op::Put(put) => put_cost(put),

@@ -1,6 +1,7 @@
 //! The `Service`, `Client` and `Call` types. The module for each API adds its methods to them.
 
 use super::budget::Share;
+use super::copies::Copies;
 use super::errors::{self, Status};
 use super::gate::GatedHandle;
 use super::keyspace::{Tenant, Tenants};
@@ -156,6 +157,7 @@ pub struct Service {
     pub(super) briefing: Mutex<Option<Briefing>>,
     /// Whether a status request has waited in vain for the member to catch up.
     pub(super) is_start_slow: AtomicBool,
+    pub(super) copies: Copies,
     /// The cost of the smallest write that was rejected for lack of space and would still be
     /// rejected, or `u64::MAX` if there is none.
     pub(super) refused_bytes: AtomicU64,
@@ -191,6 +193,7 @@ impl Service {
             points: Mutex::default(),
             rendering: Mutex::default(),
             is_start_slow: AtomicBool::new(false),
+            copies: Copies::default(),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),

@@ -169,7 +169,7 @@ async fn write_put(
         stopwatch.enter(Phase::Room);
         room = call.room_for_write(scope, &put).await?;
     }
-    let applied = propose(call.client, charged(call, scope, stopwatch, Op::Put(put))).await?;
+    let applied = propose_write(call, scope, stopwatch, Op::Put(put)).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::Put(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -198,8 +198,7 @@ async fn write_delete(
         stopwatch.enter(Phase::Room);
         room = call.room_for_write(scope, &delete).await?;
     }
-    let op = charged(call, scope, stopwatch, Op::DeleteRange(delete));
-    let applied = propose(call.client, op).await?;
+    let applied = propose_write(call, scope, stopwatch, Op::DeleteRange(delete)).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::DeleteRange(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -232,18 +231,23 @@ async fn write_txn(
     scope.admit_response(scanned.compared_bytes).await?;
     stopwatch.enter(Phase::Room);
     let room = call.room_for_write(scope, &txn).await?;
-    let applied = propose(call.client, charged(call, scope, stopwatch, Op::Txn(txn))).await?;
+    let applied = propose_write(call, scope, stopwatch, Op::Txn(txn)).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::Txn(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
-/// Charges the keyspace for values that `op` copies with `ignore_value`, and times the quorum wait.
-fn charged(call: Call<'_>, scope: &Scope, stopwatch: &mut Stopwatch<'_>, op: Op) -> Op {
+/// Proposes a write after charging for the values that it copies, and times the quorum wait.
+async fn propose_write(
+    call: Call<'_>,
+    scope: &Scope,
+    stopwatch: &mut Stopwatch<'_>,
+    op: Op,
+) -> Result<(Revision, Response), Status> {
     stopwatch.enter(Phase::Quorum);
-    scope.charge_copies(&call.client.service, &op);
-    op
+    let _copying = call.client.service.admit_copies(scope, &op).await?;
+    propose(call.client, op).await
 }
 
 /// Completes an applied write's response by reading its key-value pairs from disk, if it has any.

@@ -17,7 +17,7 @@
 //!
 //! Reading order: `call`, `kv`, `response`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
 //! `history`, `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `gate`,
-//! `overload`, `space`, `budget`.
+//! `overload`, `space`, `copies`, `budget`.
 //!
 //! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
@@ -27,6 +27,7 @@ mod backup;
 pub(crate) mod budget;
 mod call;
 mod cluster;
+mod copies;
 mod declared_auth;
 mod defragment;
 mod election;

@@ -224,6 +224,19 @@ async fn nearly_full_cluster_rejects_writes_of_the_largest_keyspace_first() {
 }
 
 #[tokio::test]
+async fn keyspace_quota_counts_the_values_that_a_request_copies() {
+    let pool = Pool::new().await;
+    pool.save("shop", json!({"quota_bytes": 100_000}));
+    for key in ["a", "b"] {
+        assert_eq!(pool.put(&pool.shop, key, vec![0; 30_000]), "");
+    }
+    let copy = |key| json!({"request_put": {"key": encoded(key), "ignore_value": true}});
+    let both = json!({"success": [copy("a"), copy("b")]});
+    assert_eq!(pool.post(&pool.shop, "kv/txn", both)["message"], NO_SPACE);
+    pool.ok(&pool.shop, "kv/txn", json!({"success": [copy("a")]}));
+}
+
+#[tokio::test]
 async fn keyspace_quota_limits_the_number_of_leases() {
     let pool = Pool::new().await;
     pool.save("shop", json!({"quota_bytes": 2048}));

@@ -18,7 +18,7 @@ mod view;
 pub(super) use departures::Tenancy;
 pub(crate) use listing::Listed;
 pub(super) use routes::{departure, rejection};
-pub(super) use tenant::{Cost, Prepaid, Tenant, Tenants};
+pub(super) use tenant::{Cost, Pending, Prepaid, Tenant, Tenants};
 
 use super::call::Call;
 use super::errors::{Code, Status};

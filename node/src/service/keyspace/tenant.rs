@@ -12,8 +12,8 @@ use crate::service::errors::{self, Status};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
 use quorate_base::env::locks::Mutex;
+use quorate_kv::Reader;
 use quorate_kv::keyspace::{Keyspace, Keyspaces};
-use quorate_kv::{Interval, Op, Put, RangeRequest, Reader, Txn, TxnOp, Weight};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -107,6 +107,11 @@ impl Tenant {
         turn.map(drop).ok_or_else(errors::keyspace_throttled)
     }
 
+    fn reject_as_full(&self) -> Status {
+        self.note_limit("quota");
+        errors::keyspace_full()
+    }
+
     fn note_limit(&self, limit: &'static str) {
         *self.limited.lock() = Some((limit, self.clock.monotonic_ns()));
     }
@@ -179,10 +184,7 @@ impl Scope {
                 service.handle.read_barrier().await?;
                 pending = service.reserve_space(keyspace, tenant, cost)?;
             }
-            let Some(pending) = pending else {
-                tenant.note_limit("quota");
-                return Err(errors::keyspace_full());
-            };
+            let pending = pending.ok_or_else(|| tenant.reject_as_full())?;
             let per_second = keyspace.settings.limits.write_bytes_per_second;
             tenant.pace(&tenant.written, bytes, per_second).await?;
             Ok(Some(pending))
@@ -224,23 +226,26 @@ impl Scope {
         }
     }
 
-    /// Charges the write rate limit for stored values that `ignore_value` puts copy. A small
-    /// request could otherwise add megabytes of history.
-    pub(in crate::service) fn charge_copies(&self, service: &Service, op: &Op) {
-        if let Some((keyspace, tenant)) = &self.0
-            && let Some(reader) = service.handle.reader()
-        {
-            let bytes = match op {
-                Op::Put(put) => copied_by_put(&reader, put),
-                Op::Txn(txn) => copied_by_txn(&reader, txn),
-                _ => 0,
-            };
-            let per_second = keyspace.settings.limits.write_bytes_per_second;
-            tenant
-                .written
-                .lock()
-                .charge(bytes, per_second, tenant.clock.monotonic_ns());
-        }
+    /// Checks the values that a write copies against the keyspace's quota and share. They count
+    /// toward the write rate of later requests, so that the rate never rules out a large copy.
+    pub(in crate::service) fn admit_copies(
+        &self,
+        service: &Service,
+        bytes: u64,
+    ) -> Result<Option<Pending>, Status> {
+        let Some((keyspace, tenant)) = &self.0 else {
+            return Ok(None);
+        };
+        let cost = Cost {
+            quota_bytes: bytes,
+            ..Cost::default()
+        };
+        let pending = service.reserve_space(keyspace, tenant, cost)?;
+        let pending = pending.ok_or_else(|| tenant.reject_as_full())?;
+        let per_second = keyspace.settings.limits.write_bytes_per_second;
+        let now_ns = tenant.clock.monotonic_ns();
+        tenant.written.lock().charge(bytes, per_second, now_ns);
+        Ok(Some(pending))
     }
 
     /// Counts a large response as several requests.
@@ -255,24 +260,6 @@ impl Scope {
             tenant.requests.lock().charge(amount, per_second, now_ns);
         }
     }
-}
-
-fn copied_by_put(reader: &Reader, put: &Put) -> u64 {
-    if !put.ignore_value {
-        return 0;
-    }
-    let current = RangeRequest::new(Interval::Key(put.key.clone()));
-    reader.weigh(&current, Weight::MAX).bytes
-}
-
-fn copied_by_txn(reader: &Reader, txn: &Txn) -> u64 {
-    let copied = |op: &TxnOp| match op {
-        TxnOp::Put(put) => copied_by_put(reader, put),
-        TxnOp::Txn(nested) => copied_by_txn(reader, nested),
-        TxnOp::Range(_) | TxnOp::DeleteRange(_) | TxnOp::Empty => 0,
-    };
-    let branch = |ops: &[TxnOp]| ops.iter().map(copied).sum::<u64>();
-    branch(&txn.success).max(branch(&txn.failure))
 }
 
 /// Returns the bytes per second allowed for a keyspace's watchers, under its current limits.

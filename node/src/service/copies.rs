@@ -1,0 +1,157 @@
+//! Admits writes that copy stored values with `ignore_value`, and charges them for the copies.
+//!
+//! The size of a copy is known only from the state, and a value can grow until the write is
+//! applied. That can only make the quota inexact, and limiting the copies in flight bounds the
+//! error. The memory for applying a write does not depend on this module.
+
+use super::budget::ROOM_TIMEOUT;
+use super::call::Service;
+use super::errors::{self, Code, Status};
+use super::keyspace::{Pending, Scope};
+use quorate_base::env::within;
+use quorate_base::feature_level::FeatureLevel;
+use quorate_kv::{Op, Reader, copies, quota};
+use quorate_storage::space::is_short;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// The most copies that a member has in flight. A write with more of them runs alone.
+const IN_FLIGHT_MAX: u32 = 64;
+/// The most that one write may copy, because no other write is applied in the meantime. It is
+/// etcd's default quota.
+const WRITE_BYTES_MAX: u64 = 2 << 30;
+/// A backup holds a revision in memory up to this many times, to compress and encrypt it.
+const BACKUP_BUFFERS: u64 = 4;
+
+/// The copies that this member has admitted, and has not applied yet.
+pub(super) struct Copies {
+    slots: Semaphore,
+    pending_bytes: AtomicU64,
+}
+
+impl Default for Copies {
+    fn default() -> Self {
+        Self {
+            slots: Semaphore::new(IN_FLIGHT_MAX as usize),
+            pending_bytes: AtomicU64::new(0),
+        }
+    }
+}
+
+/// Counts a write's copies toward the quotas until it is dropped.
+pub(super) struct Copying<'a> {
+    _in_cluster: Reserved<'a>,
+    _in_keyspace: Option<Pending>,
+    _slots: SemaphorePermit<'a>,
+}
+
+struct Reserved<'a> {
+    pending_bytes: &'a AtomicU64,
+    bytes: u64,
+}
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        self.pending_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+impl Service {
+    /// Reserves space for the values that `op` copies, if any. Its keys must have their prefix.
+    pub(super) async fn admit_copies(
+        &self,
+        scope: &Scope,
+        op: &Op,
+    ) -> Result<Option<Copying<'_>>, Status> {
+        let count = copies::count(op);
+        if count == 0 {
+            return Ok(None);
+        }
+        Box::pin(self.reserve_copies(scope, op, count))
+            .await
+            .map(Some)
+    }
+
+    async fn reserve_copies(
+        &self,
+        scope: &Scope,
+        op: &Op,
+        count: u64,
+    ) -> Result<Copying<'_>, Status> {
+        // A member that lags would measure outdated values.
+        self.handle.read_barrier().await?;
+        let copies = &self.copies;
+        let slots = (copies.slots).acquire_many(count.min(IN_FLIGHT_MAX.into()) as u32);
+        let slots = within(&*self.clock, ROOM_TIMEOUT, slots).await;
+        let _slots = slots
+            .and_then(Result::ok)
+            .ok_or(errors::TOO_MANY_REQUESTS)?;
+        let reader = self.reader()?;
+        let bytes = reader.copied_bytes(op);
+        let pending_bytes = bytes + copies.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let _in_cluster = Reserved {
+            pending_bytes: &copies.pending_bytes,
+            bytes,
+        };
+        // These errors raise no alarm, because there may be plenty of space for other writes.
+        let rejection = |excess| {
+            let text = format!("quorate: ignore_value would copy {bytes} bytes, but {excess}");
+            Status::new(Code::ResourceExhausted, text)
+        };
+        // A single value may always be copied, because one write has stored it.
+        if let Some(excess) = self.write_excess(&reader, bytes).filter(|_| count > 1) {
+            return Err(rejection(excess));
+        }
+        if let Some(excess) = self.space_excess(quota::cost(op) + pending_bytes) {
+            // The client of a keyspace must not learn how much its neighbors store.
+            return Err(match scope.keyspace() {
+                Some(_) => errors::keyspace_full(),
+                None => rejection(excess),
+            });
+        }
+        Ok(Copying {
+            _in_cluster,
+            _in_keyspace: scope.admit_copies(self, bytes)?,
+            _slots,
+        })
+    }
+
+    /// Returns the limit for one write that copying `bytes` would exceed, with the remedy.
+    fn write_excess(&self, reader: &Reader, bytes: u64) -> Option<String> {
+        let state_bytes = self.memory_limit().state_bytes;
+        let unused_bytes = state_bytes.saturating_sub(reader.memory().bytes);
+        let is_backed_up = self.handle.backup_hold().is_some();
+        // A member of an earlier version, or one that is rolled back, buffers all copied values.
+        let may_be_buffered = reader.members().feature_level < FeatureLevel::BOUNDED_COPIES;
+        let limits = [
+            Some((WRITE_BYTES_MAX, "in one request: split the transaction")),
+            is_backed_up.then_some((
+                unused_bytes / BACKUP_BUFFERS,
+                "with continuous backup: split the transaction, or raise the memory limit",
+            )),
+            may_be_buffered.then_some((
+                unused_bytes,
+                "below feature level 5: split the transaction, or upgrade every member and run \
+                 `quorate feature-level raise`",
+            )),
+        ];
+        let (bytes_max, remedy) = limits.into_iter().flatten().min()?;
+        let bytes_max = bytes_max.max(self.config.limits.log_bytes as u64);
+        (bytes > bytes_max).then(|| format!("the limit is {bytes_max} bytes {remedy}"))
+    }
+
+    /// Returns why the cluster has no space for `cost_bytes` more, with the remedy.
+    fn space_excess(&self, cost_bytes: u64) -> Option<String> {
+        let space = self.handle.volume().space();
+        // A disk that does not report its size has a total of 0. The revision log writes a segment
+        // only if there is space for twice its size.
+        if space.total_bytes > 0 && is_short(space, 2 * cost_bytes) {
+            return Some(format!(
+                "only {} bytes are free on the disk: split the transaction, or use a larger disk",
+                space.free_bytes
+            ));
+        }
+        let shortage = self.shortage_for(cost_bytes)?.to_string();
+        Some(shortage.trim_start_matches("quorate: ").to_owned())
+    }
+}
