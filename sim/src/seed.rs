@@ -30,8 +30,12 @@ impl Edition {
     pub const KEYSPACES: Self = Self(7);
     /// Adds moves of keyspaces between two clusters.
     pub const MOVES: Self = Self(8);
+    /// Adds plain membership calls, and the drills for removals, shutdowns and fast clocks.
+    pub const PLAIN_CALLS: Self = Self(9);
+    /// Adds a thin pool that fills up under all members.
+    pub const THIN_POOLS: Self = Self(9);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::MOVES;
+    pub const LATEST: Self = Self::PLAIN_CALLS;
 }
 
 /// The input that determines every choice of a run.

@@ -149,12 +149,9 @@ impl Mixture for Options {
         world::run(self, trace)
     }
 
-    fn of(
-        Seed {
-            number: seed,
-            edition,
-        }: Seed,
-    ) -> Self {
+    fn of(seed: Seed) -> Self {
+        let edition = seed.edition;
+        let seed = seed.number;
         let mut tape = Tape::new(seed);
         let tape = &mut tape;
         let storage = one_of(tape, &[Storage::Wal, Storage::Parallel]);

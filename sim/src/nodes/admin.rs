@@ -2,9 +2,11 @@
 //!
 //! The cluster starts from etcd's flags, and an administrator adds, promotes, replaces and removes
 //! members manually. Each step starts from the state that a member currently reports, and can be
-//! repeated. A lost response therefore only costs one step.
+//! repeated. A lost response therefore only costs one step. A step is a compare-and-set call, or in
+//! some seeds one of etcd's `plain_calls`.
 
 use super::machine::{Machine, PEER_PORT, Program};
+use super::plain_calls::PlainCalls;
 use super::world::{World, sleep_ms};
 use crate::violation::{Violation, ensure};
 use quorate_base::env::Rng;
@@ -14,9 +16,10 @@ use quorate_node::NodeConfig;
 use quorate_node::client::Terms;
 use quorate_node::config::{InitialMember, InitialState, Start};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-#[derive(Debug)]
-enum Change {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
     Add(u64, String),
     Promote(u64),
     Remove(u64),
@@ -52,11 +55,15 @@ pub fn start(world: &Arc<World>) {
         });
     }
     world.spawn_daemon(|world, tape| {
+        let mut calls = PlainCalls::default();
         loop {
             sleep_ms(tape.between(1, world.options.changes_ms.max(500)));
+            if world.is_admin_paused.load(Ordering::Relaxed) {
+                continue;
+            }
             let wants_more = world.options.changes_ms > 0 && world.has_faults();
-            if wants_more || has_settled(world).is_err() {
-                step(world, wants_more, tape);
+            if wants_more || has_settled(world).is_err() || calls.has_unchecked() {
+                step(world, wants_more, &mut calls, tape);
             }
         }
     });
@@ -81,10 +88,11 @@ fn peer_url(machine: &Machine) -> String {
     format!("http://{}:{PEER_PORT}", machine.address)
 }
 
-fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
+fn step(world: &World, wants_more: bool, calls: &mut PlainCalls, tape: &mut Tape) -> Option<()> {
     let through = world.any_machine(tape);
     let view = through
         .ask(|client| async move { client.call(Terms::default()).membership(true).await.ok() })??;
+    calls.check(world, &view);
     let cluster_uuid = through.status()?.cluster_uuid?;
     let find = |is: &dyn Fn(&Member) -> bool| view.members.iter().find(|member| is(member));
     let size = view.members.len() as u64;
@@ -98,7 +106,9 @@ fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
         join(world.machine_of(learner), learner, &view, cluster_uuid);
         Change::Promote(learner.id)
     } else if size > world.options.voters {
-        Change::Remove(tape.pick(&view.members)?.id)
+        // A plain removal can take effect late. Choosing another member could then remove both.
+        let pending = find(&|member| world.options.has_plain_calls && calls.may_remove(member.id));
+        Change::Remove(pending.or_else(|| tape.pick(&view.members))?.id)
     } else if size < world.options.voters || wants_more {
         let mut urls = world.machines.iter().map(|machine| peer_url(machine));
         let free = urls.find(|url| find(&|member| member.peer_urls.contains(url)).is_none())?;
@@ -106,16 +116,31 @@ fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
     } else {
         return None;
     };
+    if world.options.has_plain_calls && world.has_faults() && tape.chance(900) {
+        let removed = find(&|member| change == Change::Remove(member.id));
+        let removed = removed.filter(|_| tape.chance(600));
+        calls.send(
+            removed.map_or(through, |member| world.machine_of(member)),
+            change,
+        );
+    } else if !compare_and_set(through, change.clone(), view.index) {
+        calls.note_open(change);
+    }
+    Some(())
+}
+
+/// Makes a change if the membership still has the index `expected`. Returns whether it succeeded.
+fn compare_and_set(through: &Machine, change: Change, expected: u64) -> bool {
     through.note(&format!("receives the membership change {change:x?}"));
-    through.ask(move |client| async move {
+    let succeeded = through.ask(move |client| async move {
         let call = client.call(Terms::default());
-        // The result is ignored, because the next step sees whether the change was made.
-        let _ = match change {
-            Change::Add(id, url) => call.add_learner(id, vec![url], view.index).await,
-            Change::Promote(id) => call.promote_learner(id, view.index).await,
-            Change::Remove(id) => call.remove_member(id, view.index).await,
-        };
-    })
+        match change {
+            Change::Add(id, url) => call.add_learner(id, vec![url], expected).await.is_ok(),
+            Change::Promote(id) => call.promote_learner(id, expected).await.is_ok(),
+            Change::Remove(id) => call.remove_member(id, expected).await.is_ok(),
+        }
+    });
+    succeeded == Some(true)
 }
 
 /// Joins a machine to the cluster as the member that was added for it, unless it already has.

@@ -22,6 +22,7 @@ use quorate_base::env::{Bucket as _, Rng};
 use quorate_kv::RangeRequest;
 use quorate_node::client::Terms;
 use quorate_node::config::{Backup, InitialMember, InitialState, Start};
+use quorate_node::sim::Status;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -113,6 +114,34 @@ impl Backups {
 
     fn archive(&self, bucket: &Arc<SimBucket>) -> Archive {
         Archive::new(URL.to_owned(), Arc::clone(bucket) as _, self.keys.clone())
+    }
+
+    /// Lists the archive as it is now.
+    pub fn catalog(&self) -> Result<Catalog, Violation> {
+        Catalog::read(&self.archive(&self.bucket.freeze())).map_err(failed("the listing"))
+    }
+
+    /// Returns the timeline that was started last. Call it only after a successful backup.
+    pub fn newest_timeline(&self) -> Result<Timeline, Violation> {
+        self.catalog()?.timelines.pop().ok_or_else(|| Violation {
+            property: "archive-reaches",
+            what: "the archive is empty after a successful backup".to_owned(),
+        })
+    }
+
+    /// Restores the archive as it is now, without naming a timeline, and checks the restored keys.
+    pub fn restore_copy(&self, world: &World, target: Target) -> Result<Restored, Violation> {
+        let copy = self.archive(&self.bucket.freeze());
+        let into = destination(&SimDisk::new(0), &mut Tape::new(world.random()));
+        let selector = Selector {
+            target,
+            timeline: None,
+            now_ms: Some(world.unix_ms()),
+        };
+        let restored = restore(&copy, &selector, &into, &mut |_, _| Ok(()));
+        let restored = restored.map_err(failed(format!("the restore of {target}")))?;
+        compare(world, &into, &restored)?;
+        Ok(restored)
     }
 
     /// Injects bucket outages. The last may outlast all other faults, until [`Backups::check`].
@@ -255,22 +284,7 @@ impl Backups {
         let (tape, members) = (&mut Tape::new(world.random()), world.members());
         let (_, machine) = tape.pick(&members).expect("the cluster has members");
         let last = copy_from(world, machine).cast_unsigned();
-        world.eventually(CATCH_UP_MS_MAX, || {
-            let waited = machine.ask(|client| async move {
-                client
-                    .call(Terms::default())
-                    .await_backup(false)
-                    .await
-                    .map(drop)
-            });
-            ensure(matches!(waited, Some(Ok(()))), "archive-reaches", || {
-                format!(
-                    "{waited:?}; {} reports {:?}",
-                    machine.name,
-                    machine.backup_report()
-                )
-            })
-        })?;
+        await_backup(world, machine)?;
         let (copy, mut copies) = (
             self.archive(&self.bucket.freeze()),
             self.copies.lock().clone(),
@@ -367,15 +381,27 @@ impl Backups {
 /// Requests an immediate backup from random members, which makes followers upload too.
 fn hurry(world: &World, tape: &mut Tape) {
     while world.pause(tape, 8000) {
-        let machine = world.any_machine(tape);
-        machine.ask(|client| async move {
-            client
-                .call(Terms::default())
-                .await_backup(false)
-                .await
-                .is_ok()
-        });
+        request_backup(world.any_machine(tape));
     }
+}
+
+/// Makes the call of `quorate backup wait`. Returns `None` if there is no response.
+pub fn request_backup(machine: &Machine) -> Option<Result<(), Status>> {
+    machine.ask(|client| async move {
+        let call = client.call(Terms::default());
+        call.await_backup(false).await.map(drop)
+    })
+}
+
+/// Waits until a member reports that all earlier writes can be restored.
+pub fn await_backup(world: &World, machine: &Machine) -> Result<(), Violation> {
+    world.eventually(CATCH_UP_MS_MAX, || {
+        let waited = request_backup(machine);
+        ensure(matches!(waited, Some(Ok(()))), "archive-reaches", || {
+            let report = machine.backup_report();
+            format!("{waited:?}; {} reports {report:?}", machine.name)
+        })
+    })
 }
 
 fn is_short_of_space(machine: &Machine) -> bool {
@@ -475,7 +501,7 @@ fn check_reads(world: &World, machine: &Machine, tape: &mut Tape) -> Result<(), 
     let Some(reader) = machine.reader().filter(|_| world.options.has_true_times()) else {
         return Ok(());
     };
-    let now_ms = BEGINNING_MS.cast_unsigned() + world.now_ms();
+    let now_ms = world.unix_ms();
     let unix_ms = tape.between(BEGINNING_MS.cast_unsigned(), now_ms);
     match reader.revision_at(unix_ms, now_ms) {
         Ok(revision) if revision <= reader.compact_revision() => Ok(()),
@@ -488,7 +514,7 @@ fn check_reads(world: &World, machine: &Machine, tape: &mut Tape) -> Result<(), 
 
 /// Checks a restored revision. A time target must include every write that was acknowledged before
 /// it, and none that was sent after it.
-fn check_target(world: &World, target: Target, restored: u64) -> Result<(), Violation> {
+pub fn check_target(world: &World, target: Target, restored: u64) -> Result<(), Violation> {
     let what = || format!("{target} was restored as revision {restored}");
     let Target::Time(unix_ms) = target else {
         return ensure(target == Target::Revision(restored), "archive-true", what);

@@ -5,7 +5,9 @@
 use super::history::{Answer, Call, Entry, Keys, Request};
 use super::machine::Machine;
 use super::options::Options;
+use super::revisions::copy_from;
 use super::world::{Stage, World};
+use crate::violation::{Violation, ensure};
 use bytes::Bytes;
 use quorate_base::env::Rng;
 use quorate_base::env::sim::Tape;
@@ -16,12 +18,15 @@ use quorate_kv::{
 };
 use quorate_node::client::{Client, Terms};
 use quorate_node::sim::{self as service, Code, Piece, Status, errors};
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 /// All keys that clients use.
 const ALL: Interval = Interval::From(Bytes::from_static(b"k"));
+/// How long a healthy cluster may take to elect a leader, even after several split votes.
+const ELECTION_MS_MAX: u64 = 30_000;
 
 pub fn start(world: &Arc<World>) {
     for number in 0..world.options.clients {
@@ -166,6 +171,28 @@ pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
         answer: answer.clone(),
     });
     answer
+}
+
+/// Writes through a member of a healed cluster, and returns the new revision. It retries, because
+/// an election may still be running.
+pub fn write_key(world: &World, machine: &Machine) -> Result<u64, Violation> {
+    let written = Cell::new(0);
+    world.eventually(ELECTION_MS_MAX, || {
+        let put = Request::Put {
+            keys: vec!["k0".to_owned()],
+            value: format!("drill-{}+0", world.calls.lock().len()),
+            reading: 0,
+        };
+        let answer = call(world, machine, put);
+        if let Answer::Put { revision } = answer {
+            written.set(revision.cast_unsigned());
+        }
+        ensure(answer.is_success(), "serves", || {
+            format!("{} responds with {answer:?}", machine.name)
+        })
+    })?;
+    copy_from(world, machine);
+    Ok(written.get())
 }
 
 /// Classifies an error as a definite rejection or an unknown outcome.

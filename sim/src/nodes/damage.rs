@@ -5,15 +5,13 @@
 
 use super::machine::Machine;
 use super::world::{World, sleep_ms};
+use crate::seed::Edition;
 use quorate_base::env::Rng;
 use quorate_base::env::sim::{Fault, SECTOR_BYTES, SimDisk, Tape};
 use quorate_member::{MemberStatus, Phase};
 use quorate_raft::{EntryId, mark};
 use quorate_storage::{Verdict, Wal, WalOptions};
 use std::sync::Arc;
-
-/// The first seed in which a thin pool can fill up. Lower seeds must keep replaying identically.
-const FIRST_THIN_POOL_SEED: u64 = 10_000_001;
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -47,7 +45,7 @@ pub fn dispensable(world: &World, machine: &Machine) -> Option<Arc<MemberStatus>
 
 /// Returns whether the next disk error affects all machines, because they share a thin pool.
 pub fn is_pool_full(world: &World, tape: &mut Tape) -> bool {
-    world.options.seed >= FIRST_THIN_POOL_SEED && tape.chance(300)
+    world.options.edition >= Edition::THIN_POOLS && tape.chance(300)
 }
 
 /// Fails a sync on every machine, and leaves the unsynced blocks unreadable. No synced data is

@@ -173,7 +173,7 @@ fn jump_clock(world: &World, machine: &Machine, tape: &mut Tape) {
         return;
     }
     // Jump forward only if a peer has the correct time. Otherwise, the member would trust the jump.
-    let is_contradicted = machine.number == 0 && machine.has_settled_time();
+    let is_contradicted = machine.number == 0 && machine.time().is_some_and(|time| time.is_settled);
     let sign = if tape.chance(500) && is_contradicted {
         1
     } else {

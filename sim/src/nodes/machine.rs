@@ -23,7 +23,7 @@ use quorate_kv::Reader;
 use quorate_member::metrics::Metrics;
 use quorate_member::transport::{Dialer, PeerPort};
 use quorate_member::{Handle, LifecycleError, Limits, Running};
-use quorate_member::{MemberStatus, Phase};
+use quorate_member::{MemberStatus, Phase, Reading};
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Client};
 use quorate_node::config::Start;
@@ -450,8 +450,9 @@ impl Machine {
         Some(self.node()?.handle.status())
     }
 
-    pub fn has_settled_time(&self) -> bool {
-        self.node().is_some_and(|it| it.handle.time().is_settled)
+    /// Returns the time that the member trusts.
+    pub fn time(&self) -> Option<Reading> {
+        Some(self.node()?.handle.time())
     }
 
     pub fn reader(&self) -> Option<Arc<Reader>> {

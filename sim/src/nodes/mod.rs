@@ -12,6 +12,9 @@
 //! `admin` or the operator (`kubernetes`) changes the membership. Then all faults are healed, and
 //! the responses that clients received (`history`) are checked against a copy of every revision of
 //! the store (`revisions`). So are the restores of `backups`.
+//!
+//! Some promises hold only in a healthy cluster. Drills check them after healing: `failover`,
+//! `removal`, `fast_clocks` and `last_upload`.
 
 mod admin;
 mod backups;
@@ -23,17 +26,21 @@ mod crash_states;
 mod damage;
 mod disk;
 mod failover;
+mod fast_clocks;
 mod faults;
 mod guarantees;
 mod history;
 mod holders;
 mod kubernetes;
+mod last_upload;
 mod machine;
 mod moves;
 mod network;
 mod observer;
 mod options;
 mod permissions;
+mod plain_calls;
+mod removal;
 mod revisions;
 mod tenants;
 mod threads;
@@ -178,12 +185,27 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
     world.enter(Stage::Quiet);
     world.observer.skip_repeats();
     world.eventually(HEALING_MS_MAX, || has_healed(world, kubernetes.as_deref()))?;
+    let heal = || world.eventually(HEALING_MS_MAX, || has_healed(world, None));
     if world.options.has_drill {
         failover::drill(world)?;
-        world.eventually(HEALING_MS_MAX, || has_healed(world, None))?;
+        heal()?;
     }
-
-    backups.iter().try_for_each(|it| it.check(world))?;
+    if world.options.has_removal_drill {
+        removal::drill(world)?;
+        heal()?;
+    }
+    if let Some(backups) = &backups {
+        backups.check(world)?;
+        if world.options.has_shutdown_drill {
+            last_upload::drill(world, backups)?;
+            heal()?;
+        }
+        // This drill comes last, because the other checks need true times in the archive.
+        if world.options.has_clock_drill {
+            fast_clocks::drill(world, backups)?;
+            heal()?;
+        }
+    }
 
     let (calls, revisions) = (world.calls.lock(), world.revisions.lock());
     history::judge(&calls, &revisions)?;

@@ -51,6 +51,10 @@ pub struct Options {
     pub has_drill: bool,
     /// The longest pause between two steps of a membership change, in ms; 0 for no changes.
     pub changes_ms: u64,
+    /// Whether the administrator also sends etcd's plain membership calls.
+    pub has_plain_calls: bool,
+    /// Whether a member is removed from the healed cluster, usually through itself.
+    pub has_removal_drill: bool,
     /// The longest pause between two transfers of leadership, ms; 0 for none.
     pub transfers_ms: u64,
     /// The chance, per thousand, of a compaction each time the checker has copied new revisions.
@@ -83,6 +87,10 @@ pub struct Options {
     pub bucket_failures: u64,
     /// The longest time for which the bucket stays up or down, in ms; 0 if it is never down.
     pub bucket_outages_ms: u64,
+    /// Whether the healed cluster is shut down, to check the last upload. It needs backup.
+    pub has_shutdown_drill: bool,
+    /// Whether a majority's clocks run ahead after healing, and are corrected. It needs backup.
+    pub has_clock_drill: bool,
     /// Whether machines run the current binary. Otherwise all stay at the first feature level.
     pub has_levels: bool,
     /// The longest pause between two upgrades or rollbacks, in ms; 0 for none.
@@ -123,6 +131,10 @@ const KINDS: &[Kind<Options>] = kinds! {
     "stale-reads": stale_reads = 0;
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
+    "clock-drill": has_clock_drill = false;
+    "shutdown-drill": has_shutdown_drill = false;
+    "removal-drill": has_removal_drill = false;
+    "plain-calls": has_plain_calls = false;
     "drill": has_drill = false;
     "flaps": flaps_ms = 0;
     "upgrades": upgrades_ms = 0;
@@ -198,6 +210,13 @@ impl Options {
             self.operator_faults = some(tape, 700, 400);
             (self.upgrades_ms, self.rollback_window_ms, self.crash_states) = (0, 0, false);
         }
+        if self.edition >= Edition::PLAIN_CALLS && !self.operator {
+            self.has_plain_calls = self.changes_ms + self.data_loss > 0 && tape.chance(700);
+            self.has_removal_drill = !self.has_moves && self.voters > 1 && tape.chance(300);
+            let checks_archive = self.has_backup && !self.has_moves;
+            self.has_shutdown_drill = checks_archive && tape.chance(250);
+            self.has_clock_drill = checks_archive && self.has_true_times() && tape.chance(500);
+        }
     }
 }
 
@@ -215,12 +234,9 @@ impl Mixture for Options {
     const SEEDS_FILE: &'static str = "seeds/nodes.txt";
     const FAILED_ONCE: &'static str = include_str!("../../seeds/nodes.txt");
 
-    fn of(
-        Seed {
-            number: seed,
-            edition,
-        }: Seed,
-    ) -> Self {
+    fn of(seed: Seed) -> Self {
+        let edition = seed.edition;
+        let seed = seed.number;
         let mut tape = Tape::new(seed);
         let tape = &mut tape;
         let mut options = Self {
@@ -257,6 +273,10 @@ impl Mixture for Options {
             has_levels: edition >= Edition::LEVELS && seed % 8 != 6,
             flaps_ms: 0,
             has_drill: false,
+            has_plain_calls: false,
+            has_removal_drill: false,
+            has_shutdown_drill: false,
+            has_clock_drill: false,
             upgrades_ms: 0,
             rollback_window_ms: 0,
             watchers: 0,

@@ -8,7 +8,7 @@ use super::machine::Machine;
 use super::network::SimNetwork;
 use super::observer::Observer;
 use super::options::Options;
-use super::threads::{Process, Threads};
+use super::threads::{BEGINNING_MS, Process, Threads};
 use crate::violation::Violation;
 use quorate_base::env::Rng;
 use quorate_base::env::locks::Mutex;
@@ -17,7 +17,7 @@ use quorate_base::env::threads::sleep;
 use quorate_member::{Member, MemberStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The polling interval for conditions that have no wakeup.
@@ -49,6 +49,8 @@ pub struct World {
     pub summary: Mutex<Summary>,
     /// The number of threads started by [`World::spawn`] that are still running.
     pub actors: AtomicUsize,
+    /// Whether the administrator leaves the membership alone, because a drill is changing it.
+    pub is_admin_paused: AtomicBool,
     stage: Mutex<Stage>,
     /// The status of the member with the highest applied index that has been observed.
     furthest: Mutex<Option<Arc<MemberStatus>>>,
@@ -91,6 +93,7 @@ impl World {
             expendable: Mutex::default(),
             summary: Mutex::default(),
             actors: AtomicUsize::new(0),
+            is_admin_paused: AtomicBool::new(false),
             stage: Mutex::new(Stage::Faults),
             furthest: Mutex::default(),
             tape: Mutex::new(tape),
@@ -119,6 +122,11 @@ impl World {
 
     pub fn now_ms(&self) -> u64 {
         self.threads.now_ns() / 1_000_000
+    }
+
+    /// Returns the true time, in ms since 1970.
+    pub fn unix_ms(&self) -> u64 {
+        BEGINNING_MS.cast_unsigned() + self.now_ms()
     }
 
     pub fn stage(&self) -> Stage {
