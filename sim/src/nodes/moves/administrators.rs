@@ -126,7 +126,7 @@ impl Side for Link {
     }
 
     async fn step(&mut self, request: pb::MoveRequest) -> Result<(), ()> {
-        let is_activation = matches!(request.step, Some(Step::Activate(_)));
+        let is_activation = matches!(request.step, Some(Step::Activate(_) | Step::Serve(_)));
         let is_after_freeze = matches!(request.step, Some(Step::Seal(_))) || is_activation;
         if is_after_freeze && self.world.has_faults() && self.tape.chance(100) {
             sleep_ms(self.tape.below(14_000));
