@@ -180,7 +180,19 @@ fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
 }
 
 impl Options {
-    /// Chooses the options of newer features. It runs last, so that recorded seeds keep their options.
+    /// Chooses the operator's options. It needs more time and fewer faults to make progress.
+    fn draw_operator(&mut self, tape: &mut Tape) {
+        self.ticks *= 2;
+        self.calm_ms *= 4;
+        self.pause_ms *= 2;
+        self.operator_faults = some(tape, 700, 400);
+        self.stale_reads = some(tape, 300, 300);
+        self.meddling_ms = maybe(tape, 400, &[10_000, 30_000]);
+        self.changes_ms = maybe(tape, 700, &[500, 3000]);
+        self.disaster = self.voters >= 3 && tape.chance(250);
+    }
+
+    /// Chooses the options of newer features. It runs last, so that recorded seeds keep theirs.
     fn draw_additions(&mut self, tape: &mut Tape) {
         self.traps = tape.chance(120) && !self.disaster;
         self.starvation = tape.chance(100);
@@ -297,16 +309,8 @@ impl Mixture for Options {
             kept_entries: one_of(tape, &[1, 1, 20, 5000]),
             disk_mib: one_of(tape, &[16, 16, 32]),
         };
-        // The operator needs more time and fewer faults to make progress.
         if options.operator {
-            options.ticks *= 2;
-            options.calm_ms *= 4;
-            options.pause_ms *= 2;
-            options.operator_faults = some(tape, 700, 400);
-            options.stale_reads = some(tape, 300, 300);
-            options.meddling_ms = maybe(tape, 400, &[10_000, 30_000]);
-            options.changes_ms = maybe(tape, 700, &[500, 3000]);
-            options.disaster = options.voters >= 3 && tape.chance(250);
+            options.draw_operator(tape);
         }
         if options.disaster {
             (options.changes_ms, options.damage, options.data_loss) = (0, 0, 0);
