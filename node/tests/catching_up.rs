@@ -70,9 +70,9 @@ fn start(data: &TempDir, url: &str) -> Node {
 impl Joiner {
     /// Adds a learner to `leader`'s cluster, and lets `remaining_bytes` of the log reach it.
     async fn join(leader: &Lone, remaining_bytes: usize) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let data = TempDir::new().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let url = format!("http://{}", listener.local_addr().expect("a bound socket"));
+        let data = TempDir::new().expect("room for a directory");
         let node = start(&data, &url);
         let link = watch::Sender::new(Link {
             target: node.peer_addrs()[0],
@@ -85,12 +85,15 @@ impl Joiner {
             .member_add(vec![url.clone()], true);
         let join = Join {
             cluster_uuid: [7; 16],
-            member_id: added.await.unwrap().0,
+            member_id: added.await.expect("the leader adds a learner").0,
             seeds: vec![format!("http://{}", leader.node.peer_addrs()[0])],
             displaces: None,
         };
         let own = node.client(Caller::NODE);
-        own.call(Terms::default()).join(join).await.unwrap();
+        own.call(Terms::default())
+            .join(join)
+            .await
+            .expect("the directory is empty");
         Self {
             node,
             link,
@@ -111,7 +114,11 @@ impl Joiner {
     async fn applied(&self, revision: i64) {
         let own = self.node.client(Caller::NODE);
         let has_applied = async || {
-            let standing = own.call(Terms::default()).status().await.unwrap();
+            let standing = own
+                .call(Terms::default())
+                .status()
+                .await
+                .expect("a status in any state");
             standing.stored.is_some_and(|it| it.revision.0 >= revision)
         };
         until("the member to apply a revision", has_applied).await;
@@ -133,7 +140,8 @@ async fn reads_secret(client: &Client) -> bool {
 }
 
 async fn watches_secret(node: &Node) -> Option<()> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", node.client_addrs()[0])).unwrap();
+    let endpoint =
+        Endpoint::from_shared(format!("http://{}", node.client_addrs()[0])).expect("an address");
     let create = pb::WatchCreateRequest {
         key: "secret".into(),
         start_revision: 1,
@@ -142,7 +150,7 @@ async fn watches_secret(node: &Node) -> Option<()> {
     let request = pb::WatchRequest {
         request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
     };
-    let mut watch = client::watch(endpoint.connect().await.unwrap());
+    let mut watch = client::watch(endpoint.connect().await.expect("the node listens"));
     let responses = watch.watch(futures_util::stream::iter([request])).await;
     let mut responses = responses.ok()?.into_inner();
     while responses.message().await.ok()??.events.is_empty() {}

@@ -41,7 +41,7 @@ async fn with_quota(quota_bytes: u64) -> Lone {
         config.hot.quota_backend_bytes = Some(quota_bytes);
         config.quota_alarm = true;
     };
-    Lone::configured(TempDir::new().unwrap(), configure).await
+    Lone::configured(TempDir::new().expect("room for a directory"), configure).await
 }
 
 #[tokio::test]
@@ -67,11 +67,11 @@ async fn concurrent_copies_do_not_exceed_the_quota_together() {
 
 /// Starts a member with the smallest memory limit and 50 MB of values, at this feature level.
 async fn small_member(level: u32) -> Lone {
-    let data = TempDir::new().unwrap();
+    let data = TempDir::new().expect("room for a directory");
     let mut options = NodeOptions::from(NodeConfig::managed("lone", data.path().join("data")));
     options.config.max_feature_level = Some(level);
     options.memory_limit = Some(128 << 20);
-    let node = Node::start_with(options).unwrap();
+    let node = Node::start_with(options).expect("a free port");
     let bootstrap = Bootstrap {
         cluster_uuid: [7; 16],
         member_id: 1,
@@ -79,7 +79,9 @@ async fn small_member(level: u32) -> Lone {
     };
     let client = node.client(Caller::NODE);
     let call = client.call(Terms::default());
-    call.bootstrap(bootstrap).await.unwrap();
+    call.bootstrap(bootstrap)
+        .await
+        .expect("the directory is empty");
     let has_risen = async || {
         let levels = call.raise_feature_level().await;
         levels.is_ok_and(|(_, current)| current.0 == level)

@@ -24,7 +24,7 @@ fn open(directory: &Path, tail_bytes_max: u64) -> Store {
         ..Options::default()
     };
     let disk = Arc::new(RealDisk::new(directory));
-    Store::open(disk, "log", options).unwrap().0
+    Store::open(disk, "log", options).expect("a good disk").0
 }
 
 fn apply(store: &mut Store, op: Op) {
@@ -34,7 +34,8 @@ fn apply(store: &mut Store, op: Op) {
         index: LogIndex(counter),
     };
     let command = Command::new(RequestId { member: 1, counter }, op).encode();
-    store.apply(entry, &command).unwrap().1.result.unwrap();
+    let (_, applied) = store.apply(entry, &command).expect("a good disk");
+    applied.result.expect("the command is valid");
     store.end_batch();
 }
 
@@ -61,7 +62,7 @@ fn filled(directory: &Path, tail_bytes_max: u64) -> Store {
     for number in 0..KEYS {
         apply(&mut store, Op::Put(Put::new(key(number), value(number))));
     }
-    store.log().flush_all().unwrap();
+    store.log().flush_all().expect("a good disk");
     store
 }
 
@@ -80,7 +81,7 @@ fn attach_all() -> Op {
 
 fn assert_attached(store: &Store, version: i64) {
     let all = RangeRequest::new(Interval::prefix("k".into()));
-    let found = store.reader().range(&all).unwrap().kvs;
+    let found = store.reader().range(&all).expect("a good disk").kvs;
     assert_eq!(found.len(), KEYS);
     for (number, pair) in found.iter().enumerate() {
         assert!(pair.value == value(number), "the value of key {number}");
