@@ -21,7 +21,7 @@ impl FeatureLevel {
     pub const TIMESTAMPS: Self = Self(4);
     /// Keyspaces have IDs, leave tombstones, and keep mod revisions when moved between clusters.
     pub const LINEAGES: Self = Self(4);
-    /// Limits the values that one request can copy with `ignore_value`, and counts them for quotas.
+    /// A request may copy more with `ignore_value` than fits in memory, as no member buffers it.
     pub const BOUNDED_COPIES: Self = Self(5);
     /// A keyspace that moves into the cluster brings the credentials of its clients.
     pub const MOVED_CREDENTIALS: Self = Self(5);
