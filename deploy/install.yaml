@@ -5941,9 +5941,7 @@ spec:
                     nullable: true
                     type: string
                   feature:
-                    description: >-
-                      Feature version of the cluster. `spec.version` may be one minor version above
-                      it.
+                    description: Deprecated, and never set. Use `featureLevel`.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -5988,14 +5986,6 @@ spec:
             scaling is in progress; until it finishes, spec.replicas cannot be reversed
             past status.operation.fromReplicas
           rule: "self.spec.replicas == oldSelf.spec.replicas || !has(self.status) || !has(self.status.operation) || !(self.status.operation.type in ['ScaleUp','ScaleDown']) || (self.status.operation.type == 'ScaleUp' ? self.spec.replicas >= self.status.operation.fromReplicas : self.spec.replicas <= self.status.operation.fromReplicas)"
-        - message: >-
-            spec.version must be the feature version or the next minor version; upgrade one
-            minor at a time
-          rule: >-
-            self.spec.version == oldSelf.spec.version || !has(self.status) ||
-            !has(self.status.version) || !has(self.status.version.feature) ||
-            (self.spec.version.split('.')[0] == self.status.version.feature.split('.')[0] &&
-            int(self.spec.version.split('.')[1]) - int(self.status.version.feature.split('.')[1]) in [0, 1])
         - message: >-
             bootstrap cannot be changed once the cluster exists; to restore a backup,
             create another KvCluster

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6ff2dd3aa3573df. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f579e3e96725e9be. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

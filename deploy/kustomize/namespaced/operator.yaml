@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6ff2dd3aa3573df. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f579e3e96725e9be. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:

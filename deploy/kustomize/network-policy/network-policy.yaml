@@ -1,5 +1,5 @@
 # The NetworkPolicy for traffic to and from the operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6ff2dd3aa3573df. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f579e3e96725e9be. Do not edit.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
