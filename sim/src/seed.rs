@@ -1,7 +1,7 @@
 //! Seeds, and the editions that keep a recorded seed's workloads when the simulator gains new ones.
 //!
-//! A plain number, such as `89`, can have every workload. A recorded seed also names its edition, as
-//! in `89@1`, and has only the workloads that existed in that edition.
+//! A plain number, such as `89`, can have every workload. A recorded seed also names its edition,
+//! as in `89@1`, and has only the workloads that existed in that edition.
 
 use std::fmt;
 use std::str::FromStr;

@@ -48,7 +48,7 @@ impl Fixture {
         let (past, current) = wanted.partition(|(command, _)| command.contains("--rev="));
         compare(current);
         if self.expected["login"] != "" {
-            // Each command logs in, and the stored hash is slow to check. Replace it with a cheap one.
+            // Each command logs in, so replace the stored hash with one that is faster to check.
             let output = self.run_with_input(ports[0], "user passwd root", b"root");
             assert!(output.status.success(), "{output:?}");
         }
