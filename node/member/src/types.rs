@@ -279,8 +279,8 @@ pub enum CatchUp {
     Pending,
     /// The member has no leader, and its access rules may be outdated. It serves nothing.
     Blocked,
-    /// The member has no leader, but its access rules are no older than any that it has served. It
-    /// serves its local state until it finds a leader.
+    /// The member has had no leader since its restart, and has the latest access rules in its log.
+    /// It serves its local state until it finds a leader.
     LocalOnly,
     /// The member has applied everything that was committed before its start. This is final.
     Complete,

@@ -41,13 +41,13 @@ impl Core {
     /// up. Raft, ticks and reads of applied data continue. `on_applied` is called right after each
     /// command is applied, with its kind and whether it succeeded.
     pub fn apply(&mut self, on_applied: &mut dyn FnMut(OpKind, bool)) -> Result<bool, Fatal> {
-        if self.exchanging || !self.can_apply() {
+        if self.to_apply.is_empty() || self.exchanging || self.pauses() {
             return Ok(false);
         }
         let mut answers: Vec<(u64, Applied)> = Vec::new();
         self.store.set_session_time(self.time.session_time());
         for _ in 0..APPLY_BATCH_MAX {
-            if self.store().log().is_over_limit() || self.awaits_own_sync() {
+            if self.store().log().is_over_limit() {
                 break;
             }
             let Some(entry) = self.to_apply.pop() else {
@@ -97,11 +97,7 @@ impl Core {
             self.proposals.answer(counter, Ok(applied));
         }
         self.maybe_trim();
-        Ok(self.can_apply())
-    }
-
-    fn can_apply(&mut self) -> bool {
-        !self.to_apply.is_empty() && !self.pauses() && !self.awaits_own_sync()
+        Ok(!self.to_apply.is_empty() && !self.pauses())
     }
 
     /// Returns whether applying must wait for the disk. Logs once when a pause starts or ends.

@@ -56,10 +56,6 @@ impl Backlog {
         self.is_full |= self.entries.len() >= BACKLOG_ENTRIES_MAX || self.bytes >= self.bytes_max;
     }
 
-    pub fn front(&self) -> Option<&Entry> {
-        self.entries.front()
-    }
-
     pub fn pop(&mut self) -> Option<Entry> {
         let entry = self.entries.pop_front()?;
         self.bytes -= payload_bytes(&entry);

@@ -4,13 +4,15 @@
 //! passes through states in which auth is off, or in which a deleted user still exists. It serves
 //! only once a read barrier has shown that it has left those states behind.
 //!
-//! No barrier completes without a leader. A restarted member then serves its local state, but only
-//! if its data directory proves both of these:
+//! No barrier completes without a leader. A restarted member then serves its local state, like a
+//! member that is cut off, but only if all of these hold:
 //!
 //! - It had finished joining. Its own name is in the state, and it proposes that only after the
 //!   join, so the state has every entry that was committed by then.
-//! - A crash has not undone an access change that it had applied. It applies such an entry only
-//!   once that is durable in its own log, and has applied the last one in the log again.
+//! - It has applied the last access change in its log, which it may have applied before a crash.
+//! - It has had no leader since its start. Otherwise it may have stopped halfway through a replay.
+//!
+//! Applying never waits for this member's own sync, because a stalled disk must not stop clients.
 
 use crate::core::{Core, LEADERLESS_ELECTIONS};
 use crate::types::CatchUp;
@@ -22,6 +24,8 @@ pub struct Progress {
     access_change: LogIndex,
     /// The number of ticks since the start, or since a leader was last known.
     leaderless_ticks: u64,
+    /// Whether any leader has been known since the start.
+    has_had_leader: bool,
 }
 
 impl Progress {
@@ -35,7 +39,13 @@ impl Progress {
         Self {
             access_change: unapplied.map_or(status.last.index, last_change),
             leaderless_ticks: 0,
+            has_had_leader: false,
         }
+    }
+
+    /// Must be called whenever a leader may have sent entries, even if it is lost within a tick.
+    pub fn note_leader(&mut self, has_leader: bool) {
+        self.has_had_leader |= has_leader;
     }
 
     pub fn tick(&mut self, has_leader: bool) {
@@ -67,16 +77,9 @@ impl Core {
         let has_its_rules = self.applied().index >= self.progress.access_change;
         mark!("catch-up: no leader during the join", !has_joined);
         mark!("catch-up: an access change is in doubt", !has_its_rules);
-        match is_usable && has_joined && has_its_rules {
+        match is_usable && has_joined && has_its_rules && !self.progress.has_had_leader {
             true => CatchUp::LocalOnly,
             false => CatchUp::Blocked,
         }
-    }
-
-    /// Returns whether the next committed entry changes the access rules, and must therefore wait
-    /// until it is durable in this member's log. Other entries need only a quorum's logs.
-    pub(super) fn awaits_own_sync(&self) -> bool {
-        let is_unsynced = |entry: &&Entry| entry.id.index > self.raft.durable();
-        (self.to_apply.front().filter(is_unsynced)).is_some_and(changes_access)
     }
 }

@@ -361,7 +361,7 @@ impl Core {
     fn is_overloaded(&self) -> bool {
         self.proposals.len() >= PROPOSALS_MAX
             || self.to_apply.is_long()
-            || self.store().log().is_over_limit()
+            || self.store().log().is_over_memory_limit()
     }
 
     fn peer_message(&mut self, from: u64, message: PeerMessage) {
@@ -558,6 +558,7 @@ impl Core {
         }
         self.end_confirmed_rounds();
         self.flush_leases();
+        self.progress.note_leader(self.raft.leader().is_some());
         if self.reads.needs_first_barrier() && self.check_serves(false).is_ok() {
             self.reads.request_round();
         }

@@ -453,8 +453,8 @@ fn log_catch_up(status: &MemberStatus) {
         CatchUp::Pending => tracing::info!(applied, "catching up before serving clients"),
         CatchUp::Blocked => tracing::warn!(
             applied,
-            "no leader: serving no data, because this member's users and permissions may be \
-             outdated. Start or reconnect a majority of the members"
+            "no leader: serving no data, because this member's state is incomplete or may have \
+             outdated permissions. Start or reconnect a majority of the members"
         ),
         CatchUp::LocalOnly => tracing::warn!(applied, "no leader: serving the local state"),
         CatchUp::Complete => tracing::info!(applied, "caught up with the cluster"),

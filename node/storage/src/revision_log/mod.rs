@@ -38,8 +38,8 @@
 //! of keys and metadata.
 //!
 //! Caveat: if one disk fault destroys both the end of the last synced batch and the watermark,
-//! which is in another file, recovery sees a torn write. It truncates the batch only if the WAL
-//! still covers it.
+//! which is in another file, recovery sees a torn write. It truncates the batch unless the WAL
+//! is known to start after it.
 
 mod choose;
 mod compact;
@@ -328,6 +328,11 @@ impl RevisionLog {
     /// Returns whether applying should pause until the flusher has caught up.
     pub fn is_over_limit(&self) -> bool {
         self.tail_bytes() > self.shared.options.tail_bytes_max
+    }
+
+    /// Like [`RevisionLog::is_over_limit`], but leaves out copied values, which are not in memory.
+    pub fn is_over_memory_limit(&self) -> bool {
+        self.is_over_limit() && self.tail_memory_bytes() > self.shared.options.tail_bytes_max
     }
 
     /// Writes and syncs batches that the WAL already covers, on the caller's thread.

@@ -87,11 +87,20 @@ fn restarted_member_serves_nothing_alone_if_it_may_have_applied_newer_access_rul
     let mut lone = restarted(add_role(3));
     assert_eq!(after_ten_seconds_alone(&mut lone), CatchUp::Blocked);
     heartbeat(&mut lone, 3);
-    assert_eq!(after_ten_seconds_alone(&mut lone), CatchUp::LocalOnly);
+    confirm(&mut lone, 3);
+    assert_eq!(lone.core.status().catch_up, CatchUp::Complete);
 }
 
 #[test]
-fn access_change_is_applied_only_once_it_is_durable_in_the_own_log() {
+fn member_that_loses_its_leader_while_catching_up_serves_nothing() {
+    let mut lone = restarted(entry(1, 3, &put(1, 1, b"v")));
+    heartbeat(&mut lone, 3);
+    confirm(&mut lone, 9);
+    assert_eq!(after_ten_seconds_alone(&mut lone), CatchUp::Blocked);
+}
+
+#[test]
+fn access_change_is_applied_while_the_own_disk_is_stalled() {
     let mut lone = TestCore::of(3, 1 << 20);
     let append = Message::Append {
         prev: EntryId {
@@ -110,11 +119,7 @@ fn access_change_is_applied_only_once_it_is_durable_in_the_own_log() {
     };
     core.peer_message(lone.peers[0], PeerMessage::Raft(envelope));
     core.collect();
-    let write = core.take_effects().persist.pop().unwrap();
-    let has_more = core.apply(&mut |_, _| {}).unwrap();
-    assert_eq!(core.applied().index, LogIndex(2));
-    assert!(!has_more, "the event loop sleeps until the sync");
-    core.persisted(write.id);
-    lone.turn();
-    assert_eq!(lone.core.applied().index, LogIndex(3));
+    assert_eq!(core.take_effects().persist.len(), 1);
+    core.apply(&mut |_, _| {}).unwrap();
+    assert_eq!(core.applied().index, LogIndex(3));
 }
