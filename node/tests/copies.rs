@@ -65,6 +65,27 @@ async fn concurrent_copies_do_not_exceed_the_quota_together() {
     assert!((1..=8).contains(&accepted), "{accepted}");
 }
 
+#[tokio::test]
+async fn canceled_copies_still_count_toward_the_quota() {
+    let lone = with_quota(1_000_000).await;
+    fill(&lone, 1, 100_000).await;
+    let client = lone.node.client(Caller::UNKNOWN);
+    // Cancel each put after a growing number of polls, so that some have been proposed by then.
+    for polls in (1..=4).cycle().take(400) {
+        let mut put = Box::pin(client.call(Terms::default()).put(copy_of(0)));
+        for _ in 0..polls {
+            if futures_util::FutureExt::now_or_never(&mut put).is_some() {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+    let call = client.call(Terms::default());
+    // This put is rejected if the quota is full. Either way, it follows the earlier ones.
+    drop(call.put(copy_of(0)).await);
+    assert!(lone.metric(IN_USE) <= 1_000_000, "{}", lone.metric(IN_USE));
+}
+
 /// Starts a member with the smallest memory limit and 50 MB of values, at this feature level.
 async fn small_member(level: u32) -> Lone {
     let data = TempDir::new().expect("room for a directory");

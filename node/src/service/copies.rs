@@ -2,15 +2,19 @@
 //!
 //! The size of a copy is known only from the state, and a value can grow until the write is
 //! applied. That can only make the quota inexact, and limiting the copies in flight bounds the
-//! error. The memory for applying a write does not depend on this module.
+//! error. A write whose client has given up may still be applied, so the next copy is measured only
+//! after a later proposal has been applied.
+//!
+//! The memory for applying a write does not depend on this module.
 
 use super::budget::ROOM_TIMEOUT;
-use super::call::Service;
+use super::call::{Client, Service};
 use super::errors::{self, Code, Status};
 use super::keyspace::{Pending, Scope};
+use super::kv::propose;
 use quorate_base::env::within;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_kv::{Op, Reader, copies, quota};
+use quorate_kv::{Op, Reader, Response, Revision, copies, quota};
 use quorate_storage::space::is_short;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -27,6 +31,10 @@ const BACKUP_BUFFERS: u64 = 4;
 pub(super) struct Copies {
     slots: Semaphore,
     pending_bytes: AtomicU64,
+    /// The number of writes that have released their space without a known outcome.
+    abandoned: AtomicU64,
+    /// How many of those have since been applied or lost.
+    settled: AtomicU64,
 }
 
 impl Default for Copies {
@@ -34,15 +42,27 @@ impl Default for Copies {
         Self {
             slots: Semaphore::new(IN_FLIGHT_MAX as usize),
             pending_bytes: AtomicU64::new(0),
+            abandoned: AtomicU64::new(0),
+            settled: AtomicU64::new(0),
         }
     }
 }
 
 /// Counts a write's copies toward the quotas until it is dropped.
-pub(super) struct Copying<'a> {
+struct Copying<'a> {
+    /// The counter of abandoned writes, until the write is known to have been applied.
+    abandoned: Option<&'a AtomicU64>,
     _in_cluster: Reserved<'a>,
     _in_keyspace: Option<Pending>,
     _slots: SemaphorePermit<'a>,
+}
+
+impl Drop for Copying<'_> {
+    fn drop(&mut self) {
+        if let Some(abandoned) = self.abandoned {
+            abandoned.fetch_add(1, Ordering::SeqCst);
+        }
+    }
 }
 
 struct Reserved<'a> {
@@ -56,28 +76,35 @@ impl Drop for Reserved<'_> {
     }
 }
 
+/// Proposes a write after reserving space for the values that it copies. Its keys must have their
+/// prefix.
+pub(super) async fn propose_copies(
+    client: &Client,
+    scope: &Scope,
+    op: Op,
+) -> Result<(Revision, Response), Status> {
+    let mut copying = client.service.reserve_copies(scope, &op).await?;
+    let applied = propose(client, op).await?;
+    copying.abandoned = None;
+    Ok(applied)
+}
+
 impl Service {
-    /// Reserves space for the values that `op` copies, if any. Its keys must have their prefix.
-    pub(super) async fn admit_copies(
-        &self,
-        scope: &Scope,
-        op: &Op,
-    ) -> Result<Option<Copying<'_>>, Status> {
-        let count = copies::count(op);
-        if count == 0 {
-            return Ok(None);
+    /// Waits until the state includes every abandoned write that will ever be applied. A member's
+    /// proposals are applied in order.
+    async fn settle_abandoned_copies(&self) -> Result<(), Status> {
+        loop {
+            let abandoned = self.copies.abandoned.load(Ordering::SeqCst);
+            if self.copies.settled.load(Ordering::SeqCst) >= abandoned {
+                return Ok(());
+            }
+            self.handle.propose(Op::Noop).await?;
+            self.copies.settled.fetch_max(abandoned, Ordering::SeqCst);
         }
-        Box::pin(self.reserve_copies(scope, op, count))
-            .await
-            .map(Some)
     }
 
-    async fn reserve_copies(
-        &self,
-        scope: &Scope,
-        op: &Op,
-        count: u64,
-    ) -> Result<Copying<'_>, Status> {
+    async fn reserve_copies(&self, scope: &Scope, op: &Op) -> Result<Copying<'_>, Status> {
+        let count = copies::count(op);
         // A member that lags would measure outdated values.
         self.handle.read_barrier().await?;
         let copies = &self.copies;
@@ -86,6 +113,7 @@ impl Service {
         let _slots = slots
             .and_then(Result::ok)
             .ok_or(errors::TOO_MANY_REQUESTS)?;
+        self.settle_abandoned_copies().await?;
         let reader = self.reader()?;
         let bytes = reader.copied_bytes(op);
         let pending_bytes = bytes + copies.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -109,9 +137,11 @@ impl Service {
                 None => rejection(excess),
             });
         }
+        let _in_keyspace = scope.admit_copies(self, bytes)?;
         Ok(Copying {
+            abandoned: Some(&copies.abandoned),
             _in_cluster,
-            _in_keyspace: scope.admit_copies(self, bytes)?,
+            _in_keyspace,
             _slots,
         })
     }

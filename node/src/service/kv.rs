@@ -5,12 +5,14 @@
 //! member and the state machine.
 
 use super::call::{Call, Client, Service};
+use super::copies::propose_copies;
 use super::errors::{self, Code, Status};
 use super::keyspace::{Cost, Prepaid, Scope};
 use super::permissions::Request;
 use super::response::{Room, SHORT};
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
+use futures_util::future::Either;
 use quorate_kv::keyspace::KeyspaceOp;
 use quorate_kv::{
     Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult, RangeRequest,
@@ -239,15 +241,18 @@ async fn write_txn(
 }
 
 /// Proposes a write after charging for the values that it copies, and times the quorum wait.
-async fn propose_write(
-    call: Call<'_>,
-    scope: &Scope,
+fn propose_write<'a>(
+    call: Call<'a>,
+    scope: &'a Scope,
     stopwatch: &mut Stopwatch<'_>,
     op: Op,
-) -> Result<(Revision, Response), Status> {
+) -> impl Future<Output = Result<(Revision, Response), Status>> + use<'a> {
     stopwatch.enter(Phase::Quorum);
-    let _copying = call.client.service.admit_copies(scope, &op).await?;
-    propose(call.client, op).await
+    match quorate_kv::copies::count(&op) {
+        0 => Either::Left(propose(call.client, op)),
+        // Copies are rare, so they must not enlarge the future of every request.
+        _ => Either::Right(Box::pin(propose_copies(call.client, scope, op))),
+    }
 }
 
 /// Completes an applied write's response by reading its key-value pairs from disk, if it has any.
