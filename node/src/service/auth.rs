@@ -122,24 +122,32 @@ impl Call<'_> {
         password: String,
     ) -> Result<(Revision, String), Status> {
         let _room = self.enter(Request::Authenticate).await?;
-        let auth = self
-            .client
-            .fresh_reader(Request::Authenticate)
-            .await?
-            .auth();
+        let reader = self.client.fresh_reader(Request::Authenticate).await?;
+        // An activation changes the users before the keyspace, so read them in the other order.
+        let keyspaces = reader.keyspaces();
+        let auth = reader.auth();
+        drop(reader);
         if !auth.status.enabled {
             return Err(errors::AUTH_NOT_ENABLED);
         }
         if !self.client.service.config.takes_passwords {
             return Err(errors::AUTHENTICATION_FAILED);
         }
-        let known = auth.user(user).or(Err(errors::AUTHENTICATION_FAILED))?;
-        let Some(hash) = known.hash.clone() else {
+        // The source of a move redirects its clients before the target has their users.
+        let awaits_user = keyspaces.awaits_user(&auth, user);
+        let hash = match auth.user(user).map(|known| known.hash.clone()) {
+            Ok(None) | Err(_) if awaits_user => return Err(errors::KEYSPACE_MOVING),
+            hash => hash.or(Err(errors::AUTHENTICATION_FAILED))?,
+        };
+        let Some(hash) = hash else {
             let text = "auth: authentication failed, password was given for no password user";
             return Err(Status::new(Code::Unknown, text));
         };
         let matches = move || bcrypt::verify(password, &hash).unwrap_or(false);
         if !self.client.hashing(matches).await? {
+            if awaits_user {
+                return Err(errors::KEYSPACE_MOVING);
+            }
             tracing::warn!(
                 user,
                 from = %self.client.caller,

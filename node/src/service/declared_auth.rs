@@ -2,11 +2,14 @@
 //!
 //! The caller needs no user, because the admin port has already admitted it. Any client of that
 //! port could add a member anyway.
+//!
+//! A declaration never changes which credentials open a keyspace that has moved here. It takes over
+//! a user that the move has brought only by declaring the same password.
 
 use super::call::Call;
 use super::errors::{Code, Status};
 use quorate_kv::Op;
-use quorate_kv::auth::Declared;
+use quorate_kv::auth::{AuthOp, Declared};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,15 +24,39 @@ impl Call<'_> {
     ) -> Result<Vec<String>, Status> {
         let service = &self.client.service;
         service.handle.read_barrier().await?;
+        let keyspaces = service.reader()?.keyspaces();
         let auth = service.reader()?.auth();
+        let has_moved = |user: &str| keyspaces.has_moved_credential(&auth, user);
         let mut users = BTreeSet::new();
+        let mut taken_over = BTreeSet::new();
         for (user, password) in declared.passwords() {
             let stored = auth.user(user).ok().and_then(|user| user.hash.clone());
-            *password = self.hash_for(user, password.clone(), stored).await?;
+            let mut hash = self
+                .hash_for(user, password.clone(), stored.clone())
+                .await?;
+            if has_moved(user) && stored.as_ref() == Some(&hash) {
+                // With a new hash of the same password, the declaration takes the user over.
+                hash = self
+                    .client
+                    .hashing(service.hasher(password.clone())?)
+                    .await??;
+                taken_over.insert(user.to_owned());
+            }
+            *password = hash;
             users.insert(user);
         }
         (service.compared.lock()).retain(|user, _| users.contains(user.as_str()));
-        let changes = auth.changes_to(&declared);
+        let is_kept = |user: &str| has_moved(user) && !taken_over.contains(user);
+        let mut changes = auth.changes_to(&declared);
+        let mut conflict = None;
+        changes.retain(|change| match change {
+            AuthOp::AddUser { user, .. } | AuthOp::SetPassword { user, .. } if is_kept(user) => {
+                conflict = Some(user.clone());
+                false
+            }
+            AuthOp::DeleteUser { user } | AuthOp::GrantRole { user, .. } => !is_kept(user),
+            _ => true,
+        });
         for change in changes.iter().filter(|_| !dry_run) {
             let applied = service.handle.propose(Op::Auth(change.clone())).await?;
             if let Err(error) = applied.result {
@@ -42,7 +69,19 @@ impl Call<'_> {
                 "applied a declared auth change"
             );
         }
-        Ok(changes.iter().map(ToString::to_string).collect())
+        let mut descriptions = Vec::from_iter(changes.iter().map(ToString::to_string));
+        if let Some(user) = conflict {
+            let text = format!(
+                "the user {user:?} is declared with another password than the one that has moved \
+                 here with its keyspace. Declare that password, or remove the user from the list"
+            );
+            if !dry_run {
+                return Err(Status::new(Code::FailedPrecondition, text));
+            }
+            // A dry run must not fail, or the operator would not apply the other changes.
+            descriptions.push(text);
+        }
+        Ok(descriptions)
     }
 
     /// Returns the stored hash if it matches `password`, or else a new hash.

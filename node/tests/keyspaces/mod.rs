@@ -1,6 +1,7 @@
 //! Tests keyspaces through the gateway, gRPC and plain HTTP. `cargo xtask differential` compares a
 //! keyspace's responses with etcd's.
 
+mod arrivals;
 mod departures;
 mod isolation;
 mod limits;

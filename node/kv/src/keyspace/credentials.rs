@@ -65,6 +65,24 @@ impl Keyspace {
 }
 
 impl Keyspaces {
+    /// Returns whether a move will replace the user `client` when it activates its copy.
+    pub fn awaits_user(&self, auth: &Auth, client: &str) -> bool {
+        let arriving = self
+            .of_client(client)
+            .filter(|keyspace| keyspace.is_arriving());
+        let brought = arriving.and_then(|keyspace| keyspace.brought(client));
+        brought.is_some_and(|credential| *credential != Credential::of(auth, client))
+    }
+
+    /// Returns whether `client` still has the credential that a completed move has brought.
+    pub fn has_moved_credential(&self, auth: &Auth, client: &str) -> bool {
+        let arrived = self
+            .of_client(client)
+            .filter(|keyspace| !keyspace.is_arriving());
+        let brought = arrived.and_then(|keyspace| keyspace.brought(client));
+        brought.is_some_and(|credential| *credential == Credential::of(auth, client))
+    }
+
     /// Returns whether an arriving client of the keyspace `name` may replace the user of its name
     /// without the administrator's consent.
     ///

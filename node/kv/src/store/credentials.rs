@@ -66,26 +66,26 @@ impl Store {
     }
 
     /// Gives each client of a move's target the user that it has in the source, or none. A user
-    /// that is replaced loses its tokens and its roles.
-    pub(super) fn install_credentials(
-        &mut self,
-        table: &Keyspaces,
-        keyspace: &mut Keyspace,
-    ) -> Result<(), Error> {
-        self.check_unbound_clients(table, keyspace, &keyspace.settings.clients)?;
+    /// that is replaced loses its tokens and its roles. The source is sealed by now, so a rejection
+    /// would leave the keyspace without a cluster.
+    pub(super) fn install_credentials(&mut self, keyspace: &Keyspace) -> Result<(), Error> {
+        if !keyspace.is_arriving() {
+            return Ok(());
+        }
         for client in &keyspace.settings.clients {
             if let Some(credential) = keyspace.brought(client) {
                 self.replace_user(client, credential)?;
             }
         }
-        self.save_credentials(keyspace, None);
         Ok(())
     }
 
     /// No change is rejected, because the name and the hash were validated when they were bound.
     fn replace_user(&mut self, client: &str, credential: &Credential) -> Result<(), Error> {
-        let current = Credential::of(&self.shared.auth.load(), client);
-        if current == *credential {
+        let auth = self.shared.auth.load_full();
+        let current = Credential::of(&auth, client);
+        let has_roles = auth.user(client).is_ok_and(|user| !user.roles.is_empty());
+        if current == *credential && !has_roles {
             return Ok(());
         }
         let user = client.to_owned();

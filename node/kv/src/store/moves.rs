@@ -58,6 +58,10 @@ impl Store {
             _ => Keyspace::clone(table.expect(name, expected)?),
         };
         self.check_step(&keyspace, move_id, step)?;
+        if matches!(step, MoveStep::Import { .. } | MoveStep::ImportExact { .. }) {
+            // The feature level may have risen, or a user been added, since the clients were set.
+            self.check_unbound_clients(table, &keyspace, &keyspace.settings.clients)?;
+        }
         keyspace.generation = generation;
         match step {
             MoveStep::Prepare { revision, progress } => {
@@ -95,8 +99,8 @@ impl Store {
                     (Stage::Moved { move_id, endpoints }, expected);
             }
             MoveStep::Thaw => self.resume(&mut keyspace),
-            MoveStep::Activate => self.activate(table, &mut keyspace, Revision(0), command)?,
-            MoveStep::Serve { above } => self.activate(table, &mut keyspace, *above, command)?,
+            MoveStep::Activate => self.activate(&mut keyspace, Revision(0), command)?,
+            MoveStep::Serve { above } => self.activate(&mut keyspace, *above, command)?,
             MoveStep::Discard => {
                 self.remove_keyspace(&keyspace, command);
                 return Ok(Arc::new(keyspace));
@@ -109,12 +113,11 @@ impl Store {
 
     fn activate(
         &mut self,
-        table: &Keyspaces,
         keyspace: &mut Keyspace,
         above: Revision,
         command: &Command,
     ) -> Result<(), Error> {
-        self.install_credentials(table, keyspace)?;
+        self.install_credentials(keyspace)?;
         if matches!(keyspace.stage, Stage::Moved { .. }) {
             // Store the keyspace's identity first: a derived one depends on `created`, set below.
             let identity = keyspace.identity(self.shared.members.load().cluster.id);

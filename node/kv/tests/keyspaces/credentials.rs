@@ -2,7 +2,7 @@
 
 use super::*;
 use quorate_kv::Access;
-use quorate_kv::keyspace::{ClientCredentials, Credential, MoveStep};
+use quorate_kv::keyspace::{ClientCredentials, Credential, MoveStep, Page};
 
 const SERVE: MoveStep = MoveStep::Serve { above: Revision(0) };
 
@@ -93,7 +93,12 @@ fn activation_creates_the_users_that_were_bound_last_before_a_restart() {
         target.step(SERVE).unwrap();
         let target = target.restarted();
         target.assert_opens_with(credential);
-        assert_eq!(target.keyspace().lineage.credentials, None);
+        let reader = target.store.reader();
+        assert!(
+            reader
+                .keyspaces()
+                .has_moved_credential(&reader.auth(), "app")
+        );
     }
 }
 
@@ -201,12 +206,62 @@ fn move_without_credentials_cannot_give_the_keyspace_to_a_user() {
     target.save("a", &["app"], Serving::Active).unwrap();
     target.add_app(Some("target"));
     assert_eq!(target.save("a", &["app"], Serving::Active), Err(missing()));
-    assert_eq!(target.step(SERVE), Err(missing()));
+    let import = MoveStep::ImportExact {
+        page: Page::default(),
+        modified: Vec::new(),
+        progress: Bytes::new(),
+    };
+    assert_eq!(target.step(import), Err(missing()));
     target.change_auth(AuthOp::DeleteUser {
         user: "app".to_owned(),
     });
     target.step(SERVE).unwrap();
     target.assert_opens_with(Credential::NoUser);
+}
+
+#[test]
+fn activation_succeeds_if_the_level_rises_after_the_last_import() {
+    let mut target = target(FeatureLevel::LINEAGES);
+    target.add_app(Some("target"));
+    target.save("a", &["app"], Serving::Active).unwrap();
+    let raise = Op::RaiseFeatureLevel(FeatureLevel::MOVED_CREDENTIALS);
+    target.apply("root", raise).unwrap();
+    assert_eq!(
+        target.store.feature_level(),
+        FeatureLevel::MOVED_CREDENTIALS
+    );
+    target.step(SERVE).unwrap();
+    target.assert_opens_with(password("target"));
+}
+
+#[test]
+fn adopted_user_loses_its_roles_even_if_its_credential_stays() {
+    let mut target = target(FeatureLevel::MOVED_CREDENTIALS);
+    target.add_app(None);
+    target.make_app_root();
+    target.bind(Credential::NoPassword, &["app"]).unwrap();
+    target.step(SERVE).unwrap();
+    let auth = target.store.reader().auth();
+    assert!(auth.user("app").unwrap().roles.is_empty());
+}
+
+#[test]
+fn forced_activation_of_a_source_does_not_revive_the_password_that_it_once_received() {
+    let mut cluster = target(FeatureLevel::MOVED_CREDENTIALS);
+    cluster.bind(password("old"), &[]).unwrap();
+    cluster.step(SERVE).unwrap();
+    cluster.change_auth(AuthOp::SetPassword {
+        user: "app".to_owned(),
+        hash: "new".to_owned(),
+    });
+    cluster.step(MoveStep::Freeze).unwrap();
+    let seal = MoveStep::Seal {
+        below: Revision(i64::MAX),
+        endpoints: Vec::new(),
+    };
+    cluster.step(seal).unwrap();
+    cluster.step(SERVE).unwrap();
+    cluster.assert_opens_with(password("new"));
 }
 
 #[test]
