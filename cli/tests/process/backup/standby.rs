@@ -55,15 +55,16 @@ fn damaged_standby_is_named_and_kept_by_every_restore() {
     assert_eq!(promoted["keys"], 2);
 }
 
-#[test]
-fn standby_rejects_a_later_base_of_its_timeline_that_lacks_its_writes() {
+/// Leaves a stopped standby in `data` that has two keys. The archive continues its timeline without
+/// the second key, and has a later base. Also returns that timeline.
+fn rolled_back_source() -> (Shell, String) {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "source", 1, "");
     let timeline = put(&sh, "shared 1");
     site.kill_all();
     copy(&site.data(0), &sh.path("earlier-disk"));
     copy(&sh.path(ARCHIVE), &sh.path("earlier-archive"));
-    site.start_all("").unwrap();
+    site.start_all("").expect("the files and ports are ours");
     put(&sh, "precious 1");
     drop(Standby::start(&sh, ARCHIVE, "data"));
 
@@ -73,23 +74,41 @@ fn standby_rejects_a_later_base_of_its_timeline_that_lacks_its_writes() {
         ("earlier-disk", site.data(0)),
         ("earlier-archive", sh.path(ARCHIVE)),
     ] {
-        fs::remove_dir_all(&path).unwrap();
-        fs::rename(sh.path(earlier), path).unwrap();
+        fs::remove_dir_all(&path).expect("the files and ports are ours");
+        fs::rename(sh.path(earlier), path).expect("the files and ports are ours");
     }
-    site.start_all("").unwrap();
+    site.start_all("").expect("the files and ports are ours");
     for key in ["x", "y", "z"] {
         assert_eq!(put(&sh, &format!("{key} 1")), timeline);
     }
     sh.ok("backup wait --new-base");
     drop(site);
+    (sh, timeline)
+}
 
-    let standby = Standby::start(&sh, ARCHIVE, "data");
-    let log = || fs::read_to_string(sh.path("data.log")).unwrap();
+/// Asserts that the standby rejects the archive at `url` for this cause, and keeps both keys.
+fn assert_rejects(sh: &Shell, url: &str, cause: &str) {
+    let standby = Standby::start(sh, url, "data");
+    let log = || fs::read_to_string(sh.path("data.log")).expect("the standby's log");
     wait_for("the first poll", || {
         log().contains("Warning") || log().contains("Reached")
     });
-    assert!(log().contains("has different writes"), "{}", log());
+    assert!(log().contains(cause), "{}", log());
     assert_eq!(standby.force("Cannot catch up")["keys"], 2);
+}
+
+#[test]
+fn standby_rejects_a_later_base_of_its_timeline_that_lacks_its_writes() {
+    let (sh, _) = rolled_back_source();
+    assert_rejects(&sh, ARCHIVE, "has different writes");
+}
+
+#[test]
+fn standby_rejects_a_new_url_whose_logs_do_not_reach_back_to_its_data() {
+    let (sh, timeline) = rolled_back_source();
+    copy(&sh.path(ARCHIVE), &sh.path("replica"));
+    fs::remove_dir_all(sh.path("replica").join(timeline).join("log")).unwrap();
+    assert_rejects(&sh, "replica", "do not reach back");
 }
 
 #[test]

@@ -8,7 +8,9 @@
 //! | A standby | A restore that contains its timeline and position | Allow |
 //! | A standby | Any other restore, a snapshot, or nothing | Reject |
 //!
-//! The URL plays no part, because one history can have several URLs, and one URL several histories.
+//! One history can have several URLs, and one URL several histories. The URL therefore matters only
+//! if the archive's logs do not reach back to the standby's position. That happens when they have
+//! expired, so it is accepted from the URL that the standby has followed, and from no other.
 
 use super::records;
 use super::replay::digests;
@@ -40,6 +42,8 @@ pub(super) enum Replacement<'a> {
 /// A restore from an archive, before anything is downloaded.
 pub(super) struct Planned<'a> {
     pub archive: &'a Archive,
+    /// The archive's URL, as the request has it.
+    pub url: &'a str,
     pub catalog: &'a Catalog,
     pub plan: &'a Plan,
     /// The timeline that the request names.
@@ -115,9 +119,26 @@ fn loss(
             target => format!("{target} may lack some of that data. Remove `at`"),
         }));
     }
-    let has_diverged = has_diverged(planned, end.position, point.position)?;
-    Ok(has_diverged
-        .then(|| format!("{name} has different writes, as after a disk was copied. Check the URL")))
+    Ok(match lineage(planned, end.position, point.position)? {
+        Lineage::Contains => None,
+        Lineage::Unknown if planned.url == source.url => None,
+        Lineage::Unknown => Some(format!(
+            "the logs of {name} do not reach back to that data, so it may have different writes. \
+             Check the URL"
+        )),
+        Lineage::Diverges => Some(format!(
+            "{name} has different writes, as after a disk was copied. Check the URL"
+        )),
+    })
+}
+
+/// How the history of an archive relates to the standby's position.
+enum Lineage {
+    Contains,
+    /// It passes the standby's index with another digest.
+    Diverges,
+    /// No intact log leads from that index to the end.
+    Unknown,
 }
 
 /// Returns the end of the last log that a restore appends completely, whatever its records are.
@@ -127,9 +148,8 @@ fn certain_end(plan: &Plan) -> Point {
     complete.last().unwrap_or(plan.base.at)
 }
 
-/// Returns whether the logs that lead to `end` pass the index of `own` with another digest. If the
-/// archive has a gap in between, only the timelines and the indexes can be compared.
-fn has_diverged(planned: &Planned<'_>, end: Position, own: Position) -> Result<bool, Error> {
+/// Looks for the position `own` in the logs that lead to `end`.
+fn lineage(planned: &Planned<'_>, end: Position, own: Position) -> Result<Lineage, Error> {
     let mut ancestors = BTreeSet::from([end, planned.plan.base.at.position]);
     let mut covering = None;
     for timeline in planned.catalog.timelines.iter().rev() {
@@ -142,18 +162,25 @@ fn has_diverged(planned: &Planned<'_>, end: Position, own: Position) -> Result<b
             }
         }
     }
-    let Some((timeline, log)) = covering.filter(|_| !ancestors.contains(&own)) else {
-        return Ok(false);
+    if ancestors.contains(&own) {
+        return Ok(Lineage::Contains);
+    }
+    // A log or a base that ends at the same index proves the difference.
+    if ancestors.iter().any(|other| other.index == own.index) {
+        return Ok(Lineage::Diverges);
+    }
+    let Some((timeline, log)) = covering else {
+        return Ok(Lineage::Unknown);
     };
     // Members split logs at different places, so the position can be inside this log.
     let name = log.name(&timeline.to_string());
     let content = match planned.archive.get(&name) {
-        // A damaged log is a gap. A log that ends at the same index proves the difference anyway.
-        Err(Error::Damaged { .. } | Error::Missing(_)) => {
-            return Ok(ancestors.iter().any(|other| other.index == own.index));
-        }
+        Err(Error::Damaged { .. } | Error::Missing(_)) => return Ok(Lineage::Unknown),
         content => content?,
     };
     let found = digests(log, &records(planned.archive, &name, &content)?);
-    Ok(!found.contains(&own.digest))
+    Ok(match found.contains(&own.digest) {
+        true => Lineage::Contains,
+        false => Lineage::Diverges,
+    })
 }

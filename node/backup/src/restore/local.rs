@@ -42,6 +42,8 @@ enum State {
 /// A restore from an archive that would replace the local data.
 pub(super) struct Rebuild<'a> {
     pub archive: &'a Archive,
+    /// The archive's URL, as the request has it.
+    pub url: &'a str,
     /// The timeline that the request names.
     pub choice: Option<&'a str>,
     pub planner: &'a dyn Fn(&Catalog) -> Result<Plan, Error>,
@@ -155,6 +157,7 @@ impl Local {
             let plan = (how.planner)(catalog)?;
             self.check(&Replacement::Restore(Planned {
                 archive: how.archive,
+                url: how.url,
                 catalog,
                 plan: &plan,
                 choice: how.choice,
@@ -326,10 +329,16 @@ fn unreadable(to: &Destination, why: &dyn std::fmt::Display) -> String {
 }
 
 fn unidentified(to: &Destination, why: &str) -> String {
+    let remedy = match to.dir {
+        HISTORY_DIR => format!(
+            "run `quorate snapshot restore {} --data-dir NEW_DIR`",
+            to.disk.display("").trim_end_matches('/')
+        ),
+        _ => "force the promotion".to_owned(),
+    };
     format!(
-        "the timeline of the standby's data is unknown, because {why}. The data is kept, because \
-         it may be the last copy. To use it as it is, run `quorate snapshot restore {} --data-dir \
-         NEW_DIR`, or force the promotion on Kubernetes",
-        to.disk.display("").trim_end_matches('/')
+        "the timeline of the standby's data is unknown, because {why}. It may be the last copy, or \
+         an unfinished restore of an earlier version that lacks keys. If the archive is intact, \
+         discard the data. Otherwise, {remedy}"
     )
 }

@@ -157,6 +157,7 @@ impl Standby {
     ) -> Result<(), Error> {
         let how = Rebuild {
             archive,
+            url: &self.url,
             choice: wanted.timeline.as_deref(),
             planner: &|catalog| plan::plan(archive, catalog, wanted),
             source: &|_, _| None,
@@ -345,6 +346,7 @@ impl Standby {
         };
         let how = Rebuild {
             archive,
+            url: &self.url,
             choice: self.choice.as_deref(),
             planner,
             source: &source,
