@@ -47,7 +47,7 @@ mod types;
 
 pub use cluster_clock::Reading;
 pub use driver::background::BackgroundThread;
-pub use driver::history::{HISTORY_DIR, RESTORE_DIR, remove_tree};
+pub use driver::history::{HISTORY_DIR, RESTORE_DIR, other_logs, remove_tree};
 pub use handle::Handle;
 pub use lifecycle::error::LifecycleError;
 pub use lifecycle::genesis::{WAL_DIR, from_static_list};

@@ -55,8 +55,18 @@ pub fn salvage(
         );
         return Err(io::Error::other(text).into());
     }
+    let is_repairing = !quorate_member::other_logs(&disk)
+        .map_err(io::Error::other)?
+        .is_empty();
+    let lacks_data = |why: &str| match is_repairing {
+        true => unusable(&format!(
+            "{why}, and an unfinished repair has left another one next to it. Start the member \
+             once, which uses that one if it is intact"
+        )),
+        false => unusable(&why),
+    };
     if !dir.join(HISTORY_DIR).is_dir() {
-        return Err(unusable(&"it is missing"));
+        return Err(lacks_data("it is missing"));
     }
     stopped.copy(HISTORY_DIR, &*to.disk, progress)?;
     let open = || Store::open(Arc::clone(&to.disk), to.dir, to.options);
@@ -76,7 +86,7 @@ pub fn salvage(
         store.replay(entry)?;
     }
     if store.applied().index.0 == 0 {
-        return Err(unusable(&"it is empty"));
+        return Err(lacks_data("it is empty"));
     }
     store.end_batch();
     store.log().flush_all()?;
