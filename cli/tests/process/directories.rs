@@ -112,14 +112,13 @@ fn member_with_a_damaged_log_or_history_is_repaired_under_load() {
             flip(&data.join("history/MANIFEST"), 20);
         },
         |data| fs::remove_dir_all(data.join("history")).expect("the member's history"),
-        |data| flip(&data.join("history/00000001.rev"), 100),
+        |data| flip(&active_segment(data), 100),
     ];
     for harm in harms {
         let before = writers.acknowledged();
         wait_for("some writes", || writers.acknowledged() > before + 20);
-        let history = cluster.data(2).join("history/00000001.rev");
         wait_for("some history on disk", || {
-            fs::metadata(&history).is_ok_and(|file| file.len() > 4096)
+            fs::metadata(active_segment(&cluster.data(2))).is_ok_and(|file| file.len() > 4096)
         });
         cluster.kill(2);
         harm(&cluster.data(2));
@@ -135,6 +134,14 @@ fn member_with_a_damaged_log_or_history_is_repaired_under_load() {
     cluster.wait_ready(&[0, 1, 2]);
     let acknowledged = writers.stop();
     judge(&acknowledged, &ports, 2);
+}
+
+/// Returns the last segment of the revision log. Its number changes when a snapshot is installed.
+fn active_segment(data: &std::path::Path) -> std::path::PathBuf {
+    let entries = fs::read_dir(data.join("history")).expect("the member's history");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let segments = paths.filter(|path| path.extension().is_some_and(|kind| kind == "rev"));
+    segments.max().expect("a revision log has a segment")
 }
 
 fn flip(path: &std::path::Path, at: usize) {

@@ -266,8 +266,8 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    quorate.dev/inputs: 33323e0997846db2
-    quorate.dev/rendered: 765f9a40af0c1adf
+    quorate.dev/inputs: 1a91fa21c4967749
+    quorate.dev/rendered: 49a582163afd823b
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
