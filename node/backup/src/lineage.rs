@@ -20,6 +20,8 @@ use std::fmt;
 pub const ALIVE_MS: u64 = 600_000;
 pub(crate) const CHOOSE: &str = "Choose the timeline to restore, with --timeline or the field `timeline`. `quorate backup list` \
      describes them";
+/// The end time of a [`Claim`] that only a later index voids. It has the 13 digits of every time.
+const ANY_TIME_MS: u64 = 9_999_999_999_999;
 /// A message names at most this many timelines.
 const NAMED_MAX: usize = 4;
 
@@ -303,7 +305,11 @@ impl Catalog {
             let is_continued = origin.and_then(|it| it.continued()) == Some(other.name);
             if is_continued && own.has_same_writer(&other.name) {
                 claim.index = claim.index.max(now.position.index);
-                claim.unix_ms = claim.unix_ms.max(now.unix_ms + CLOCK_TOLERANCE_MS);
+                claim.unix_ms = match origin.map(|origin| origin.kind) {
+                    // The late upload may come from a member whose clock is still ahead.
+                    Some(Kind::Retimed) => ANY_TIME_MS,
+                    _ => claim.unix_ms.max(now.unix_ms + CLOCK_TOLERANCE_MS),
+                };
             }
             claim
         };

@@ -94,6 +94,19 @@ fn forced_recovery_marks_old_backup_timeline_ended_at_its_last_log() {
 }
 
 #[test]
+fn late_upload_by_a_fast_clock_does_not_revive_a_retimed_timeline() {
+    let mut all = first();
+    start(&mut all, Kind::Retimed, Some(0), 6, 8);
+    let mut late = log(5, 6);
+    late.to.unix_ms += 3_600_000;
+    all[0].logs.push(late);
+    assert_eq!(catalog(&all).head().unwrap().name, all[1].name);
+    // A write that the new timeline lacks still does.
+    all[0].logs.push(log(6, 7));
+    assert!(catalog(&all).head().is_err());
+}
+
+#[test]
 fn misnamed_log_fails_a_restore_only_if_it_follows_the_last_log() {
     let mut all = first();
     let folder = all[0].name.to_string();

@@ -20,6 +20,8 @@ pub(super) struct Cut {
     pub next: Place,
     /// Whether the log ended at its size limit, so that more records may be waiting.
     pub is_full: bool,
+    /// Whether a record has a timestamp in the future, which the log's end time ignores.
+    pub has_future_record: bool,
 }
 
 /// Reads the durable records after `end`, up to the first batch boundary after `bytes_max`. `place`
@@ -53,6 +55,7 @@ fn read(
     let mut digest = Digest(from.mark.digest);
     let mut has_joined = digest.0 == end.position.digest;
     let (mut to, mut next, mut records, mut is_intact) = (end, from, Vec::new(), true);
+    let mut has_future_record = false;
     let is_there = log.feed(from, &mut |fed| {
         match fed {
             Fed::Record(record, packed) => {
@@ -61,10 +64,10 @@ fn read(
                     packed.write(&mut records);
                     to.revision = to.revision.max(record.revision());
                     // A later change may have the same timestamp, so the log covers 1 ms less.
-                    let dated =
-                        dated_at_ms(&record).filter(|it| *it <= now_ms + CLOCK_TOLERANCE_MS);
-                    let covered_ms = dated.unwrap_or(0).saturating_sub(1);
-                    to.unix_ms = to.unix_ms.max(covered_ms);
+                    match dated_at_ms(&record).unwrap_or(0) {
+                        dated if dated > now_ms + CLOCK_TOLERANCE_MS => has_future_record = true,
+                        dated => to.unix_ms = to.unix_ms.max(dated.saturating_sub(1)),
+                    }
                 } else {
                     has_joined = digest.0 == end.position.digest;
                     mark!("backup: joins inside a batch", has_joined);
@@ -92,6 +95,7 @@ fn read(
             bytes: records.len() as u64,
         },
         is_full: records.len() >= bytes_max,
+        has_future_record,
         records,
         next,
     }))

@@ -76,7 +76,7 @@ impl Uploader {
         self.frontier = Some(frontier).filter(|_| fits);
         // Another timeline has declared this one ended. Upload a log promptly to disprove that.
         self.is_hurried |= catalog.is_replaced(listed);
-        if fits && self.upload(archive, log)? {
+        if fits && self.upload(archive, log, true)? {
             self.shared.state.lock().listed = Some(frontier);
             return self.introduce(survey, name, record.origin);
         }

@@ -244,7 +244,7 @@ impl Uploader {
         if !is_due || signals.is_awaited && is_healthy && self.frontier.is_some() {
             self.pass_barrier(&log)?;
             // Another leader may have uploaded the records that this one lacks.
-            is_due |= !self.upload(&archive, &log)?;
+            is_due |= !self.upload(&archive, &log, false)?;
             self.is_hurried = false;
         }
         if is_due && !self.survey(&archive, &log, writer, now_ms)? {
@@ -311,7 +311,15 @@ impl Uploader {
 
     /// Uploads the durable records. If there are none, uploads an empty log when a heartbeat is due
     /// or a caller waits. Returns false if this member cannot continue the timeline.
-    pub fn upload(&mut self, archive: &Archive, log: &LogReader) -> Result<bool, Error> {
+    ///
+    /// Another member may have archived a record from the future, and so misdated the timeline.
+    /// Such a record is uploaded only if `is_listed` states that no further listing is needed.
+    pub fn upload(
+        &mut self,
+        archive: &Archive,
+        log: &LogReader,
+        is_listed: bool,
+    ) -> Result<bool, Error> {
         let tuning = self.shared.tuning;
         let idle_ms = if self.is_hurried {
             1
@@ -328,7 +336,9 @@ impl Uploader {
             let is_current = self.named.is_none_or(|it| it == frontier.timeline);
             // Writes lose their times in a misdated timeline, but that is better than losing them.
             let is_usable = is_current && (self.is_handing_over || !self.is_misdated(end));
-            let Some(mut cut) = cut.filter(|_| is_usable) else {
+            let Some(mut cut) =
+                cut.filter(|cut| is_usable && (is_listed || !cut.has_future_record))
+            else {
                 return Ok(false);
             };
             let to = &mut cut.log.to;
@@ -414,7 +424,7 @@ impl Uploader {
             self.frontier = listed.filter(|it| it.timeline.is_encrypted == is_encrypted);
             self.place = None;
         }
-        self.upload(&archive, &log).map(drop)
+        self.upload(&archive, &log, true).map(drop)
     }
 
     /// Starts a base upload if one is due. A follower uploads a base only on a client's request.
