@@ -239,6 +239,9 @@ fn build_profile() -> String {
 
 /// Prints how many of the seeds had each workload and each kind of fault.
 fn print_kinds<M: Mixture>(seeds: &[Seed]) {
+    if seeds.is_empty() {
+        return;
+    }
     let counts = M::count_kinds(seeds).into_iter();
     let counts = Vec::from_iter(counts.map(|(name, count)| format!("{name} {count}")));
     println!("sim: new seeds per workload and fault:");
