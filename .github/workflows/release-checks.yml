@@ -1,4 +1,4 @@
-# Runs the release list every night and before each release, with one machine for each part.
+# Runs the release list every night and before each release, on one machine for each line of its --list.
 name: Release checks
 on:
   schedule:
@@ -34,6 +34,8 @@ jobs:
           fetch-depth: 0 # The upgrade tests build the released commits.
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - run: sudo --preserve-env env "PATH=$PATH" cargo xtask release-checks "$PART"
+      - run: |
+          read -ra parts <<<"$PART"
+          sudo --preserve-env env "PATH=$PATH" cargo xtask release-checks "${parts[@]}"
         env:
           PART: ${{ matrix.part }}

@@ -20,6 +20,9 @@ struct Part {
     commands: &'static [&'static str],
 }
 
+/// The parts that add up their coverage in one file, and so must run on the same machine.
+const SIMULATIONS: [&str; 3] = ["core", "nodes", "more-nodes"];
+
 const PARTS: &[Part] = &[
     Part {
         name: "dependencies",
@@ -32,12 +35,25 @@ const PARTS: &[Part] = &[
         commands: &["xtask macos"],
     },
     Part {
-        name: "simulator",
-        about: "Simulates new seeds, and checks that they reach every rare branch",
+        name: "core",
+        about: "Simulates the Raft core with a million new seeds",
         commands: &[
             r#"rm -f "$TARGET/marks.txt""#,
             r#"xtask sim -- --start $SEED --seeds 1000000 --marks "$TARGET/marks.txt""#,
-            r#"xtask sim -- --nodes --start $SEED --seeds 30000 --marks "$TARGET/marks.txt" --marks-min 100"#,
+        ],
+    },
+    Part {
+        name: "nodes",
+        about: "Simulates full nodes with 15,000 new seeds",
+        commands: &[
+            r#"xtask sim -- --nodes --start $SEED --seeds 15000 --marks "$TARGET/marks.txt""#,
+        ],
+    },
+    Part {
+        name: "more-nodes",
+        about: "Simulates 15,000 more, and checks that these three parts reached each mark 100 times",
+        commands: &[
+            r#"xtask sim -- --nodes --start $((SEED+15000)) --seeds 15000 --marks "$TARGET/marks.txt" --marks-min 100"#,
         ],
     },
     Part {
@@ -187,7 +203,7 @@ pub struct Options {
     /// The first seed of the random checks. By default, each run has new seeds.
     #[arg(long)]
     seed: Option<u64>,
-    /// Print the name of each part, and run nothing.
+    /// Print the names of the parts, with one line for each machine, and run nothing.
     #[arg(long, conflicts_with_all = ["parts", "seed"])]
     list: bool,
 }
@@ -200,7 +216,11 @@ fn part_names() -> Vec<PossibleValue> {
 /// Runs the selected parts, also after one has failed, and prints a table of the results.
 pub fn run(options: &Options) -> Result<()> {
     if options.list {
-        PARTS.iter().for_each(|part| println!("{}", part.name));
+        println!("{}", SIMULATIONS.join(" "));
+        let others = PARTS
+            .iter()
+            .filter(|part| !SIMULATIONS.contains(&part.name));
+        others.for_each(|part| println!("{}", part.name));
         return Ok(());
     }
     let seed = options.seed.map_or_else(new_seed, Ok)?;
