@@ -516,19 +516,32 @@ impl TestCluster {
         self.block_on(self.handle(slot).read_barrier()).is_ok()
     }
 
-    /// Reads a key from a member's local state, without a read barrier.
-    pub(super) fn get_serializable(&self, slot: usize, key: &str) -> Option<String> {
+    /// Does a linearizable read. It retries through an election, and through the replacement of a
+    /// damaged sealed segment, which runs in the background and closes the state for a moment.
+    fn read<T, E>(&self, slot: usize, read: impl Fn(&kv::Reader) -> Result<T, E>) -> T {
+        let result = std::cell::RefCell::new(None);
+        self.wait_long_for("a read", || {
+            if self.is_up_to_date(slot) {
+                let reader = self.handle(slot).reader();
+                result.replace(reader.and_then(|reader| read(&reader).ok()));
+            }
+            result.borrow().is_some()
+        });
+        result.into_inner().unwrap()
+    }
+
+    /// Returns the current value of a key, as this member has it.
+    pub(super) fn current_value(&self, slot: usize, key: &str) -> Option<String> {
         let range = RangeRequest::new(Interval::Key(key.to_owned().into()));
-        let found = self.handle(slot).reader().unwrap().range(&range).unwrap();
+        let found = self.read(slot, |reader| reader.range(&range));
         let value = found.kvs.first().map(|kv| kv.value.to_vec());
         value.map(|value| String::from_utf8(value).unwrap())
     }
 
     /// Returns the hash of all keys and revisions, after a read barrier.
     pub(super) fn hash(&self, slot: usize) -> u32 {
-        self.wait_long_for("a read", || self.is_up_to_date(slot));
-        let reader = self.handle(slot).reader().unwrap();
-        reader.hash_kv(kv::Revision(0)).unwrap().hash
+        self.read(slot, |reader| reader.hash_kv(kv::Revision(0)))
+            .hash
     }
 
     /// Writes new keys through a member in sequence, until the writer or the member is stopped.

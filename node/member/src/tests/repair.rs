@@ -90,12 +90,6 @@ fn put(cluster: &TestCluster, slot: usize, key: &str) {
     cluster.wait_long_for("a write", || cluster.try_put(slot, key, "x"));
 }
 
-/// Does a linearizable read, and retries through any election.
-fn get(cluster: &TestCluster, slot: usize, key: &str) -> Option<String> {
-    cluster.wait_long_for("a read", || cluster.is_up_to_date(slot));
-    cluster.get_serializable(slot, key)
-}
-
 /// Waits until a member's first log segment is deleted. It keeps writing, which triggers that.
 fn await_release(cluster: &TestCluster, slot: usize) {
     let dir = cluster.dir(slot);
@@ -122,7 +116,7 @@ fn repairs_itself(cluster: &mut TestCluster, what: &str, harm: Harm, round: usiz
     let leader = cluster.await_leader();
     let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3);
     put(cluster, leader, &format!("before-{round}"));
-    get(cluster, victim, &format!("before-{round}"));
+    cluster.current_value(victim, &format!("before-{round}"));
     cluster.stop(victim);
     harm(&cluster.dir(victim));
     put(cluster, leader, &format!("meanwhile-{round}"));
@@ -133,7 +127,7 @@ fn repairs_itself(cluster: &mut TestCluster, what: &str, harm: Harm, round: usiz
     for key in ["before", "meanwhile", "after"] {
         let key = format!("{key}-{round}");
         assert_eq!(
-            get(cluster, victim, &key).as_deref(),
+            cluster.current_value(victim, &key).as_deref(),
             Some("x"),
             "{what}: {key}"
         );
@@ -144,7 +138,11 @@ fn repairs_itself(cluster: &mut TestCluster, what: &str, harm: Harm, round: usiz
     cluster.await_whole(victim);
     await_one_revision_log(cluster, victim);
     let key = format!("after-{round}");
-    assert_eq!(get(cluster, victim, &key).as_deref(), Some("x"), "{what}");
+    assert_eq!(
+        cluster.current_value(victim, &key).as_deref(),
+        Some("x"),
+        "{what}"
+    );
     cluster.start(other);
     cluster.await_leader();
     let digests: Vec<u32> = (0..3).map(|slot| cluster.hash(slot)).collect();
@@ -201,7 +199,7 @@ fn cluster_returns_after_a_released_version_set_every_revision_log_aside() {
     (0..3).for_each(|slot| cluster.start(slot));
     cluster.await_leader();
     for slot in 0..3 {
-        assert_eq!(get(&cluster, slot, "early").as_deref(), Some("x"));
+        assert_eq!(cluster.current_value(slot, "early").as_deref(), Some("x"));
         await_one_revision_log(&cluster, slot);
     }
 }
@@ -275,7 +273,11 @@ fn sole_voter_rebuilds_a_damaged_revision_log_or_exits() {
         harm(&cluster.dir(0));
         cluster.start(0);
         cluster.await_leader();
-        assert_eq!(get(&cluster, 0, "many-49").as_deref(), Some("x"), "{what}");
+        assert_eq!(
+            cluster.current_value(0, "many-49").as_deref(),
+            Some("x"),
+            "{what}"
+        );
         if number % 3 != 0 {
             continue;
         }
