@@ -228,7 +228,14 @@ fn remove_itself(admin: &Admin<'_>) -> Result<()> {
         let mut cluster = admin.start(&admin.server, 3, "")?;
         let slot = (admin.leader(&cluster)? + distance) % 3;
         let remove = format!("member remove {}", admin.id(&cluster, slot)?);
-        admin.insist(&cluster, slot, &remove)?;
+        // etcd can stop before it has sent its response. Quorate must always respond.
+        let is_etcd_stopping = |error: &anyhow::Error| {
+            admin.server.name == "etcd" && format!("{error:#}").contains("server stopped")
+        };
+        match admin.insist(&cluster, slot, &remove) {
+            Err(error) if !is_etcd_stopping(&error) => return Err(error),
+            _ => {}
+        }
         wait::until("it exits", PATIENCE, || cluster.exit_status(slot).is_some())?;
     }
     Ok(())
