@@ -21,6 +21,8 @@ export interface Status {
   name: string;
   version: string;
   phase: string;
+  /** The serving state. If it is not "serving", `errors` gives the reason. */
+  serving: string;
   role: string;
   cluster_id: string;
   member_id: string;
@@ -155,7 +157,9 @@ export function healthOf(cluster: Cluster, error?: Error): Health {
   const leader = status.members.find((it) => it.leader);
   if (!leader)
     return health("bad", "No leader", `Writes cannot succeed until a leader is elected. ${votes}`);
-  if (status.errors.length) return health("bad", "Alarm", status.errors.map(explained).join(" "));
+  const problems = status.errors.map(explained).join(" ");
+  if (status.serving !== "serving") return health("bad", "Not serving", problems);
+  if (problems) return health("bad", "Alarm", problems);
 
   const lost = status.members.filter((it) => !isReachable(cluster, it)).map(memberName);
   if (lost.length) {

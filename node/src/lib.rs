@@ -39,6 +39,7 @@ mod server;
 mod service;
 mod settings;
 pub mod snapshot;
+mod stop_signal;
 mod watchdog;
 
 pub use config::NodeConfig;
@@ -64,7 +65,7 @@ use settings::Settings;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use tokio::signal::unix::{SignalKind, signal};
+use stop_signal::StopSignal;
 use tokio_util::sync::CancellationToken;
 
 /// The in-process client API of an embedded node. See [`Node::client`].
@@ -87,7 +88,7 @@ pub mod sim {
     };
     pub use crate::server::grpc::txn_wire::decode as decode_txn;
     pub use crate::service::{
-        Call, Check, Code, Config, Lists, Password, Piece, Probe, Service, Status, Watch,
+        Call, Check, Code, Config, Lists, Movable, Password, Piece, Probe, Service, Status, Watch,
         WatchPayload, WatchResponse, errors,
     };
     pub use crate::settings::Settings;
@@ -173,6 +174,7 @@ impl Node {
         );
         let mut server_config = server::Config::of(&config, descriptors);
         server_config.connections_max = server_config.connections_max.min(limits.connections);
+        server_config.redirects_clients = options.redirects_clients;
         let server = server::serve(server_config, Arc::clone(&service), tls, &shutdown)
             .inspect_err(|_| backups.abort())?;
         let compactor = AutoCompactor::new(auto_compaction, member.handle(), clock)
@@ -226,12 +228,13 @@ impl Node {
         Ok(self.member.ended().await?)
     }
 
-    /// Stops gracefully: transfers leadership, finishes accepted requests, closes connections, and
-    /// backs up the last changes.
+    /// Stops gracefully: transfers leadership, sends the clients to other members, finishes their
+    /// requests, and backs up the last changes.
     pub async fn stop(mut self) {
-        self.member.stop().await;
+        self.member.handle().leave();
         self.shutdown.cancel();
         self.server.stopped().await;
+        self.member.stop().await;
         self.compactor.stopped().await;
         if let Some(archiver) = &self.backups.archiver {
             archiver.close().await;
@@ -246,7 +249,8 @@ impl Drop for Node {
     }
 }
 
-/// Runs a node until SIGTERM, SIGINT or its removal from the cluster, then stops it gracefully.
+/// Runs a node until SIGTERM, SIGINT or its removal from the cluster, then stops it gracefully. If
+/// the node has not stopped 20 seconds after a signal, the process exits.
 ///
 /// # Errors
 /// Returns a [`RunError`] if the node cannot start, or fails while it runs.
@@ -259,8 +263,7 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
 /// # Errors
 /// The same as for [`run`].
 pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(RunError::Signals)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
+    let mut signal = StopSignal::listen().await.map_err(RunError::Signals)?;
     // A removed member exits, unless it has an admin port through which it can join again.
     let ends_when_removed = options.config.listen_admin.is_none();
     let (disk_timeout_ms, data_dir) = (options.disk_timeout_ms, options.config.data_dir.clone());
@@ -294,8 +297,7 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
                             is no longer needed");
         }
         ended = node.ended() => return ended,
-        _ = terminate.recv() => tracing::info!("stopping: SIGTERM"),
-        _ = interrupt.recv() => tracing::info!("stopping: SIGINT"),
+        name = signal.received() => tracing::info!("stopping: {name}"),
     }
     node.stop().await;
     Ok(())

@@ -34,6 +34,8 @@ pub struct NodeOptions {
     pub listen_peer_plaintext: Vec<SocketAddr>,
     /// The certificate with which a member without peer TLS connects to `https://` peer URLs.
     pub peer_dial_tls: Option<PortTls>,
+    /// Whether a member that is starting, behind or cut off makes its clients use another member.
+    pub redirects_clients: bool,
 }
 
 impl From<NodeConfig> for NodeOptions {
@@ -45,6 +47,7 @@ impl From<NodeConfig> for NodeOptions {
             snapshot_format: Format::default(),
             listen_peer_plaintext: Vec::new(),
             peer_dial_tls: None,
+            redirects_clients: true,
         }
     }
 }

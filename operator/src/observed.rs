@@ -305,6 +305,8 @@ pub struct NodeView {
     pub feature_level: u32,
     /// Whether the node serves linearizable reads.
     pub ready: bool,
+    /// Why the node does not serve clients, if it reports that.
+    pub not_serving: Option<NotServing>,
     pub settings: SettingsView,
     /// The active certificate of each TLS port, by port name.
     pub certificates: BTreeMap<String, PortCertificate>,
@@ -316,6 +318,14 @@ pub struct NodeView {
     pub backup: Option<BackupStatus>,
     /// `None` unless this process has received a restore request.
     pub restore: Option<RestoreView>,
+}
+
+/// A node's own report that it does not serve clients.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NotServing {
+    /// Whether the cluster as a whole does not complete writes.
+    pub is_cluster_stalled: bool,
+    pub reason: String,
 }
 
 /// The progress of a restore, as the node reports it.

@@ -32,6 +32,28 @@ impl Leader {
         context: Arc<[u8]>,
         out: &mut Output,
     ) -> Result<(EntryId, Turn), ChangeError> {
+        let next = self.check_change(common, changes, expected, &context)?;
+        let id = EntryId {
+            term: common.term(),
+            index: common.log.last().index.next(),
+        };
+        // A joint change defers `context` to the later entry that leaves the joint membership.
+        let context = if next.is_joint() {
+            Arc::default()
+        } else {
+            context
+        };
+        Ok((id, self.append_membership(common, next, context, out)))
+    }
+
+    /// Returns the membership that `changes` lead to, if they can be proposed now.
+    pub fn check_change(
+        &self,
+        common: &Common,
+        changes: &[Change],
+        expected: LogIndex,
+        context: &Arc<[u8]>,
+    ) -> Result<Membership, ChangeError> {
         if let Some(transfer) = &self.transfer {
             mark!("change: refused during a transfer");
             return Err(ChangeError::Transferring(transfer.to));
@@ -49,21 +71,11 @@ impl Leader {
             return Err(ChangeError::StaleIndex { current });
         }
         let next = in_force
-            .changed(changes, &context)
+            .changed(changes, context)
             .map_err(ChangeError::Invalid)?;
         self.check_promotions(common, &next)?;
         self.check_availability(common, &next)?;
-        let id = EntryId {
-            term: common.term(),
-            index: common.log.last().index.next(),
-        };
-        // A joint change defers `context` to the later entry that leaves the joint membership.
-        let context = if next.is_joint() {
-            Arc::default()
-        } else {
-            context
-        };
-        Ok((id, self.append_membership(common, next, context, out)))
+        Ok(next)
     }
 
     /// Rejects the promotion of a learner that lags too far. As a voter it might be needed for a

@@ -12,6 +12,7 @@ use crate::output::{Notice, Output, Persist, ReadFloor, ReadOutcome};
 use crate::timer::Timer;
 use crate::types::{EntryId, HardState, LogIndex, MemberId, ReadId, Term};
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Common {
@@ -333,22 +334,24 @@ impl Common {
         }
     }
 
-    /// Drops forwarded reads that have waited for an election timeout, because the request or the
-    /// response was lost.
+    /// Repeats the forwarded reads that have waited for half an election timeout, because the
+    /// request or the response may be lost. Every request is sent after its read has started, so a
+    /// late response to any of them confirms the read.
     pub fn age_forwarded(&mut self, out: &mut Output) {
-        let limit = self.config.election_ticks;
-        self.forwarded.retain(|read, waited| {
+        let Some(leader) = self.leader else {
+            return;
+        };
+        let mut late = Vec::new();
+        for (read, waited) in &mut self.forwarded {
             *waited += 1;
-            let keep = *waited < limit;
-            if !keep {
-                mark!("read: its answer is lost");
-                out.reads.push(ReadFloor {
-                    read: *read,
-                    outcome: ReadOutcome::Dropped,
-                });
+            if 2 * *waited >= self.config.election_ticks {
+                mark!("read: its answer is late");
+                late.push(*read);
             }
-            keep
-        });
+        }
+        for read in late {
+            self.forward_read(read, leader, out);
+        }
     }
 }
 

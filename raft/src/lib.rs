@@ -109,7 +109,7 @@ pub use membership::{Change, Membership};
 pub use message::{AppendOutcome, Entry, Envelope, Message, Payload, SnapshotMeta};
 pub use node::Node;
 pub use output::{
-    Notice, Output, PeerStatus, Persist, ReadFloor, ReadOutcome, Refusal, RoleChange, RoleKind,
-    SnapshotWanted, Status,
+    LoadWanted, Notice, Output, PeerStatus, Persist, ReadFloor, ReadOutcome, Refusal, RoleChange,
+    RoleKind, SnapshotWanted, Status,
 };
 pub use types::{EntryId, HardState, LogIndex, MemberId, PersistId, ReadId, Term};

@@ -29,6 +29,9 @@ use alloc::vec::Vec;
 pub(crate) struct Log {
     /// The entry before the first one in memory: the last entry of a snapshot, or 0/0.
     base: EntryId,
+    /// The terms of the entries up to the base that are only on disk, or empty if there are none.
+    /// It has the entry before the oldest of them, and then the first entry of each later term.
+    unloaded: Vec<EntryId>,
     /// The consecutive entries after the base.
     entries: VecDeque<Entry>,
     /// The membership before the first entry, then that of each membership entry, with log indexes.
@@ -64,6 +67,7 @@ impl Log {
     pub fn new(snapshot: &SnapshotMeta, entries: Vec<Entry>) -> Self {
         let mut log = Self {
             base: snapshot.last,
+            unloaded: Vec::new(),
             entries: VecDeque::new(),
             memberships: Vec::new(),
             unsaved: snapshot.last.index.next(),
@@ -122,11 +126,11 @@ impl Log {
             .map_or(self.base, |at| self.entries[at].id)
     }
 
-    /// Returns the entries from `from` to `limit` that fit in `bytes_max` payload bytes, and their
-    /// payload size. The first entry is included even if it exceeds `bytes_max`.
-    pub fn slice(&self, from: LogIndex, limit: LogIndex, bytes_max: usize) -> (Vec<Entry>, usize) {
+    /// Returns the entries from `from` to `limit` that fit in `bytes_max` payload bytes. The first
+    /// entry is included even if it exceeds `bytes_max`.
+    pub fn slice(&self, from: LogIndex, limit: LogIndex, bytes_max: usize) -> Vec<Entry> {
         let Some(start) = self.offset(from) else {
-            return (Vec::new(), 0);
+            return Vec::new();
         };
         let mut bytes = 0usize;
         let mut count = 0usize;
@@ -142,10 +146,7 @@ impl Log {
             bytes = bytes.saturating_add(size);
             count += 1;
         }
-        (
-            self.entries.range(start..start + count).cloned().collect(),
-            bytes,
-        )
+        self.entries.range(start..start + count).cloned().collect()
     }
 
     /// The entries after `after` up to `up_to`, which must be in memory.
@@ -228,8 +229,59 @@ impl Log {
         self.unsaved = self.unsaved.min(from);
     }
 
-    /// Drops the entries up to `up_to`, which becomes the base. Keeps the membership at that index.
+    /// Forgets the entries up to `up_to`, whether they are in memory or only on disk.
     pub fn trim(&mut self, up_to: LogIndex) {
+        if up_to >= self.base.index {
+            self.unloaded.clear();
+            self.advance_base(up_to);
+        } else if let Some(term) = self.kept_term_at(up_to) {
+            self.unloaded.retain(|first| first.index > up_to);
+            self.unloaded.insert(0, EntryId { term, index: up_to });
+        }
+    }
+
+    /// Drops the entries up to `up_to` from memory, and remembers their terms.
+    pub fn unload(&mut self, up_to: LogIndex) {
+        let dropped = self.entries.iter().map(|entry| entry.id);
+        let dropped = dropped.take_while(|id| id.index <= up_to);
+        for id in core::iter::once(self.base).chain(dropped) {
+            if self.unloaded.last().is_none_or(|last| last.term != id.term) {
+                self.unloaded.push(id);
+            }
+        }
+        self.advance_base(up_to);
+    }
+
+    /// Returns the lowest index that an append can name as its `prev`.
+    pub fn first_kept(&self) -> LogIndex {
+        self.unloaded.first().unwrap_or(&self.base).index
+    }
+
+    /// Like [`Log::term_at`], but also for the entries that are only on disk.
+    pub fn kept_term_at(&self, index: LogIndex) -> Option<Term> {
+        if index >= self.base.index {
+            return self.term_at(index);
+        }
+        let first = self.unloaded.iter().rfind(|first| first.index <= index);
+        first.map(|first| first.term)
+    }
+
+    /// Like [`Log::newest_before`], but also searches the entries that are only on disk.
+    pub fn newest_kept_before(&self, limit: LogIndex, term: Term) -> LogIndex {
+        let in_memory = self.newest_before(limit, term).index;
+        let too_new = self.unloaded.iter().find(|first| first.term > term);
+        let on_disk = too_new.map_or(in_memory, |first| first.index.previous());
+        on_disk.min(limit).max(self.first_kept())
+    }
+
+    /// Returns the last index at or below the base that has the same term as `first`.
+    pub fn end_of_unloaded_term(&self, first: EntryId) -> LogIndex {
+        let next = self.unloaded.iter().find(|next| next.term > first.term);
+        next.map_or(self.base.index, |next| next.index.previous())
+    }
+
+    /// Drops the entries up to `up_to`, which becomes the base. Keeps the membership at that index.
+    fn advance_base(&mut self, up_to: LogIndex) {
         let Some(term) = self.term_at(up_to) else {
             return;
         };
@@ -279,6 +331,7 @@ impl Log {
             self.unsaved = meta.last.index.next();
         }
         self.base = meta.last;
+        self.unloaded.clear();
         self.memberships
             .insert(0, (meta.membership_index, membership));
         self.durable = self.durable.max(meta.last.index);

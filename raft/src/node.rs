@@ -12,7 +12,7 @@ use crate::error::{
 use crate::follower;
 use crate::leader::Leader;
 use crate::membership::Change;
-use crate::message::{Envelope, SnapshotMeta};
+use crate::message::{Entry, Envelope, SnapshotMeta};
 use crate::output::{Output, RoleChange};
 use crate::types::{EntryId, LogIndex, MemberId, PersistId, ReadId, Term};
 use alloc::sync::Arc;
@@ -153,6 +153,22 @@ impl Node {
         Ok(id)
     }
 
+    /// Checks a membership change without proposing it.
+    ///
+    /// # Errors
+    /// The error that [`Node::propose_membership`] would return now.
+    pub fn check_membership(
+        &self,
+        changes: &[Change],
+        expected: LogIndex,
+    ) -> Result<(), ChangeError> {
+        let Role::Leader(leader) = &self.role else {
+            return Err(ChangeError::NotLeader(self.common.leader()));
+        };
+        let next = leader.check_change(&self.common, changes, expected, &Arc::default());
+        next.map(drop)
+    }
+
     /// Requests the read index (*floor*) of a linearizable read (thesis §6.4). A leader confirms it
     /// with a quorum, and a follower asks the leader. Every read appears in `Output::reads`,
     /// confirmed or dropped (E3). `read` must be unique for this member, even across restarts.
@@ -200,6 +216,13 @@ impl Node {
     pub fn abandon_transfer(&mut self, out: &mut Output) {
         if let Role::Leader(leader) = &mut self.role {
             leader.abandon_transfer(out);
+        }
+    }
+
+    /// Gives up leadership without a successor. The heartbeats stop, so the others elect a leader.
+    pub fn step_down(&mut self, out: &mut Output) {
+        if matches!(self.role, Role::Leader(_)) {
+            self.finish(Turn::Follow(RoleChange::SteppedDown), out);
         }
     }
 
@@ -260,13 +283,30 @@ impl Node {
         self.finish(turn, out);
     }
 
-    /// Drops entries from memory, up to `up_to` or as far as they are applied and durable here.
-    /// Peers that still need them will get a snapshot.
+    /// Forgets entries, up to `up_to` or as far as they are applied and durable here. Peers that
+    /// still need them will get a snapshot.
     pub fn trim(&mut self, up_to: LogIndex) {
-        let up_to = up_to
-            .min(self.common.applied())
-            .min(self.common.log.durable());
-        self.common.log.trim(up_to);
+        self.common.log.trim(up_to.min(self.droppable()));
+    }
+
+    /// Like [`Node::trim`], but the entries stay on disk until they are trimmed. If a peer needs
+    /// them, they are requested in `Output::loads`.
+    pub fn unload(&mut self, up_to: LogIndex) {
+        self.common.log.unload(up_to.min(self.droppable()));
+    }
+
+    /// Returns the last index that can be dropped from memory.
+    fn droppable(&self) -> LogIndex {
+        self.common.applied().min(self.common.log.durable())
+    }
+
+    /// Completes a [`crate::LoadWanted`] for the peer `to`. If the entries cannot be read, call
+    /// [`Node::trim`] with the index of the first one, and then pass no entries.
+    pub fn loaded(&mut self, to: MemberId, entries: Vec<Entry>, out: &mut Output) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.loaded(&self.common, to, entries, out);
+        }
+        self.finish(Turn::Stay, out);
     }
 
     /// Reports the result of a snapshot transfer to `to`: the snapshot's last index, or a failure.

@@ -25,6 +25,9 @@ pub struct Output {
     /// Peers that need a snapshot because the log no longer reaches back far enough. The driver
     /// sends one and reports the outcome by [`crate::Node::snapshot_sent`].
     pub snapshots: Vec<SnapshotWanted>,
+    /// Entries that a peer needs and that are only on disk. The driver reads them and calls
+    /// [`crate::Node::loaded`], once for each request.
+    pub loads: Vec<LoadWanted>,
     /// Events for logs and metrics.
     pub notices: Vec<Notice>,
 }
@@ -69,6 +72,19 @@ pub struct SnapshotWanted {
     pub term: Term,
     /// The snapshot must include all entries up to this index.
     pub at_least: LogIndex,
+}
+
+/// A request to read committed entries that [`crate::Node::unload`] has dropped from memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LoadWanted {
+    /// The peer that needs the entries.
+    pub to: MemberId,
+    /// The first entry to read.
+    pub first: EntryId,
+    /// The last index that may be read. All entries up to it have the term of `first`.
+    pub last: LogIndex,
+    /// The maximum payload bytes to read. The first entry is read whatever its size.
+    pub bytes_max: usize,
 }
 
 /// The Raft role of a member (thesis §3.3), without the state that belongs to the role.
@@ -158,6 +174,8 @@ pub enum RoleChange {
     HigherTerm,
     /// Heard from too few voters for an election timeout (thesis §6.2).
     QuorumLost,
+    /// [`crate::Node::step_down`] was called.
+    SteppedDown,
     /// The leader removed itself and the removal has committed.
     Removed,
 }

@@ -33,8 +33,14 @@ pub(crate) struct Progress {
     /// Whether the peer was in the fastest quorum to answer the last heartbeat sent to all peers.
     pub is_prompt: bool,
     /// The heartbeat round at the first tick after the last append, or `None` before that tick. A
-    /// peer that responds to a later round has either received that append or never will.
+    /// peer that responds to a later round, and not to the append, has probably lost it.
     round_after_append: Option<u64>,
+    /// The number of further ticks before `round_after_append` is set.
+    patience_ticks: u32,
+    /// How often the current probe was repeated.
+    probe_repeats: u32,
+    /// Whether the driver is reading the next entries from disk.
+    pub is_loading: bool,
     /// Whether the peer is under repair. If so, its entries and responses count toward no quorum.
     pub repairing: bool,
 }
@@ -79,13 +85,19 @@ impl Progress {
             round: 0,
             is_prompt: false,
             round_after_append: None,
+            patience_ticks: 0,
+            probe_repeats: 0,
+            is_loading: false,
             repairing: false,
         }
     }
 
     pub fn tick(&mut self, round: u64) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
-        self.round_after_append.get_or_insert(round);
+        match self.patience_ticks.checked_sub(1) {
+            Some(left) => self.patience_ticks = left,
+            None => _ = self.round_after_append.get_or_insert(round),
+        }
     }
 
     pub fn answers(&mut self) {
@@ -122,6 +134,7 @@ impl Progress {
 
     pub fn has_room(&self, config: &Config) -> bool {
         match self.flow {
+            _ if self.is_loading => false,
             Flow::Probe { waiting } => !waiting,
             Flow::Replicate => {
                 self.window.len() < config.inflight_appends_max
@@ -139,6 +152,14 @@ impl Progress {
     /// Records that an append was sent, with or without entries, and that a response is expected.
     pub fn asked(&mut self) {
         self.round_after_append = None;
+    }
+
+    /// Doubles the wait before the next repetition of a probe. Heartbeats can overtake a probe on a
+    /// slow link, where more copies of its entry would only add to the delay.
+    pub fn repeats_probe(&mut self, config: &Config) {
+        let ticks = 2_u32.saturating_pow(self.probe_repeats) - 1;
+        self.patience_ticks = ticks.min(config.election_ticks);
+        self.probe_repeats = self.probe_repeats.saturating_add(1);
     }
 
     pub fn sent(&mut self, last: LogIndex, bytes: usize) {
@@ -264,5 +285,7 @@ impl Progress {
     fn clear_window(&mut self) {
         self.window.clear();
         self.window_bytes = 0;
+        self.patience_ticks = 0;
+        self.probe_repeats = 0;
     }
 }

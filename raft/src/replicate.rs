@@ -8,15 +8,18 @@
 //!     └──▶ Snapshot (needed entries are trimmed) ───────┘ (sent, or failed)
 //! ```
 //!
+//! Entries that are only on disk take the same path, after the driver has read them.
+//!
 //! This module does not count quorums. The caller advances the commit index afterward.
 
 use crate::common::{Common, Need};
 use crate::leader::Leader;
-use crate::message::{AppendOutcome, Envelope, Message};
+use crate::message::{AppendOutcome, Entry, Envelope, Message};
 use crate::node::Turn;
-use crate::output::{Output, SnapshotWanted};
+use crate::output::{LoadWanted, Output, SnapshotWanted};
 use crate::progress::{Flow, Progress};
 use crate::types::{EntryId, LogIndex, MemberId};
+use alloc::vec::Vec;
 
 /// The number of queued messages to search for an append that can carry a newer commit index. It is
 /// roughly the output of one step. A longer search would cost more than the message it saves.
@@ -37,7 +40,7 @@ impl Leader {
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
         };
-        if replicate(common, to, peer, out) {
+        if replicate(common, to, peer, out) || peer.is_loading {
             return;
         }
         match peer.flow {
@@ -45,6 +48,7 @@ impl Leader {
             // would then be sent a full window of entries that it cannot store.
             Flow::Probe { .. } => {
                 mark!("append: a probe is repeated");
+                peer.repeats_probe(&common.config);
                 send_next(common, to, peer, 1, out);
             }
             Flow::Replicate if peer.awaits_answers() => {
@@ -52,11 +56,11 @@ impl Leader {
                     "append: a full window is lost",
                     !peer.has_room(&common.config)
                 );
-                // The entry before the lost appends may be trimmed. If so, use the base of the log
+                // The entry before the lost appends may be trimmed. If so, use the start of the log
                 // as `prev`.
-                let index = peer.next.previous().max(common.log.base().index);
-                if let Some(term) = common.log.term_at(index) {
-                    send_append(common, to, peer, EntryId { term, index }, 0, out);
+                let index = peer.next.previous().max(common.log.first_kept());
+                if let Some(term) = common.log.kept_term_at(index) {
+                    send_append(common, to, peer, EntryId { term, index }, Vec::new(), out);
                 }
             }
             Flow::Replicate | Flow::Snapshot => {}
@@ -83,7 +87,7 @@ impl Leader {
                 }
                 peer.answers();
                 peer.repairing = false;
-                let news = peer.matched_to(matched, common.log.base().index);
+                let news = peer.matched_to(matched, common.log.first_kept());
                 let turn = if news {
                     self.advance(common, out)
                 } else {
@@ -99,8 +103,8 @@ impl Leader {
                 // A conflict still counts as contact, because the peer accepts us as leader (A14).
                 peer.answers();
                 peer.repairing = false;
-                let agree = common.log.newest_before(hint.index, hint.term);
-                if peer.refused(refused, agree.index) {
+                let agree = common.log.newest_kept_before(hint.index, hint.term);
+                if peer.refused(refused, agree) {
                     self.replicate(common, from, out);
                 }
                 Turn::Stay
@@ -111,12 +115,12 @@ impl Leader {
                 needs_snapshot,
             } => {
                 peer.answers();
-                let first_kept = common.log.base().index;
+                let first_kept = common.log.first_kept();
                 // A hint at a trimmed entry cannot be checked, and means a snapshot is needed.
                 let agree = if hint.index < first_kept {
                     hint.index
                 } else {
-                    common.log.newest_before(hint.index, hint.term).index
+                    common.log.newest_kept_before(hint.index, hint.term)
                 };
                 if !peer.repairs_from(agree.next(), first_kept, needs_snapshot) {
                     // A `Repairing` response names no heartbeat round, so assume the latest.
@@ -154,8 +158,8 @@ impl Leader {
                 peer.received(last);
             }
             AppendOutcome::Conflict { refused, hint } => {
-                let agree = common.log.newest_before(hint.index, hint.term);
-                peer.refused(refused, agree.index);
+                let agree = common.log.newest_kept_before(hint.index, hint.term);
+                peer.refused(refused, agree);
             }
             AppendOutcome::Matched { .. } | AppendOutcome::Repairing { .. } => {
                 return common.ignore(from, "receipt: beyond our log", out);
@@ -181,6 +185,24 @@ impl Leader {
         // installing the snapshot, or it may be down.
         let held = outcome.map_or(peer.matched, |last| last.max(peer.matched));
         peer.probe(held.next(), true);
+    }
+
+    /// Sends the entries that the driver has read for a peer, if that peer still needs them next.
+    pub fn loaded(&mut self, common: &Common, to: MemberId, entries: Vec<Entry>, out: &mut Output) {
+        let Some(peer) = self.peers.get_mut(&to) else {
+            return;
+        };
+        peer.is_loading = false;
+        let index = peer.next.previous();
+        let are_next = entries.first().is_some_and(|it| it.id.index == peer.next);
+        if let Some(term) = common.log.kept_term_at(index)
+            && are_next
+            && peer.flow != Flow::Snapshot
+        {
+            mark!("append: has entries from the disk");
+            send_entries(common, to, peer, EntryId { term, index }, entries, out);
+        }
+        replicate(common, to, peer, out);
     }
 
     pub fn connection_lost(&mut self, to: MemberId) {
@@ -219,7 +241,7 @@ fn replicate(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Outpu
     sent
 }
 
-/// Sends the next entries, or requests a snapshot if the entry before them is trimmed.
+/// Sends the next entries. If they are not in memory, requests them from the disk, or a snapshot.
 fn send_next(
     common: &Common,
     to: MemberId,
@@ -228,10 +250,35 @@ fn send_next(
     out: &mut Output,
 ) {
     let index = peer.next.previous();
-    let Some(term) = common.log.term_at(index) else {
+    let Some(term) = common.log.kept_term_at(index) else {
         return ask_for_snapshot(common, to, peer, LogIndex(0), out);
     };
-    send_append(common, to, peer, EntryId { term, index }, bytes_max, out);
+    if index < common.log.base().index {
+        return ask_for_entries(common, to, peer, bytes_max, out);
+    }
+    let entries = common.log.slice(peer.next, sendable(common, to), bytes_max);
+    send_entries(common, to, peer, EntryId { term, index }, entries, out);
+}
+
+/// Asks the driver to read the next entries for a peer from the disk.
+fn ask_for_entries(
+    common: &Common,
+    to: MemberId,
+    peer: &mut Progress,
+    bytes_max: usize,
+    out: &mut Output,
+) {
+    let index = peer.next;
+    let term = common.log.kept_term_at(index);
+    let term = term.expect("the entries between the first kept one and the base are kept");
+    let first = EntryId { term, index };
+    peer.is_loading = true;
+    out.loads.push(LoadWanted {
+        to,
+        first,
+        last: common.log.end_of_unloaded_term(first),
+        bytes_max,
+    });
 }
 
 /// Returns the last index that can be sent to `to`, which is the end of the log unless `to` is
@@ -256,22 +303,29 @@ fn sendable(common: &Common, to: MemberId) -> LogIndex {
     if voted { change.previous() } else { last }
 }
 
-/// Sends one append after `prev`, with as many entries as fit; with `bytes_max` 0, an empty one.
+/// Sends `entries` after `prev`, and counts them as being in flight.
+fn send_entries(
+    common: &Common,
+    to: MemberId,
+    peer: &mut Progress,
+    prev: EntryId,
+    entries: Vec<Entry>,
+    out: &mut Output,
+) {
+    let end = entries.last().map_or(prev.index, |entry| entry.id.index);
+    peer.sent(end, entries.iter().map(Entry::payload_bytes).sum());
+    send_append(common, to, peer, prev, entries, out);
+}
+
+/// Sends one append after `prev`.
 fn send_append(
     common: &Common,
     to: MemberId,
     peer: &mut Progress,
     prev: EntryId,
-    bytes_max: usize,
+    entries: Vec<Entry>,
     out: &mut Output,
 ) {
-    let (entries, bytes) = if bytes_max == 0 {
-        Default::default()
-    } else {
-        common
-            .log
-            .slice(prev.index.next(), sendable(common, to), bytes_max)
-    };
     let end = entries.last().map_or(prev.index, |entry| entry.id.index);
     assert!(
         entries
@@ -283,9 +337,6 @@ fn send_append(
     let commit = common.commit().min(end);
     peer.commit_sent = peer.commit_sent.max(commit);
     peer.asked();
-    if bytes_max > 0 {
-        peer.sent(end, bytes);
-    }
     common.send(
         to,
         Message::Append {
@@ -339,7 +390,7 @@ fn announce_commit(common: &Common, to: MemberId, peer: &mut Progress, out: &mut
     };
     let last = EntryId { term, index };
     if peer.repairing {
-        send_append(common, to, peer, last, 0, out);
+        send_append(common, to, peer, last, Vec::new(), out);
     } else {
         peer.commit_sent = peer.commit_sent.max(index);
         common.send(to, Message::Committed { last }, Need::Nothing, out);

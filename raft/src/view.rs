@@ -61,6 +61,16 @@ impl Node {
         self.common.log.term_at(index)
     }
 
+    /// Returns the index up to which the entries are forgotten, in memory and on disk.
+    pub fn trimmed(&self) -> LogIndex {
+        self.common.log.first_kept()
+    }
+
+    /// Returns the index up to which the entries are no longer in memory.
+    pub fn unloaded(&self) -> LogIndex {
+        self.common.log.base().index
+    }
+
     /// Returns the leader of the current term, or `None` if no leader is known.
     pub fn leader(&self) -> Option<MemberId> {
         self.common.leader()

@@ -7,10 +7,10 @@
 
 use crate::checker::Checker;
 use quorate_raft::{
-    Change, ChangeError, Config, Entry, EntryId, Envelope, HardState, InstallOutcome, LogIndex,
-    MemberId, Membership, Node, Notice, Output, Payload, Persist, PersistId, ProposeError,
-    ReadError, ReadFloor, ReadId, Repair, Restored, SnapshotMeta, SnapshotWanted, Term,
-    TransferError,
+    Change, ChangeError, Config, Entry, EntryId, Envelope, HardState, InstallOutcome, LoadWanted,
+    LogIndex, MemberId, Membership, Node, Notice, Output, Payload, Persist, PersistId,
+    ProposeError, ReadError, ReadFloor, ReadId, Repair, Restored, SnapshotMeta, SnapshotWanted,
+    Term, TransferError,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -111,6 +111,7 @@ pub enum Event {
     Read(MemberId, ReadFloor),
     Applied(MemberId, Vec<Entry>),
     SnapshotWanted(MemberId, SnapshotWanted),
+    Loaded(MemberId, MemberId, Vec<Entry>),
     Written(MemberId, Persist),
 }
 
@@ -122,6 +123,8 @@ pub struct Cluster {
     /// Directed links that drop all messages.
     pub cut: BTreeSet<(MemberId, MemberId)>,
     pub wanted: Vec<(MemberId, SnapshotWanted)>,
+    /// The reads from disk that members have requested.
+    loads: VecDeque<(MemberId, LoadWanted)>,
     pub events: Vec<Event>,
     pub checker: Checker,
     /// Whether `settle` leaves it to the test to send snapshots.
@@ -273,6 +276,7 @@ impl Cluster {
             apply,
             reads,
             snapshots,
+            loads,
             notices,
         } = out;
         self.events
@@ -301,6 +305,7 @@ impl Cluster {
                 .extend(apply.iter().map(|entry| (entry.id.index, entry.clone())));
             self.events.push(Event::Applied(id, apply));
         }
+        self.loads.extend(loads.into_iter().map(|it| (id, it)));
         for wanted in snapshots {
             self.wanted.push((id, wanted));
             self.events.push(Event::SnapshotWanted(id, wanted));
@@ -534,8 +539,34 @@ impl Cluster {
         !lost
     }
 
-    /// Runs all pending work that needs no ticks: writes on disks that are not held, then messages,
-    /// then snapshots.
+    /// Drops the applied, durable entries from memory, and keeps them on disk.
+    pub fn unload(&mut self, id: MemberId) {
+        self.with(id, |node, _| node.unload(LogIndex(u64::MAX)));
+    }
+
+    pub fn step_down(&mut self, id: MemberId) {
+        self.with(id, Node::step_down);
+    }
+
+    /// Completes the oldest read from disk. Returns whether there was one.
+    pub fn load(&mut self) -> bool {
+        let Some((id, wanted)) = self.loads.pop_front() else {
+            return false;
+        };
+        if self.up().contains(&id) {
+            let mut entries = self.member(id).disk.entries.clone();
+            entries.retain(|it| (wanted.first.index..=wanted.last).contains(&it.id.index));
+            assert!(entries.iter().all(|it| it.id.term == wanted.first.term));
+            entries.truncate(wanted.bytes_max);
+            self.events
+                .push(Event::Loaded(id, wanted.to, entries.clone()));
+            self.with(id, |node, out| node.loaded(wanted.to, entries, out));
+        }
+        true
+    }
+
+    /// Runs all pending work that needs no ticks: writes on disks that are not held, then reads
+    /// from disk, then messages, then snapshots.
     pub fn settle(&mut self) {
         loop {
             for id in self.up() {
@@ -543,6 +574,7 @@ impl Cluster {
                     self.complete(id, 0);
                 }
             }
+            while self.load() {}
             if let Some(envelope) = self.network.pop_front() {
                 self.deliver(envelope);
             } else if let Some((leader, wanted)) = self.wanted.first().copied()

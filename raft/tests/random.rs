@@ -169,10 +169,14 @@ impl Run {
             95 if self.mix.trims && !up.is_empty() => {
                 let id = self.rng.pick(&up);
                 let applied = self.cluster.node(id).status().applied;
-                self.cluster.trim(id, applied);
+                match applied.0 % 2 {
+                    0 => self.cluster.trim(id, applied),
+                    _ => self.cluster.unload(id),
+                }
             }
             96 if self.mix.crashes => self.crash_or_restart(),
             97 => self.cut_or_heal(),
+            98 if self.cluster.load() => {}
             98 => self.snapshot(),
             _ => {
                 for id in up {

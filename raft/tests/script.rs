@@ -168,6 +168,8 @@ impl goldenscript::Runner for Runner {
                 self.cluster
                     .trim(id, LogIndex(args.number("to")?.unwrap_or(u64::MAX)));
             }
+            "unload" => self.cluster.unload(args.id()?),
+            "step-down" => self.cluster.step_down(args.id()?),
             "take-snapshot" => said = vec![self.take_snapshot(args.id()?)],
             "send-snapshot" => said = vec![self.send_snapshot(&mut args)?],
             "hold-snapshots" => self.cluster.snapshots_held = true,

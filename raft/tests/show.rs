@@ -23,6 +23,12 @@ pub fn event(event: &Event, name: impl Fn(ReadId) -> String) -> String {
                 wanted.to, wanted.at_least
             )
         }
+        Event::Loaded(id, to, entries) => {
+            format!(
+                "{id}: reads {} from its disk for {to}",
+                self::entries(entries)
+            )
+        }
         Event::Written(id, persist) => format!("{id}: {}", self::persist(persist)),
     }
 }
@@ -88,6 +94,7 @@ fn reason(why: RoleChange) -> &'static str {
         RoleChange::Lost => "lost",
         RoleChange::HigherTerm => "newer term",
         RoleChange::QuorumLost => "quorum lost",
+        RoleChange::SteppedDown => "stepped down",
         RoleChange::Removed => "removed",
     }
 }

@@ -34,8 +34,10 @@ impl Edition {
     pub const PLAIN_CALLS: Self = Self(9);
     /// Adds a thin pool that fills up under all members.
     pub const THIN_POOLS: Self = Self(9);
+    /// Adds DNS, silent connections, slow links, version 0.2.0, and the availability drill.
+    pub const AVAILABILITY: Self = Self(10);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::PLAIN_CALLS;
+    pub const LATEST: Self = Self::AVAILABILITY;
 }
 
 /// The input that determines every choice of a run.

@@ -157,6 +157,9 @@ enum Command {
     },
     /// Measures Quorate and etcd in the same run (needs Go).
     Bench(bench::Options),
+    /// Runs one outage of the benchmark, in the namespaces that `bench` has created for it.
+    #[command(hide = true)]
+    BenchOutage(bench::Outage),
     /// Builds the container image without a container engine.
     #[command(disable_help_flag = true)]
     Image(E2eArgs),
@@ -227,6 +230,7 @@ fn main() -> ExitCode {
         Command::Differential(options) => compat::differential::run(&options),
         Command::Foreign(options) => foreign::run(&options),
         Command::Bench(options) => bench::run(&options),
+        Command::BenchOutage(case) => bench::run_outage(&case),
         Command::Image(E2eArgs { args }) => Err(kube::exec("image", &args)),
         Command::Kube(E2eArgs { args }) => Err(kube::exec("kube", &args)),
         Command::Chart(options) => chart::run(&options),

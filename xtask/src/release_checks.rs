@@ -176,8 +176,14 @@ const PARTS: &[Part] = &[
         name: "bench",
         about: "Measures requests, watches, leases, failovers and bad disks next to etcd",
         commands: &[
-            "xtask bench --trials --skip backup: --skip archive: --skip keyspace: --skip size:",
+            "xtask bench --trials --skip backup: --skip archive: --skip keyspace: --skip size: \
+             --skip outage:",
         ],
+    },
+    Part {
+        name: "bench-outages",
+        about: "Counts a client's failed requests during outages, next to etcd",
+        commands: &["xtask bench --trials --check --only outage:"],
     },
     Part {
         name: "bench-features",

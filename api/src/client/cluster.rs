@@ -4,8 +4,9 @@ use super::{Endpoint, Error, Kind, Options, auth, may_have_happened};
 use crate::etcdserverpb::AuthenticateRequest;
 use crate::tls::{ClientTls, Material, reason};
 use http::HeaderValue;
+use std::collections::VecDeque;
 use std::error::Error as StdError;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::time::{Instant, timeout};
 use tonic::body::Body;
 use tonic::transport::{self, Channel};
 use tonic::{Code, Response, Status};
+use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tower::Service;
 
@@ -62,7 +64,13 @@ impl Access {
             Error::Unreachable { .. } => true,
             Error::Refused { status, .. } => {
                 may_have_happened(status) && self == Self::Read
-                    || [Kind::Learner, Kind::Moving, Kind::InvalidToken].contains(&error.kind())
+                    || [
+                        Kind::Learner,
+                        Kind::Moving,
+                        Kind::InvalidToken,
+                        Kind::NoLeader,
+                    ]
+                    .contains(&error.kind())
             }
             _ => false,
         }
@@ -197,7 +205,8 @@ impl Cluster {
         self.preferred.fetch_add(1, Relaxed);
     }
 
-    /// Runs the call on one member after the other, until one serves it or an error is final.
+    /// Runs the call on one member after the other, until one serves it or an error is final. A
+    /// member whose health check says that it does not serve is tried last.
     pub async fn try_each<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         access: Access,
@@ -212,18 +221,25 @@ impl Cluster {
             Access::Write | Access::WriteOnce => deadline.left(),
         };
         let (mut tried, mut refused) = (Vec::new(), None);
-        for step in 0..count {
-            let index = (first + step) % count;
+        let mut queue = VecDeque::from_iter((0..count).map(|step| ((first + step) % count, true)));
+        while let Some((index, may_defer)) = queue.pop_front() {
             let member = &*self.members[index];
-            let connect_limit = match step + 1 == count {
+            let connect_limit = match queue.is_empty() {
                 true => limit(),
                 false => limit().min(share).min(member.connect_timeout),
             };
             let is_checked = access != Access::Read || count > 1;
-            let (error, has_run) = match self
-                .connect(member, is_checked, connect_limit, limit())
-                .await
-            {
+            let started = Deadline::after(limit());
+            let connected = member.connect_within(connect_limit, is_checked).await;
+            if connected.is_ok() && may_defer && !queue.is_empty() && !member.serves.load(Relaxed) {
+                queue.push_back((index, false));
+                continue;
+            }
+            let connected = match connected {
+                Ok(channel) => self.log_in(member, channel, started).await,
+                Err(error) => Err(error),
+            };
+            let (error, has_run) = match connected {
                 Err(error) => (error, false),
                 Ok(connection) => match member.call(limit(), call(connection)).await {
                     Ok(response) => {
@@ -256,18 +272,13 @@ impl Cluster {
         Err(refused.unwrap_or(Error::Unreachable { tried }))
     }
 
-    /// Connects to a member, and logs in if there is a user but no auth token yet.
-    async fn connect(
+    /// Logs in if there is a user but no auth token yet.
+    async fn log_in(
         &self,
         member: &Member,
-        is_checked: bool,
-        connect_limit: Duration,
-        limit: Duration,
+        channel: Channel,
+        deadline: Deadline,
     ) -> Result<Connection, Error> {
-        let deadline = Deadline::after(limit);
-        let connected = timeout(connect_limit, member.connect(is_checked)).await;
-        let connected = connected.unwrap_or_else(|_| Err("the connection timed out".to_owned()));
-        let channel = connected.map_err(|why| member.unreachable(why))?;
         let mut token = lock(&self.token).clone();
         if let (None, Some(login)) = (&token, &self.login) {
             let logged_in = member.call(deadline.left(), login.token(channel.clone()));
@@ -310,6 +321,8 @@ struct Member {
     connect_timeout: Duration,
     /// The open connection, and when the member last responded on it.
     open: Mutex<Option<(Channel, Option<Instant>)>>,
+    /// False if the last health check showed that the member does not serve.
+    serves: AtomicBool,
 }
 
 impl Member {
@@ -339,7 +352,14 @@ impl Member {
             tls,
             connect_timeout: options.connect_timeout,
             open: Mutex::new(None),
+            serves: AtomicBool::new(true),
         })
+    }
+
+    async fn connect_within(&self, limit: Duration, is_checked: bool) -> Result<Channel, Error> {
+        let connected = timeout(limit, self.connect(is_checked)).await;
+        let connected = connected.unwrap_or_else(|_| Err("the connection timed out".to_owned()));
+        connected.map_err(|why| self.unreachable(why))
     }
 
     /// Returns a connection. If `is_checked`, the member has responded on it very recently.
@@ -364,16 +384,17 @@ impl Member {
         Ok(channel)
     }
 
-    /// Fails unless the member responds to a health check. The content of the response is ignored.
+    /// Fails unless the member responds to a health check, and notes whether it serves.
     async fn check(&self, channel: &Channel, limit: Duration) -> Result<(), Status> {
         let mut stub = HealthClient::new(channel.clone());
-        match self
-            .call(limit, stub.check(HealthCheckRequest::default()))
-            .await
-        {
-            Err(status) if status.source().is_some() => Err(status),
-            _ => Ok(()),
-        }
+        let checked = self.call(limit, stub.check(HealthCheckRequest::default()));
+        let serves = match checked.await {
+            Err(status) if status.source().is_some() => return Err(status),
+            Ok(response) => response.get_ref().status() != ServingStatus::NotServing,
+            Err(_) => true,
+        };
+        self.serves.store(serves, Relaxed);
+        Ok(())
     }
 
     /// Awaits a call, and drops the connection after a timeout or a transport error. Those are the

@@ -127,17 +127,20 @@ pub enum Kind {
     WrongPartition,
     /// Any other error, including the kinds that later versions add.
     Other,
+    /// The member has no leader. Another member may have one.
+    NoLeader,
 }
 
 /// Each error kind, its name in [`KIND_METADATA`], and the start of its error message. The messages
 /// cannot change, because etcd sends no metadata and Quorate 0.1 clients match on the text.
 #[rustfmt::skip]
-const KINDS: [(Kind, &str, &str); 12] = [
+const KINDS: [(Kind, &str, &str); 13] = [
     (Kind::Compacted, "compacted", "etcdserver: mvcc: required revision has been compacted"),
     (Kind::InvalidToken, "invalid-token", "etcdserver: invalid auth token"),
     (Kind::Learner, "learner", "etcdserver: rpc not supported for learner"),
     (Kind::Moved, "moved", "quorate: this keyspace has moved to another cluster"),
     (Kind::Moving, "moving", "quorate: this keyspace is moving to another cluster"),
+    (Kind::NoLeader, "no-leader", "etcdserver: no leader"),
     (Kind::NoSpace, "no-space", "etcdserver: mvcc: database space exceeded"),
     (Kind::SpansPartitions, "spans-partitions", "quorate: the request spans the partitions"),
     (Kind::Suspended, "suspended", SUSPENDED_MESSAGE),

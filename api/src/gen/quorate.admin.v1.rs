@@ -64,6 +64,12 @@ pub struct IdentityResponse {
     /// Absent unless this process has received a Restore call and is still unjoined.
     #[prost(message, optional, tag = "22")]
     pub restore: ::core::option::Option<RestoreProgress>,
+    /// The serving state, such as "serving" or "cut-off". Versions before 0.3.0 send none.
+    #[prost(string, tag = "23")]
+    pub serving: ::prost::alloc::string::String,
+    /// Why the node does not serve clients. Empty if it does.
+    #[prost(string, tag = "24")]
+    pub serving_problem: ::prost::alloc::string::String,
 }
 /// The storage usage and limits of a node. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -21,6 +21,9 @@ pub struct VersionsResponse {
     /// Names the members whose disks are stalled, as that member knows them. Empty if there are none.
     #[prost(string, tag = "6")]
     pub disk_warning: ::prost::alloc::string::String,
+    /// That member's serving state, such as "serving" or "cut-off". Versions before 0.3.0 send none.
+    #[prost(string, tag = "7")]
+    pub serving: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberVersion {

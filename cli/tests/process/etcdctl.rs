@@ -26,3 +26,31 @@ fn etcdctl_command_names_and_flags_are_accepted() {
         assert_eq!(run(&cluster, script), expected, "{script}");
     }
 }
+
+#[test]
+fn endpoint_health_fails_for_an_alarm_and_for_a_voter_that_has_never_started() {
+    let cluster = Cluster::start_with("--strict-reconfig-check=false");
+    let health = |flags: &str| {
+        let script = format!("quorate endpoint health {flags} 2>&1 || echo failed");
+        run(&cluster, &script)
+    };
+    run(
+        &cluster,
+        "quorate member add --voter --peer-urls=http://127.0.0.1:1",
+    );
+    assert!(!health("").contains("failed"));
+    let said = health("--cluster");
+    assert!(
+        said.contains("never started") && said.contains("failed"),
+        "{said}"
+    );
+
+    let alarm = r#"{"action":"ACTIVATE","alarm":"NOSPACE","memberID":1}"#;
+    let raised = super::harness::http(cluster.port(0), "POST", "/v3/maintenance/alarm", alarm);
+    assert_eq!(raised.unwrap().0, 200);
+    let said = health("");
+    assert!(
+        said.contains("NOSPACE") && said.contains("failed"),
+        "{said}"
+    );
+}

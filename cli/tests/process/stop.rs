@@ -1,7 +1,9 @@
 //! Graceful shutdown. The leader transfers leadership, and no member waits for one that has exited.
 
-use super::harness::{Cluster, http, json, rounds, wait_for};
+use super::harness::{Cluster, free_ports, http, json, rounds, wait_for};
 use super::shell::run;
+use quorate_support::cluster::{self, Server};
+use quorate_support::wrappers::with_delays;
 
 /// Returns a member's log since its last SIGTERM.
 fn log_since_sigterm(cluster: &Cluster, slot: usize) -> String {
@@ -149,4 +151,57 @@ fn after_a_crash_a_serializable_read_does_not_go_back_in_time() {
             said.contains("newest")
         })
     });
+}
+
+#[test]
+fn stopping_member_takes_its_waiting_lock_call_out_of_the_queue() {
+    let mut cluster = Cluster::start();
+    let ports = [0, 1].map(|slot| cluster.port(slot));
+    let lock = |slot: usize| {
+        let lease = slot + 1;
+        let grant = format!(r#"{{"ID":{lease},"TTL":600}}"#);
+        assert_eq!(
+            http(ports[slot], "POST", "/v3/lease/grant", &grant)
+                .unwrap()
+                .0,
+            200
+        );
+        let request = format!(r#"{{"name":"bA==","lease":{lease}}}"#);
+        http(ports[slot], "POST", "/v3/lock/lock", &request)
+            .unwrap()
+            .0
+    };
+    let queued = || {
+        let range = r#"{"key":"bA==","range_end":"bQ==","count_only":true}"#;
+        json(ports[0], "POST", "/v3/kv/range", range).unwrap().1["count"].take()
+    };
+    assert_eq!(lock(0), 200);
+    std::thread::scope(|scope| {
+        let waiter = scope.spawn(|| lock(1));
+        wait_for("the waiter's key", || queued() == "2");
+        cluster.terminate(1);
+        assert_eq!(waiter.join().unwrap(), 503);
+    });
+    assert_eq!(cluster.wait_exit(1), Some(0));
+    assert_eq!(queued(), "1");
+}
+
+#[test]
+fn sigterm_ends_a_member_whose_disk_has_stalled() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::quorate(env!("CARGO_BIN_EXE_quorate").into());
+    let server = with_delays(&server, dir.path(), 0).unwrap();
+    let flags = "--disk-timeout=0";
+    let mut members =
+        cluster::Cluster::start_with(&server, dir.path(), free_ports(), flags).unwrap();
+    std::fs::write(
+        members.data(0).with_extension("delay"),
+        u32::MAX.to_string(),
+    )
+    .unwrap();
+    let written = http(members.port(1), "PUT", "/key/a", r#"{"value":"1"}"#);
+    assert_eq!(written.unwrap().0, 200);
+    members.terminate(0).unwrap();
+    let log = members.log(0);
+    assert!(log.contains("has not stopped 20 s after SIGTERM"), "{log}");
 }

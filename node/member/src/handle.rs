@@ -12,6 +12,7 @@ use crate::driver::volume::Volume;
 use crate::ids::added_member_id;
 use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
 use crate::reply::Reply;
+use crate::serving::Serving;
 use crate::types::{
     AdminError, Bootstrap, CanStop, CatchUp, Join, MemberStatus, MembershipView, Origin, Recover,
     RequestError,
@@ -21,7 +22,7 @@ use quorate_kv::{self as kv, Caller, Command, Inadmissible, RequestId};
 use quorate_storage::revision_log::Hold;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// A handle for sending requests to this node's member. Cloning is cheap.
 #[derive(Clone)]
@@ -134,6 +135,23 @@ impl Handle {
     /// Returns how far this member has caught up. It is cheaper than [`Handle::status`].
     pub fn catch_up(&self) -> CatchUp {
         self.shared.status.load().catch_up
+    }
+
+    /// Returns whether this member can serve clients. It is cheaper than [`Handle::status`].
+    pub fn serving(&self) -> Serving {
+        self.shared.status.load().serving
+    }
+
+    /// Returns a receiver that is notified when [`Handle::serving`] changes.
+    pub fn watch_serving(&self) -> watch::Receiver<Serving> {
+        self.shared.serving.subscribe()
+    }
+
+    /// Begins a planned stop. The member transfers leadership, and serves while its clients leave.
+    pub fn leave(&self) {
+        let leave = Event::Input(Input::Leave);
+        // An error means that the member has already exited.
+        let _ = self.shared.turns.inbox.push_always(leave);
     }
 
     /// Returns a number that grows while the member's event loop runs, or 0 if there is no loop.

@@ -37,6 +37,7 @@ mod limits;
 pub mod metrics;
 pub mod peer;
 mod reply;
+mod serving;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -56,6 +57,7 @@ pub use lifecycle::running::Running;
 pub use limits::Limits;
 pub use quorate_base::feature_level::FeatureLevel;
 pub use quorate_kv::Member;
+pub use serving::{Clients, Serving};
 pub use types::{
     AdminError, Bootstrap, CatchUp, Handover, Join, MemberStatus, MembershipView, Origin, Phase,
     Recover, RequestError, Resources, Role, Versions,

@@ -117,6 +117,8 @@ families! {
             "How far the timestamp of the last revision is in the future.";
         pub feature_level: gauge "quorate_feature_level"
             "The cluster's feature level, as known to this member.";
+        pub serving: gauge_vec "quorate_serving_state" ["state"]
+            "1 for this member's current serving state, and 0 for the other states.";
         pub has_leader: gauge "etcd_server_has_leader"
             "1 while a leader is known.";
         pub is_leader: gauge "etcd_server_is_leader"

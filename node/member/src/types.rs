@@ -4,6 +4,7 @@
 //! handles it.
 
 use crate::peer::{Capabilities, ResourceReport};
+use crate::serving::Serving;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::Member;
 use std::collections::BTreeMap;
@@ -297,8 +298,10 @@ impl CatchUp {
 /// consistent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// The lifecycle state, which determines whether this node serves requests.
+    /// The lifecycle state.
     pub phase: Phase,
+    /// Whether this node can serve clients.
+    pub serving: Serving,
     /// Whether the state is recent enough to be served.
     pub catch_up: CatchUp,
     /// etcd's 64-bit cluster ID; 0 while unjoined.
@@ -354,7 +357,7 @@ pub struct Resources {
     pub smallest: Option<(u64, ResourceReport)>,
     /// The members whose disks are stalled, which may include this one.
     pub stalled: Vec<u64>,
-    /// Whether this member sends its clients to the others, because its disk is stalled.
+    /// Whether this member's disk has been stalled for so long that it is [`Serving::Out`].
     pub sheds_clients: bool,
     /// Whether this member must wait for the leader's permission before it rewrites segments.
     pub awaits_turn: bool,

@@ -137,6 +137,7 @@ pub fn parse(
                 memory_limit,
                 disk_timeout_ms,
                 listen_peer_plaintext,
+                redirects_clients,
                 // `has_format` checks the format. `peer_dial_tls` is dropped without an error.
                 snapshot_format: _,
                 peer_dial_tls: _,
@@ -145,10 +146,11 @@ pub fn parse(
                 || disk_timeout_ms != Limits::DISK_TIMEOUT_MS
                 || !listen_peer_plaintext.is_empty()
                 || has_format
+                || !redirects_clients
             {
                 let message = "this program does not support --memory-limit, --disk-timeout, \
-                               --snapshot-format and mixed --listen-peer-urls. Remove them, or \
-                               make it call `parse_options`";
+                               --snapshot-format, --redirect-clients and mixed --listen-peer-urls. \
+                               Remove them, or make it call `parse_options`";
                 return Err(UsageError::unknown(message.to_owned()));
             }
             Request::Run(Box::new(config), log)
@@ -214,6 +216,7 @@ pub fn parse_options(
         config,
         memory_limit: memory_limit(&raw)?,
         disk_timeout_ms: disk_timeout_ms(&raw)?,
+        redirects_clients: raw.bool("redirect-clients")?,
     };
     let log = observing::log(called_as, raw)?;
     Ok(ControlFlow::Continue((options, log)))

@@ -224,6 +224,8 @@ const FLAGS: &[Flag] = &[
     flag("disk-timeout", "1m0s", Text, Served,
         "exit when the disk has not completed a write for this long; at least 5s, or 0 to wait \
          forever"),
+    flag("redirect-clients", "true", Bool, Served,
+        "make clients use another member while this one is starting, behind or cut off"),
     flag("snapshot-format", "", Text, Served,
         "the format that `etcdctl snapshot save` receives: etcd or quorate (default: etcd if the \
          binary is named etcd)"),

@@ -4,10 +4,12 @@ use crate::config::{NodeConfig, Tracing};
 use crate::server::conn::connection_limit::connections_max;
 use crate::server::conn::secure::HANDSHAKES_MAX;
 use crate::server::grpc::methods::Methods;
+use crate::server::grpc::refusal::Refused;
 use crate::server::grpc::spans::Spans;
 use crate::server::http::origin::Hosts;
-use crate::service::{Service, Status, errors};
+use crate::service::{Clients, Service, Serving, Status, errors};
 use crate::settings::Settings;
+use futures_util::FutureExt;
 use quorate_api::limits::REQUEST_OVERHEAD_BYTES;
 use quorate_member::metrics::Metrics;
 use quorate_member::tls;
@@ -15,13 +17,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of concurrent streams per HTTP/2 connection. It caps the configured limit.
 pub const CONCURRENT_STREAMS_MAX: u32 = 8192;
-/// How often to check whether clients must be sent to other members because of a stalled disk.
-const SHEDDING_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -44,6 +44,8 @@ pub struct Config {
     pub hosts: Hosts,
     pub gateway: bool,
     pub extensive_metrics: bool,
+    /// Whether a member that is starting, behind or cut off makes its clients use another one.
+    pub redirects_clients: bool,
 }
 
 impl Config {
@@ -72,6 +74,7 @@ impl Config {
             connections_max: connections_max(descriptors),
             gateway: node.gateway,
             extensive_metrics: node.extensive_metrics,
+            redirects_clients: true,
             hosts: Hosts::new(&node.advertise_client_urls, &node.host_whitelist)
                 .open_to(&node.cors),
         }
@@ -89,8 +92,7 @@ pub struct Context {
     pub handshakes: Arc<Semaphore>,
     pub spans: Option<Spans>,
     pub shutdown: CancellationToken,
-    /// Whether clients are sent to the other members, because this one's disk is stalled.
-    pub sheds_clients: watch::Sender<bool>,
+    pub refused: Refused,
 }
 
 impl Context {
@@ -110,33 +112,54 @@ impl Context {
             settings: Arc::clone(service.settings()),
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             shutdown,
-            sheds_clients: watch::Sender::new(false),
+            refused: Refused::new(),
             service,
         }
     }
 
-    /// Keeps `sheds_clients` up to date. It never returns.
-    pub async fn follow_shedding(&self) {
-        loop {
-            let sheds = self.service.member().resources.sheds_clients;
-            self.sheds_clients
-                .send_if_modified(|it| std::mem::replace(it, sheds) != sheds);
-            tokio::time::sleep(SHEDDING_INTERVAL).await;
+    /// Returns what the clients of this port should do in a serving state.
+    pub fn clients(&self, serving: Serving) -> Clients {
+        clients(serving, self.config.redirects_clients)
+    }
+
+    /// Waits until the present clients should move to another member, because the server stops or
+    /// the serving state changes. Returns the error for their streams.
+    pub fn dismissal(&self) -> impl Future<Output = Status> + Send + use<> {
+        let shutdown = self.shutdown.clone();
+        let service = Arc::clone(&self.service);
+        let redirects = self.config.redirects_clients;
+        let mut states = service.watch_serving();
+        let changed = async move {
+            while states.changed().await.is_ok() {
+                let member = service.member();
+                if clients(member.serving, redirects) != Clients::Stay
+                    && let Some(why) = service.why_not_serving(&member)
+                {
+                    return why;
+                }
+            }
+            errors::STOPPED
+        };
+        async move {
+            let dismissed = shutdown.run_until_cancelled(changed).await;
+            dismissed.unwrap_or(errors::STOPPED)
         }
     }
 
-    /// Waits until the server stops or its disk stalls. Returns the error for client streams.
-    pub fn dismissal(&self) -> impl Future<Output = Status> + Send + use<> {
-        let (shutdown, mut sheds) = (self.shutdown.clone(), self.sheds_clients.subscribe());
-        async move {
-            tokio::select! {
-                Ok(_) = sheds.wait_for(|sheds| *sheds) => errors::DISK_STALLED,
-                () = shutdown.cancelled() => errors::STOPPED,
-            }
-        }
+    /// Waits until the server stops. Returns the error for streams that need no other member.
+    pub fn stopped(&self) -> impl Future<Output = Status> + Send + use<> {
+        let shutdown = self.shutdown.clone();
+        shutdown.cancelled_owned().map(|()| errors::STOPPED)
     }
 
     pub fn receive_bytes_max(&self) -> usize {
         self.config.max_request_bytes + REQUEST_OVERHEAD_BYTES
+    }
+}
+
+const fn clients(serving: Serving, redirects: bool) -> Clients {
+    match serving {
+        Serving::Starting | Serving::Behind | Serving::CutOff if !redirects => Clients::Stay,
+        _ => serving.clients(),
     }
 }

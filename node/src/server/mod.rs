@@ -178,13 +178,9 @@ struct Worker {
 impl Worker {
     async fn run(mut self) {
         let tasks = TaskTracker::new();
-        let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
-        tasks.spawn(async move {
-            tokio::select! {
-                () = context.service.run_turns() => {}
-                () = stop.cancelled() => {}
-            }
-        });
+        // This task is dropped with the runtime, after the last request.
+        let service = Arc::clone(&self.context.service);
+        tokio::spawn(async move { service.run_turns().await });
         if let Some(acceptor) = self.acceptor.take() {
             let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
             tasks.spawn(async move { context.settings.watch(&stop).await });
@@ -193,8 +189,6 @@ impl Worker {
                 stop.run_until_cancelled(grpc::spans::export(context.spans.as_ref()))
                     .await
             });
-            let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
-            tasks.spawn(async move { stop.run_until_cancelled(context.follow_shedding()).await });
             let (service, stop) = (Arc::clone(&self.context.service), self.shutdown.clone());
             tasks.spawn(async move { stop.run_until_cancelled(service.record_samples()).await });
             for listener in acceptor.listeners.clients {
@@ -244,7 +238,11 @@ impl Worker {
         self.shutdown.cancelled().await;
         tasks.close();
         // Tasks that are still running after the timeout are dropped with the runtime.
-        let _ = tokio::time::timeout(DRAIN_TIMEOUT, tasks.wait()).await;
+        let drained = async {
+            tasks.wait().await;
+            self.context.service.contenders_have_left().await;
+        };
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, drained).await;
     }
 }
 
@@ -278,8 +276,6 @@ async fn accept(
             () = shutdown.cancelled() => return,
         };
         let stream = match accepted {
-            // While the disk is stalled, drop new connections, so that Go clients switch members.
-            Ok(_) if *context.sheds_clients.borrow() => continue,
             Ok(stream) => stream,
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");

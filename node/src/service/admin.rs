@@ -7,7 +7,9 @@
 
 use super::call::{Call, Service};
 use quorate_member::peer::MemberChange;
-use quorate_member::{AdminError, Bootstrap, Join, MembershipView, Phase, Recover, RequestError};
+use quorate_member::{
+    AdminError, Bootstrap, Join, MembershipView, Phase, Recover, RequestError, Serving,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
@@ -191,7 +193,7 @@ impl Service {
         if id == own.member_id {
             let stored = self.standing().stored;
             return MemberHealth {
-                healthy: own.phase == Phase::Joined && own.leader != 0,
+                healthy: own.serving == Serving::Serving,
                 matched: own.durable,
                 last_contact_ms: Some(0),
                 applied: own.applied,

@@ -8,6 +8,7 @@ use super::keyspace::{Tenant, Tenants};
 use super::overload::Admission;
 use super::response::Lists;
 use super::samples::Points;
+use super::serving::Movable;
 use super::space::growth_bytes_max;
 use super::timers::Timers;
 use super::watch::hub::Hub;
@@ -30,6 +31,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 /// The blocking threads per server thread for expensive responses, such as large lists and hashes.
 pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
@@ -158,6 +160,8 @@ pub struct Service {
     /// Whether a status request has waited in vain for the member to catch up.
     pub(super) is_start_slow: AtomicBool,
     pub(super) copies: Copies,
+    /// The tasks that wait for a lock or an election, or withdraw from its queue.
+    pub(super) contenders: TaskTracker,
     /// The cost of the smallest write that was rejected for lack of space and would still be
     /// rejected, or `u64::MAX` if there is none.
     pub(super) refused_bytes: AtomicU64,
@@ -194,6 +198,7 @@ impl Service {
             rendering: Mutex::default(),
             is_start_slow: AtomicBool::new(false),
             copies: Copies::default(),
+            contenders: TaskTracker::new(),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),
@@ -394,6 +399,7 @@ impl Client {
             client: self,
             terms,
             lists: None,
+            movable: None,
         }
     }
 
@@ -464,4 +470,6 @@ pub struct Call<'a> {
     pub(super) terms: Terms,
     /// Where a large response stores the key-value lists still to be read. See [`Call::in_pieces`].
     pub(super) lists: Option<&'a OnceLock<Lists>>,
+    /// Set if the client can repeat the call on another member. See [`Call::movable`].
+    pub(super) movable: Option<&'a Movable>,
 }

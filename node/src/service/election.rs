@@ -4,19 +4,26 @@
 //! uses only ordinary client calls and the same keys as etcd's client libraries, so both kinds of
 //! contender share one queue.
 
-use super::call::Call;
-use super::errors::{Code, Status};
+use super::call::{Call, Client, Service, Terms};
+use super::errors::{self, Code, Status};
+use super::permissions::ServedBy;
 use super::watch::stream::WatchStream;
 use super::watch::types::{Watch, WatchPayload};
 use bytes::Bytes;
-use futures_util::FutureExt;
+use quorate_base::env::within;
 use quorate_kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyValue, LeaseId, Put,
     RangeRequest, Revision, SortOrder, SortTarget, Txn, TxnOp, TxnOpResult,
 };
+use quorate_member::Phase;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// The TTL in seconds of the lease that is granted to a caller without one. It is not renewed.
 const DEFAULT_TTL: i64 = 60;
+/// How often a withdrawal is tried. After that, the key stays until its lease ends.
+const WITHDRAWALS_MAX: usize = 30;
 
 /// A place in the queue of a lock or an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,16 +36,116 @@ pub struct Claim {
     pub lease: LeaseId,
 }
 
-/// A guard that leaves the queue if the caller stops waiting.
-struct Waiting<'a>(Option<(Call<'a>, Txn)>);
+/// The store revision and the caller's key, once that key holds the lock.
+type Turn = Result<(Revision, Claim), Status>;
 
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        if let Some((call, withdrawal)) = self.0.take() {
-            // One poll is enough to propose the withdrawal, and its result is not awaited. If it
-            // fails, the key is deleted when its lease expires.
-            call.txn(withdrawal).now_or_never();
+/// One `Lock` or `Campaign` call. It runs as a task, so that it can leave the queue after its
+/// caller has gone. Otherwise its key would become the holder without anyone knowing.
+struct Contender {
+    client: Client,
+    terms: Terms,
+    name: Bytes,
+    value: Bytes,
+    claim: Claim,
+}
+
+impl Contender {
+    async fn run(
+        mut self,
+        dismissed: impl Future<Output = Status>,
+        mut caller: oneshot::Sender<Turn>,
+    ) {
+        let waiter = self.client.unbudgeted().outliving_token();
+        let call = waiter.call(self.terms);
+        let error = match self.join().await {
+            Err(error) if error.code != Code::Unavailable || error == errors::NO_LEADER => {
+                return drop(caller.send(Err(error)));
+            }
+            Err(unknown_outcome) => unknown_outcome,
+            Ok((joined, is_new)) => tokio::select! {
+                biased;
+                turn = call.await_turn(&self.name, &self.claim) => match turn {
+                    Ok(revision) => {
+                        let revision = if is_new { revision } else { joined };
+                        return drop(caller.send(Ok((revision, self.claim))));
+                    }
+                    Err(error) => error,
+                },
+                why = dismissed => why,
+                () = caller.closed() => Status::new(Code::Cancelled, ""),
+            },
+        };
+        // Respond after the withdrawal if possible, so that it cannot hit the caller's next
+        // attempt.
+        let service = &waiter.service;
+        let patience = Duration::from_millis(service.config.election_ms);
+        let mut withdrawal = pin!(self.withdraw(&waiter));
+        let withdrawn = within(&*service.clock, patience, withdrawal.as_mut()).await;
+        let is_pending = withdrawn.is_none();
+        drop(caller.send(withdrawn.flatten().ok_or(error)));
+        if is_pending {
+            withdrawal.await;
         }
+    }
+
+    /// Puts the key into the queue. Returns the store revision, and whether the key is new.
+    async fn join(&mut self) -> Result<(Revision, bool), Status> {
+        let call = self.client.call(self.terms);
+        let put = self.claim.put(self.value.clone());
+        let (joined, result) = call.txn(self.claim.if_current(put)).await?;
+        self.claim.revision = joined;
+        if let [TxnOpResult::Range(found)] = &result.responses[..]
+            && let [earlier] = &found.kvs[..]
+        {
+            self.claim.revision = earlier.create_revision;
+            if earlier.value != self.value {
+                call.proclaim(&self.claim, self.value.clone()).await?;
+            }
+        }
+        Ok((joined, result.succeeded))
+    }
+
+    /// Removes the key from the queue. If it turns out to hold the lock, it is returned instead.
+    async fn withdraw(&self, waiter: &Client) -> Option<(Revision, Claim)> {
+        let service = &waiter.service;
+        for _ in 0..WITHDRAWALS_MAX {
+            let error = match self.try_to_withdraw(waiter.call(Terms::default())).await {
+                Ok(held) => return held,
+                Err(error) => error,
+            };
+            let may_pass = matches!(error.code, Code::Unavailable | Code::ResourceExhausted);
+            if !may_pass || service.member().phase != Phase::Joined {
+                break;
+            }
+            let pause = Duration::from_millis(service.config.election_ms);
+            service.clock.timer(pause).await;
+        }
+        None
+    }
+
+    async fn try_to_withdraw(&self, call: Call<'_>) -> Result<Option<(Revision, Claim)>, Status> {
+        let mut claim = self.claim.clone();
+        if claim.revision == Revision(0) {
+            let key = RangeRequest::new(Interval::Key(claim.key.clone()));
+            let Some(own) = call.range(key, |mut found, _| found.kvs.pop()).await? else {
+                return Ok(None);
+            };
+            claim.revision = own.create_revision;
+        }
+        let (_, result) = call.txn(claim.withdrawal(&self.name)).await?;
+        if !result.succeeded {
+            return Ok(None);
+        }
+        let revision = call.await_turn(&self.name, &claim).await?;
+        Ok(Some((revision, claim)))
+    }
+}
+
+impl Service {
+    /// Waits until no `Lock` or `Campaign` call is left, and their withdrawals have ended.
+    pub(crate) async fn contenders_have_left(&self) {
+        self.contenders.close();
+        self.contenders.wait().await;
     }
 }
 
@@ -51,6 +158,19 @@ impl Call<'_> {
         lease: LeaseId,
         value: Bytes,
     ) -> Result<(Revision, Claim), Status> {
+        let never = std::future::pending();
+        self.campaign_until(name, lease, value, never).await
+    }
+
+    /// Like [`Call::campaign`], but leaves the queue and fails once `dismissed` completes.
+    pub(crate) async fn campaign_until(
+        self,
+        name: &[u8],
+        lease: LeaseId,
+        value: Bytes,
+        dismissed: impl Future<Output = Status> + Send + 'static,
+    ) -> Turn {
+        self.check_stays(ServedBy::Voters, false)?;
         let lease = if lease == LeaseId(0) {
             self.grant(lease, DEFAULT_TTL).await?.1
         } else {
@@ -58,28 +178,21 @@ impl Call<'_> {
         };
         let sign = if lease.0 < 0 { "-" } else { "" };
         let suffix = format!("/{sign}{:x}", lease.0.unsigned_abs());
-        let key = Bytes::from([name, suffix.as_bytes()].concat());
-        let mut claim = Claim {
-            key,
-            revision: Revision(0),
-            lease,
+        let contender = Contender {
+            client: self.client.clone(),
+            terms: self.terms,
+            name: Bytes::copy_from_slice(name),
+            value,
+            claim: Claim {
+                key: Bytes::from([name, suffix.as_bytes()].concat()),
+                revision: Revision(0),
+                lease,
+            },
         };
-        let (joined, result) = self.txn(claim.if_current(claim.put(value.clone()))).await?;
-        claim.revision = joined;
-        if let [TxnOpResult::Range(found)] = &result.responses[..]
-            && let [earlier] = &found.kvs[..]
-        {
-            claim.revision = earlier.create_revision;
-            if earlier.value != value {
-                self.proclaim(&claim, value).await?;
-            }
-        }
-        let waiter = self.client.unbudgeted().outliving_token();
-        let call = waiter.call(self.terms);
-        let mut waiting = Waiting(Some((call, claim.withdrawal(name))));
-        let revision = call.await_turn(name, &claim).await?;
-        waiting.0 = None;
-        Ok((if result.succeeded { revision } else { joined }, claim))
+        let (caller, turn) = oneshot::channel();
+        let contenders = &self.client.service.contenders;
+        contenders.spawn(contender.run(dismissed, caller));
+        turn.await.unwrap_or(Err(errors::STOPPED))
     }
 
     async fn await_turn(self, name: &[u8], claim: &Claim) -> Result<Revision, Status> {

@@ -264,6 +264,36 @@ pub const DISK_STALLED: Status = Status::fixed(
     "quorate: this member's disk is stalled; use another endpoint",
 );
 
+/// The member lags behind a quorum.
+pub const BEHIND: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member lags behind the others; use another endpoint until it has caught up",
+);
+
+/// Neither this member nor the others reach a quorum.
+pub const NO_QUORUM: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: the cluster has no quorum; start or reconnect a majority of its members",
+);
+
+/// The cluster has a leader, but its writes do not complete.
+pub const STALLED: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: the cluster does not complete writes; check the disks and the load of its members",
+);
+
+/// This member reaches no quorum, but the others may.
+pub const CUT_OFF: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member is cut off from the others; use another endpoint, and check its network",
+);
+
+/// The leader has announced that it will remove this member.
+pub const BEING_REMOVED: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member is being removed from its cluster; use another endpoint",
+);
+
 /// Ends a watch stream that has waited too long for memory.
 pub const WATCH_WITHOUT_MEMORY: Status = Status::fixed(
     Code::Unavailable,

@@ -108,10 +108,10 @@ impl Service {
         (!is_behind()).then_some(()).ok_or(errors::NOT_CAUGHT_UP)
     }
 
-    /// Waits for the next leader, until one election timeout after the last one was lost. An etcd
-    /// member would not have noticed the loss before then, so its clients do not expect an error.
-    pub(super) async fn failed_over(&self) {
-        let is_recent = |lost_ms| self.now_ms() < lost_ms + self.config.election_ms;
+    /// Waits for the next leader, until `elections` election timeouts after the last one was lost.
+    /// An etcd member takes one to notice the loss, so its clients expect no error before then.
+    pub(super) async fn failed_over(&self, elections: u64) {
+        let is_recent = |lost_ms| self.now_ms() < lost_ms + elections * self.config.election_ms;
         while self.handle.leader_lost_ms().is_some_and(is_recent) {
             self.clock.timer(Duration::from_millis(POLL_MS_MIN)).await;
         }

@@ -7,7 +7,7 @@ use super::call::Service;
 use super::errors::Status;
 use quorate_base::env::within;
 use quorate_kv::AlarmKind;
-use quorate_member::{CatchUp, Phase, RequestError, Role};
+use quorate_member::{Phase, RequestError, Role, Serving};
 use std::time::Duration;
 
 const READY_INTERVAL: Duration = Duration::from_millis(25);
@@ -53,7 +53,7 @@ pub enum Check {
     SerializableRead,
     /// No corruption of the stored data is known.
     DataCorruption,
-    /// A quorum confirms a linearizable read.
+    /// The member serves, and a quorum confirms a linearizable read.
     LinearizableRead,
     /// This member is a voter.
     NonLearner,
@@ -72,12 +72,7 @@ impl Check {
 }
 
 impl Service {
-    /// Returns whether clients are served, which is from when it has caught up until shutdown.
-    pub fn is_serving(&self) -> bool {
-        self.handle.status().phase == Phase::Joined && self.handle.reader().is_some()
-    }
-
-    /// Waits until this member has caught up, knows a leader and has published its name.
+    /// Waits until this member serves, and has published its name.
     pub async fn ready(&self) {
         loop {
             let own = self.member();
@@ -85,8 +80,7 @@ impl Service {
                 .members
                 .iter()
                 .any(|it| it.id == own.member_id && it.has_started());
-            let has_caught_up = own.catch_up == CatchUp::Complete;
-            if self.is_serving() && has_caught_up && own.leader != 0 && is_published {
+            if own.serving == Serving::Serving && is_published {
                 return;
             }
             self.clock.timer(READY_INTERVAL).await;
@@ -156,7 +150,7 @@ impl Service {
             // This is used as a liveness probe, and a restart would not help a member to catch up.
             succeeds(self.reader_for_status()).map_err(range_error)
         } else if member.role == Role::Learner {
-            succeeds(self.reader()).map_err(range_error)
+            self.check_serving().map_err(range_error)
         } else if member.leader == 0 {
             Err("RAFT NO LEADER".to_owned())
         } else {
@@ -189,11 +183,21 @@ impl Service {
         }
     }
 
+    fn check_serving(&self) -> Result<(), String> {
+        let member = self.member();
+        match self.why_not_serving(&member) {
+            None => Ok(()),
+            // Monitoring tools know this text.
+            Some(_) if member.serving == Serving::NoQuorum && member.leader == 0 => {
+                Err(RequestError::NoLeader.to_string())
+            }
+            Some(why) => Err(why.message.into_owned()),
+        }
+    }
+
     async fn has_quorum(&self) -> Result<(), String> {
         succeeds(self.reader_for_status())?;
-        if self.member().resources.sheds_clients {
-            return Err(super::errors::DISK_STALLED.message.into_owned());
-        }
+        self.check_serving()?;
         match within(&*self.clock, QUORUM_TIMEOUT, self.handle.read_barrier()).await {
             Some(Ok(())) => succeeds(self.reader()),
             Some(Err(error)) => Err(error.to_string()),

@@ -4,12 +4,13 @@ use super::call::{Call, Service};
 use super::errors::{self, Code, Status};
 use super::kv::propose;
 use super::permissions::Request;
+use super::serving;
 use super::space::Shortage;
 use crate::config::QUOTA_BYTES_DEFAULT;
 use quorate_base::env::Space;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::{Alarm, HashKv, Op, Response, Revision};
-use quorate_member::{MemberStatus, Phase};
+use quorate_member::{MemberStatus, Phase, Serving};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -87,9 +88,9 @@ impl Standing {
             errors.push(format!("quorate: this node is {}", phase.as_str()));
         } else if self.stored.is_none() {
             errors.push(errors::STATE_NOT_OPEN.message.into_owned());
-        }
-        if self.member.resources.sheds_clients {
-            errors.push(errors::DISK_STALLED.message.into_owned());
+        } else if self.member.serving != Serving::NoQuorum || self.member.leader != 0 {
+            let obstacle = serving::obstacle(self.member.serving);
+            errors.extend(obstacle.map(|why| why.message.into_owned()));
         }
         for Alarm { kind, member } in &self.alarms {
             errors.push(format!("memberID:{member} alarm:{}", kind.name()));
@@ -177,6 +178,10 @@ impl Call<'_> {
     /// Returns the active alarms, including every one that was raised before this call.
     pub async fn alarms(self) -> Result<(Revision, Vec<Alarm>), Status> {
         let _room = self.enter(Request::Alarms).await?;
+        // `etcdctl endpoint health` takes this call as proof of a commit, because etcd proposes it.
+        if self.client.service.serving() == Serving::Stalled {
+            return Err(errors::STALLED);
+        }
         let reader = self.client.fresh_reader(Request::Alarms).await?;
         Ok((reader.revision(), reader.alarms()))
     }

@@ -4,7 +4,7 @@ use super::call::Service;
 use super::maintenance::Standing;
 use super::space::Shortage;
 use quorate_member::metrics::ServerMetrics;
-use quorate_member::{MemberStatus, Role};
+use quorate_member::{MemberStatus, Role, Serving};
 
 /// The metrics that are omitted until the state machine is open. A zero would look like data loss,
 /// and the jump from zero like a burst of writes.
@@ -43,6 +43,10 @@ impl Service {
         of.clock_skew.set(standing.clock_skew_ms / 1000);
         of.timestamp_lead
             .set(signed(standing.timestamp_lead_ms / 1000));
+        for state in Serving::ALL {
+            let gauge = of.serving.with_label_values(&[state.as_str()]);
+            gauge.set((state == standing.member.serving).into());
+        }
         of.disk_stalled.set(standing.has_stalled_disk().into());
         of.memory_limit_bytes
             .set(signed(self.config.limits.memory_bytes));

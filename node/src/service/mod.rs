@@ -17,7 +17,7 @@
 //!
 //! Reading order: `call`, `kv`, `response`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
 //! `history`, `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `gate`,
-//! `overload`, `space`, `copies`, `budget`.
+//! `serving`, `overload`, `space`, `copies`, `budget`.
 //!
 //! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
@@ -46,6 +46,7 @@ mod permissions;
 mod range_stream;
 mod response;
 mod samples;
+mod serving;
 mod snapshot;
 mod space;
 mod timers;
@@ -64,12 +65,13 @@ pub use maintenance::Standing;
 pub(crate) use metrics::Open;
 pub use range_stream::Pages;
 pub use response::{List, Lists, Piece};
+pub use serving::Movable;
 pub use space::Shortage;
 pub use timers::SlowRequest;
 pub use watch::stream::WatchStream;
 pub use watch::types::{SharedEvent, Watch, WatchPayload, WatchResponse};
 
 pub use quorate_member::{
-    AdminError, Bootstrap, Join, Member, MemberStatus, MembershipView, Phase, Recover,
-    RequestError, Role,
+    AdminError, Bootstrap, Clients, Join, Member, MemberStatus, MembershipView, Phase, Recover,
+    RequestError, Role, Serving,
 };

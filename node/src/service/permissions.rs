@@ -8,12 +8,15 @@ use quorate_kv::keyspace::Keyspace;
 use quorate_kv::{
     Access, DeleteRange, Identity, Interval, LeaseId, Put, RangeRequest, Reader, Revision, Txn,
 };
-use quorate_member::Phase;
+use quorate_member::{Phase, Serving};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A stream that requires a leader ends after this many election timeouts without one, as in etcd.
+const LEADERLESS_STREAM_ELECTIONS: u64 = 3;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ServedBy {
+pub(super) enum ServedBy {
     /// Every node serves the call, even one that has not joined a cluster.
     Nodes,
     Members,
@@ -191,6 +194,14 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Returns whether this is a plain request of the KV service.
+    fn is_kv(self) -> bool {
+        matches!(
+            self,
+            Self::Range(_) | Self::Put(_) | Self::DeleteRange(_) | Self::Txn(_)
+        )
+    }
+
     fn served_by(self) -> ServedBy {
         match self {
             Self::Status | Self::Overview => ServedBy::Nodes,
@@ -292,13 +303,20 @@ impl Client {
             (None, Request::Status | Request::Overview) => None,
             // KV requests are authorized again when they are read or applied, so they can pass
             // while the store is not open. That does not cover `--await-auth` or a user's keyspace.
-            (
-                None,
-                Request::Range(_) | Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_),
-            ) if !self.service.settings.awaits_auth() && self.credentials.is_none() => None,
+            (None, _)
+                if asked.is_kv()
+                    && !self.service.settings.awaits_auth()
+                    && self.credentials.is_none() =>
+            {
+                None
+            }
             _ => {
-                // Ignore a failed read barrier: without a quorum, the local auth state decides.
-                let _ = self.service.handle.read_barrier().await;
+                let barrier = self.service.handle.read_barrier().await;
+                // Health checks take "permission denied" for a linearizable read as proof of a
+                // quorum. For other requests, the local auth state decides without one.
+                if matches!(asked, Request::Range(range) if !range.serializable) {
+                    barrier?;
+                }
                 let obstacle = || self.service.start_obstacle();
                 let checked =
                     check().ok_or_else(|| obstacle().unwrap_or(errors::STATE_NOT_OPEN))?;
@@ -313,6 +331,7 @@ impl<'a> Call<'a> {
     /// Admits and authorizes the call, or rejects it. Every call of etcd's API starts here.
     pub(super) async fn enter(self, asked: Request<'_>) -> Result<Entered<'a>, Status> {
         let served_by = asked.served_by();
+        self.check_stays(served_by, asked.is_kv())?;
         let service = &self.client.service;
         // A learner rejects most calls whether or not it has caught up, so they need not wait.
         let is_futile = served_by == ServedBy::Voters
@@ -320,7 +339,7 @@ impl<'a> Call<'a> {
             && service.member().is_standby;
         if served_by != ServedBy::Nodes && !is_futile {
             let needs_quorum = served_by == ServedBy::Voters && !matches!(asked, Request::Watch(_));
-            self.await_member(needs_quorum).await?;
+            self.await_member(needs_quorum, 1).await?;
         }
         let _room = self.admit(served_by)?;
         if self.client.is_read_only && asked.may_change_something() {
@@ -334,13 +353,15 @@ impl<'a> Call<'a> {
         Ok(Entered { _room, scope })
     }
 
-    /// Waits while the member starts. A call that requires a leader also waits briefly for an
-    /// election, both after the start and just after the leader was lost.
+    /// Waits until a stream can be opened.
     pub(crate) async fn await_start(self) -> Result<(), Status> {
-        self.await_member(false).await
+        self.await_member(false, LEADERLESS_STREAM_ELECTIONS).await
     }
 
-    async fn await_member(self, needs_quorum: bool) -> Result<(), Status> {
+    /// Waits while the member starts. A call that requires a leader also waits for an election,
+    /// both after the start and briefly after the leader was lost. On a member that is cut off, it
+    /// may replace a stream that would have lasted until `cut_off_elections` after the loss.
+    async fn await_member(self, needs_quorum: bool, cut_off_elections: u64) -> Result<(), Status> {
         let service = &self.client.service;
         match service.started().await {
             // Clients know etcd's error for a call that fails for lack of a leader.
@@ -352,7 +373,9 @@ impl<'a> Call<'a> {
             started => started?,
         }
         if self.terms.needs_leader {
-            service.failed_over().await;
+            let is_cut_off = service.serving() == Serving::CutOff;
+            let elections = if is_cut_off { cut_off_elections } else { 1 };
+            service.failed_over(elections).await;
         }
         Ok(())
     }
@@ -387,8 +410,7 @@ impl<'a> Call<'a> {
             .enter(&self.client.requests, self.terms.bytes)
     }
 
-    /// Admits a stream. Returns a future that ends a stream which requires a leader after three
-    /// election timeouts without one, as in etcd.
+    /// Admits a stream. Returns a future that ends it if it requires a leader and has none.
     pub fn open_stream(self) -> Result<impl Future<Output = Status> + Send + use<>, Status> {
         self.enter_stream()?;
         let (service, needs_leader) = (Arc::clone(&self.client.service), self.terms.needs_leader);
@@ -397,7 +419,7 @@ impl<'a> Call<'a> {
                 return std::future::pending().await;
             }
             let mut leaderless = 0;
-            while leaderless < 3 {
+            while leaderless < LEADERLESS_STREAM_ELECTIONS {
                 service
                     .clock
                     .timer(Duration::from_millis(service.config.election_ms))

@@ -5,7 +5,7 @@
 //! |- lock        admits one process at a time
 //! |- member      keeps etcd from starting here
 //! |- identity    cluster, member ID and incarnation (two copies)
-//! |- peers       latest known incarnation of each peer (two copies)
+//! |- peers       latest known incarnation of each peer (two copies), and its last address
 //! |- wal/        Raft log, term and vote
 //! `- history/    revision log: the key-value store at every retained revision
 //! ```
@@ -35,6 +35,7 @@ pub mod guard;
 mod identity;
 pub mod inspect;
 mod lock;
+mod peer_addresses;
 pub mod peers;
 pub mod recovery;
 pub mod revision_log;
@@ -49,6 +50,7 @@ pub mod wal;
 pub use error::Error;
 pub use identity::{DataDir, FILES as IDENTITY_FILES, FeatureLevelWriter, Identity, Opened};
 pub use lock::Lock;
+pub use peer_addresses::{PeerAddress, PeerAddresses};
 pub use peers::{PeerDecision, PeerRefusal, PeersSeen};
 pub use recovery::Verdict;
 pub use wal::{DamagedRange, Examined, PAYLOAD_BYTES_MAX, Position, Recovered, Wal, WalOptions};

@@ -44,9 +44,21 @@ pub const fn is_sync_due(span: Range<u64>) -> bool {
     span.start / UNSYNCED_BYTES_MAX < span.end / UNSYNCED_BYTES_MAX
 }
 
-/// Returns how many bytes of applied entries the WAL keeps for lagging followers.
+/// Returns how many bytes of applied entries stay in the WAL, and therefore in memory.
 pub fn catchup_bytes_max(total_bytes: u64) -> u64 {
     (total_bytes / 64).min(64 << 20)
+}
+
+/// Returns how many bytes of released WAL segments may be kept in addition, for a follower that
+/// lags. They use only space that nothing else needs.
+pub fn released_bytes_max(space: Space, is_catching_up: bool) -> u64 {
+    if is_short(space, 2 * reserve_bytes(space.total_bytes)) {
+        0
+    } else if is_catching_up {
+        space.total_bytes / 8
+    } else {
+        (space.total_bytes / 64).min(1 << 30)
+    }
 }
 
 /// Returns the free space below which new data is rejected, for a volume of `total_bytes`. The

@@ -31,7 +31,7 @@ pub struct Facts<'a> {
     pub membership_problem: String,
     pub voters: BTreeSet<MemberId>,
     pub learners: BTreeSet<MemberId>,
-    /// Voters that respond, have caught up, are in contact with the leader and have no disk stall.
+    /// Voters that serve, have caught up, are in contact with the leader and have no disk stall.
     pub healthy: BTreeSet<MemberId>,
 }
 
@@ -64,8 +64,8 @@ impl<'a> Facts<'a> {
             let node = member
                 .slot
                 .and_then(|slot| observed.nodes.get(&slot)?.known());
-            let is_current =
-                member.caught_up && member.in_contact && node.is_some_and(|it| !it.is_disk_stalled);
+            let works = node.is_some_and(|it| it.not_serving.is_none() && !it.is_disk_stalled);
+            let is_current = member.caught_up && member.in_contact && works;
             if member.role == Role::Voter && answers && is_current {
                 facts.healthy.insert(*id);
             }

@@ -20,8 +20,8 @@ use tonic::{Code, Response, Status};
 use crate::crd::KvClusterStatus;
 use crate::ids::{ClusterId, ClusterUuid, DirectoryId, MemberId, Slot};
 use crate::observed::{
-    LogEnd, MemberView, MembershipView, NodeState, NodeView, PortCertificate, Refusing, Role, Seen,
-    SettingsView, Shortage,
+    LogEnd, MemberView, MembershipView, NodeState, NodeView, NotServing, PortCertificate, Refusing,
+    Role, Seen, SettingsView, Shortage,
 };
 use crate::platform::auth::Declaration;
 use crate::platform::io::{self, Connection, now};
@@ -351,6 +351,10 @@ async fn identity(mut client: Client) -> Result<Answer, Status> {
         version: answer.version,
         feature_level: answer.feature_level.max(1),
         ready: false,
+        not_serving: (!answer.serving_problem.is_empty()).then(|| NotServing {
+            is_cluster_stalled: answer.serving == "stalled",
+            reason: (answer.serving_problem.trim_start_matches("quorate: ")).to_owned(),
+        }),
         settings: SettingsView {
             digest: Some(answer.config_hash).filter(|digest| !digest.is_empty()),
             problem: Some(answer.config_problem).filter(|problem| !problem.is_empty()),

@@ -11,7 +11,9 @@ use crate::certificates::Encryption;
 use crate::condition::{Reason, Truth, Type};
 use crate::crd::{ANNOTATION_ROTATE_CERTIFICATES, ConditionStatus, KvClusterStatus};
 use crate::ids::{MemberId, Slot, UnixMs};
-use crate::observed::{InstanceView, LifeState, NodeState, Observed, Pending, Role, Seen};
+use crate::observed::{
+    InstanceView, LifeState, NodeState, NotServing, Observed, Pending, Role, Seen,
+};
 use crate::plan::{Facts, Note, quorum};
 
 /// How long a pod may be pending before it is reported, in milliseconds. Every pod starts pending.
@@ -159,10 +161,25 @@ pub(super) fn quorum_message(facts: &Facts) -> String {
         .iter()
         .filter(|id| !facts.healthy.contains(*id));
     let missing: Vec<String> = missing.map(|id| place(facts, *id)).collect();
+    let why = not_serving(facts).next();
+    let why = why.map(|(slot, it)| format!(" {} reports: {}.", facts.pod(slot), it.reason));
     match missing.is_empty() {
         true => counted,
-        false => format!("{counted} Missing: {}.", missing.join(", ")),
+        false => format!(
+            "{counted} Missing: {}.{}",
+            missing.join(", "),
+            why.unwrap_or_default()
+        ),
     }
+}
+
+/// Returns the voters that report that they do not serve clients.
+pub(super) fn not_serving<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, &'a NotServing)> {
+    facts.voters.iter().filter_map(|id| {
+        let slot = facts.member(*id)?.slot?;
+        let node = facts.observed.nodes.get(&slot)?.known()?;
+        Some((slot, node.not_serving.as_ref()?))
+    })
 }
 
 fn place(facts: &Facts, id: MemberId) -> String {

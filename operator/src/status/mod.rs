@@ -172,7 +172,10 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
 /// Returns whether there is a quorum. The membership comes from a linearizable read, which
 /// proves a quorum even if a new leader has not heard from every follower yet (H68).
 fn quorum_state(facts: &Facts, inputs: &Inputs) -> Truth {
+    let is_stalled = conditions::not_serving(facts).any(|(_, it)| it.is_cluster_stalled);
     match facts.membership {
+        // Reads need no disk, so they also work in a cluster that cannot commit.
+        Some(_) if is_stalled => Truth::False,
         Some(_) => Truth::True,
         None if evidence::lost_quorum(facts, inputs).is_some() => Truth::False,
         None => Truth::Unknown,

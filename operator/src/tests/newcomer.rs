@@ -286,6 +286,29 @@ fn status_reports_exhausted_space_and_stalled_disks() {
 }
 
 #[test]
+fn status_reports_why_members_do_not_serve() {
+    let (mut world, before) = serving();
+    let mut shown = String::new();
+    for (is_cluster_stalled, reason) in [
+        (false, "this member lags behind the others"),
+        (true, "the cluster does not complete writes"),
+    ] {
+        let report = crate::observed::NotServing {
+            is_cluster_stalled,
+            reason: reason.to_owned(),
+        };
+        world.not_serving.insert(Slot(1), report);
+        let after = status(&world, &Troubles::new(), Some(before.clone()));
+        shown.push_str(&format!("--- {reason}\n{}", show(&before, &after)));
+    }
+    check(
+        "not_serving",
+        "A member reports that it does not serve.",
+        &shown,
+    );
+}
+
+#[test]
 fn status_reports_a_paused_cluster() {
     let (mut world, before) = serving();
     world.desired.paused = true;

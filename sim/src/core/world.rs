@@ -344,6 +344,8 @@ impl<'t> World<'t> {
             apply,
             reads,
             snapshots,
+            // Only the full-node simulation unloads entries, because it has the real WAL.
+            loads: _,
             notices,
         } = std::mem::take(&mut running.out);
         // The log can have changed only if the core has output a write or a notice.

@@ -29,7 +29,7 @@ pub fn start(world: &Arc<World>) {
     let first = &world.machines[..world.options.voters as usize];
     let listed = first.iter().map(|machine| InitialMember {
         name: machine.name.clone(),
-        peer_url: peer_url(machine),
+        peer_url: peer_url(world, machine),
     });
     let start = Start::Static {
         initial_cluster: listed.collect(),
@@ -44,7 +44,7 @@ pub fn start(world: &Arc<World>) {
         if machine.number < world.options.voters {
             config.start = start.clone();
         }
-        config.advertise_peer_urls = vec![peer_url(machine)];
+        config.advertise_peer_urls = vec![peer_url(world, machine)];
         config.snapshot_catchup_entries = world.options.kept_entries;
         config.rollback_window_ms = world.options.rollback_window_ms;
         config.comparison.every_ms = world.options.compares.then_some(1500);
@@ -84,8 +84,13 @@ pub fn has_settled(world: &World) -> Result<(), Violation> {
     })
 }
 
-fn peer_url(machine: &Machine) -> String {
-    format!("http://{}:{PEER_PORT}", machine.address)
+fn peer_url(world: &World, machine: &Machine) -> String {
+    if !world.options.has_dns {
+        return format!("http://{}:{PEER_PORT}", machine.address);
+    }
+    let host = format!("{}.test", machine.name);
+    world.network.add_host(host.clone(), machine.address);
+    format!("http://{host}:{PEER_PORT}")
 }
 
 fn step(world: &World, wants_more: bool, calls: &mut PlainCalls, tape: &mut Tape) -> Option<()> {
@@ -110,7 +115,10 @@ fn step(world: &World, wants_more: bool, calls: &mut PlainCalls, tape: &mut Tape
         let pending = find(&|member| world.options.has_plain_calls && calls.may_remove(member.id));
         Change::Remove(pending.or_else(|| tape.pick(&view.members))?.id)
     } else if size < world.options.voters || wants_more {
-        let mut urls = world.machines.iter().map(|machine| peer_url(machine));
+        let mut urls = world
+            .machines
+            .iter()
+            .map(|machine| peer_url(world, machine));
         let free = urls.find(|url| find(&|member| member.peer_urls.contains(url)).is_none())?;
         Change::Add(tape.next_u64().max(1), free)
     } else {

@@ -17,7 +17,8 @@ use quorate_kv::{
     RangeResult, Revision, Txn, TxnOp,
 };
 use quorate_node::client::{Client, Terms};
-use quorate_node::sim::{self as service, Code, Piece, Status, errors};
+use quorate_node::sim::{self as service, Code, Movable, Piece, Status, errors};
+use quorate_raft::mark;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -160,10 +161,21 @@ pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
         return Answer::Refused("connection refused".to_owned());
     }
     let (began_ns, sent) = (world.threads.now_ns(), request.clone());
-    let answer = match machine.ask(|client| async move { answer(&client, sent).await }) {
-        Some(answer) => answer.unwrap_or_else(|error| failure(&error)),
-        None => Answer::Unknown("no response".to_owned()),
-    };
+    let caller = machine.caller.lock().clone();
+    let answer = machine.serve(|service| async move {
+        let client = service.client(caller);
+        let movable = Movable::default();
+        match answer_call(client.call(Terms::default()).movable(&movable), sent).await {
+            Ok(answer) => answer,
+            // A real client repeats such a call, so it must never take effect.
+            Err(error) if movable.is_sent_away(&service, &error) => {
+                mark!("serving: a call is sent away");
+                Answer::Refused(error.message.into_owned())
+            }
+            Err(error) => failure(&error),
+        }
+    });
+    let answer = answer.unwrap_or_else(|| Answer::Unknown("no response".to_owned()));
     world.calls.lock().push(Call {
         began_ns,
         ended_ns: world.threads.now_ns(),
@@ -211,7 +223,10 @@ pub fn failure(error: &Status) -> Answer {
 }
 
 pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status> {
-    let call = client.call(Terms::default());
+    answer_call(client.call(Terms::default()), request).await
+}
+
+async fn answer_call(call: service::Call<'_>, request: Request) -> Result<Answer, Status> {
     Ok(match request {
         Request::Put {
             keys,

@@ -53,7 +53,7 @@ fn break_link(world: &World, from: &Machine, to: &Machine, rejects: bool) {
     world.network.reset_between(from.address, to.address);
 }
 
-fn leader(world: &World) -> Option<Arc<Machine>> {
+pub fn leader(world: &World) -> Option<Arc<Machine>> {
     let leads = |machine: &&Arc<Machine>| {
         let status = machine.status();
         status.is_some_and(|it| it.leader != 0 && it.leader == it.member_id)

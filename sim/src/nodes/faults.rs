@@ -3,10 +3,12 @@
 //! This module must not know what clients do.
 
 use super::machine::Machine;
+use super::network::Dns;
 use super::options::Options;
 use super::world::{World, sleep_ms};
 use super::{crash_states, damage, failover, traps};
 use crate::mixture::one_of;
+use crate::seed::Edition;
 use quorate_base::env::sim::{Fault as DiskFault, Tape};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -241,7 +243,27 @@ fn on_network(world: &World, tape: &mut Tape) {
                 .observer
                 .note(|| "network: all connections reset".to_owned());
             network.reset();
+        } else if shape > 7 && world.options.edition >= Edition::AVAILABILITY {
+            disturb_connections(world, shape == 8, tape);
         }
     }
     network.heal();
+}
+
+/// Silences or resets all open connections, often while DNS is down or one link is slow.
+fn disturb_connections(world: &World, is_silent: bool, tape: &mut Tape) {
+    let network = &world.network;
+    let dns = one_of(tape, &[Dns::Works, Dns::Fails, Dns::IsSilent]);
+    network.set_dns(dns);
+    let slow = Some(world.any_machine(tape)).filter(|_| tape.chance(300));
+    if let Some(machine) = slow {
+        machine.note("has a slow link");
+        network.throttle(machine.address, tape.between(5_000, 100_000));
+    }
+    let note = || format!("network: connections lost (silently: {is_silent}), DNS: {dns:?}");
+    world.observer.note(note);
+    match is_silent {
+        true => network.silence(),
+        false => network.reset(),
+    }
 }

@@ -21,9 +21,10 @@ use quorate_base::env::threads::{wait, wait_for};
 use quorate_base::env::{Clock, Environment, Rng};
 use quorate_kv::Reader;
 use quorate_member::metrics::Metrics;
+use quorate_member::peer::Capabilities;
 use quorate_member::transport::{Dialer, PeerPort};
 use quorate_member::{Handle, LifecycleError, Limits, Running};
-use quorate_member::{MemberStatus, Phase, Reading};
+use quorate_member::{MemberStatus, Phase, Reading, Serving};
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Client};
 use quorate_node::config::Start;
@@ -38,6 +39,7 @@ use tokio::sync::{Notify, oneshot};
 pub const PEER_PORT: u16 = 2380;
 /// How long a process has between `SIGTERM` and `SIGKILL`.
 const GRACE_MS: u64 = 10_000;
+const DRAIN_MS_MAX: u64 = 300;
 /// How long a caller waits for a response. It is longer than a member's proposal timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -51,6 +53,8 @@ pub struct Machine {
     /// The configuration of the next process, or `None` if nothing should run here.
     pub program: Mutex<Option<Program>>,
     pub binary: Mutex<Binary>,
+    /// The capabilities of [`Binary::Old`].
+    pub old_version: Mutex<Capabilities>,
     /// The client identity with which [`Machine::ask`] sends requests.
     pub caller: Mutex<Caller>,
     pub harm: Mutex<Harm>,
@@ -128,6 +132,7 @@ impl Machine {
             threads: Arc::clone(threads),
             program: Mutex::default(),
             binary: Mutex::default(),
+            old_version: Mutex::new(Capabilities::of_protocol_4()),
             caller: Mutex::new(Caller::UNKNOWN),
             harm: Mutex::default(),
             trap: Mutex::default(),
@@ -168,6 +173,7 @@ impl Machine {
                     .map(|it| Program { store: None, ..it }),
             ),
             binary: Mutex::new(self.binary.lock().newest_so_far()),
+            old_version: Mutex::new(self.old_version.lock().clone()),
             ..Arc::into_inner(blank).expect("there is no other reference to it")
         })
     }
@@ -227,7 +233,7 @@ impl Machine {
                 allows_plaintext: false,
                 network,
                 tls: None,
-                capabilities: self.binary.lock().capabilities(),
+                capabilities: self.binary.lock().capabilities(&self.old_version.lock()),
             },
         };
         let limits = limits(seed);
@@ -268,8 +274,11 @@ impl Machine {
             tokio::select! {
                 biased;
                 ended = running.ended() => return ended,
-                () = sigterm.notified() => running.stop().await,
+                () = sigterm.notified() => running.handle().leave(),
             }
+            // The server takes this long to send its clients away.
+            sleep_ms(seed % DRAIN_MS_MAX);
+            running.stop().await;
             if let Some(archiver) = archiver {
                 archiver.close().await;
             }
@@ -463,6 +472,10 @@ impl Machine {
         self.status().map(|status| status.phase)
     }
 
+    pub fn serving(&self) -> Option<Serving> {
+        self.status().map(|status| status.serving)
+    }
+
     /// Describes the data that the node reports as damaged or under repair.
     pub fn damage(&self) -> Option<String> {
         if self.phase()? == Phase::Repairing {
@@ -521,6 +534,7 @@ fn limits(seed: u64) -> Limits {
     Limits {
         watching_bytes: 16 << 10 << (seed % 8),
         log_bytes: 256 << 10 << (seed / 512 % 9),
+        catchup_bytes: 4 << 10 << (seed / 16_384 % 8),
         disk_timeout_ms: [5000, Limits::DISK_TIMEOUT_MS][(seed / 8192 % 2) as usize],
         ..Limits::default()
     }

@@ -14,9 +14,10 @@
 //! the store (`revisions`). So are the restores of `backups`.
 //!
 //! Some promises hold only in a healthy cluster. Drills check them after healing: `failover`,
-//! `removal`, `fast_clocks` and `last_upload`.
+//! `availability`, `removal`, `fast_clocks` and `last_upload`.
 
 mod admin;
+mod availability;
 mod backups;
 mod bucket;
 mod clients;
@@ -61,6 +62,7 @@ use machine::Machine;
 use observer::Observer;
 use quorate_base::env::Rng;
 use quorate_base::env::sim::Tape;
+use quorate_member::Serving;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -190,6 +192,10 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
         failover::drill(world)?;
         heal()?;
     }
+    if world.options.has_availability_drill {
+        availability::drill(world)?;
+        heal()?;
+    }
     if world.options.has_removal_drill {
         removal::drill(world)?;
         heal()?;
@@ -270,6 +276,10 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
             })?;
         }
     }
+    let serving = machine.serving();
+    ensure(serving == Some(Serving::Serving), "serves", || {
+        format!("{name} serves requests, but reports {serving:?}")
+    })?;
     if world.options.watchers > 0 {
         watchers::catches_up(world, machine)?;
     }

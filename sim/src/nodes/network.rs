@@ -21,9 +21,18 @@ use std::time::Duration;
 /// The bytes in flight in one direction at which a writer blocks.
 const WINDOW_BYTES: usize = 256 << 10;
 /// The interval between checks for lost connections.
-const LOOK: Duration = Duration::from_secs(1);
+const LOOK: Duration = Duration::from_millis(250);
+/// How long a lookup waits for a silent DNS server.
+const DNS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout that applies if none was set, which is one hour.
 const PATIENCE_NS: u64 = 3_600_000_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dns {
+    Works,
+    Fails,
+    IsSilent,
+}
 
 struct State {
     tape: Tape,
@@ -38,7 +47,10 @@ struct State {
     powered_off: BTreeSet<IpAddr>,
     /// Whether bits are occasionally flipped in the data that is sent.
     corrupts: bool,
+    /// The bytes per second that each connection carries to these machines.
+    rates: BTreeMap<IpAddr, u64>,
     hosts: BTreeMap<String, IpAddr>,
+    dns: Dns,
     next_port: u16,
 }
 
@@ -67,9 +79,10 @@ struct Wires {
     sent: [Sent; 2],
     /// Whether the connection was reset, so that neither end can use it.
     is_lost: bool,
+    /// Whether all its packets are dropped, as by a firewall that has lost its state.
+    is_silent: bool,
     /// When both ends could last reach each other.
     well_ns: u64,
-    silence_ns_max: u64,
 }
 
 #[derive(Default)]
@@ -83,6 +96,9 @@ struct Sent {
     left: bool,
     /// Whether this end's machine lost power, and so has forgotten the connection.
     vanished: bool,
+    /// The silence after which this end gives up the connection.
+    silence_ns_max: Option<u64>,
+    has_timed_out: bool,
 }
 
 struct End {
@@ -106,7 +122,9 @@ impl SimNetwork {
                 rejects: BTreeSet::new(),
                 powered_off: BTreeSet::new(),
                 corrupts: false,
+                rates: BTreeMap::new(),
                 hosts: BTreeMap::new(),
+                dns: Dns::Works,
                 next_port: 40_000,
             }),
         })
@@ -135,6 +153,24 @@ impl SimNetwork {
             named.or(host.parse().ok())?,
             port.parse().ok()?,
         ))
+    }
+
+    /// Changes how lookups of host names end, until [`SimNetwork::heal`].
+    pub fn set_dns(&self, dns: Dns) {
+        self.state.lock().dns = dns;
+    }
+
+    /// Limits the bytes per second of each connection to a machine, until [`SimNetwork::heal`].
+    pub fn throttle(&self, to: IpAddr, bytes_per_s: u64) {
+        self.state.lock().rates.insert(to, bytes_per_s);
+    }
+
+    /// Drops all further packets of the open connections. New connections work.
+    pub fn silence(&self) {
+        let connections = self.state.lock().connections.clone();
+        for connection in connections.iter().filter_map(Weak::upgrade) {
+            connection.wires.lock().is_silent = true;
+        }
     }
 
     /// Flips a bit now and then, until [`SimNetwork::heal`].
@@ -170,8 +206,12 @@ impl SimNetwork {
     }
 
     pub fn heal(&self) {
-        self.state.lock().corrupts = false;
-        self.state.lock().cuts.clear();
+        let mut state = self.state.lock();
+        state.corrupts = false;
+        state.cuts.clear();
+        state.rates.clear();
+        state.dns = Dns::Works;
+        drop(state);
         self.wake_all();
     }
 
@@ -208,13 +248,18 @@ impl SimNetwork {
                 let [caller, called] = connection.machines;
                 let is_well = self.reaches(caller, called) && self.reaches(called, caller);
                 let mut wires = connection.wires.lock();
+                let is_well = is_well && !wires.is_silent;
                 if is_well {
                     wires.well_ns = now_ns;
                 }
                 // A machine that has regained power resets the connections that it had before.
                 let is_unknown = is_well && wires.sent.iter().any(|sent| sent.vanished);
-                if is_unknown || wires.well_ns + wires.silence_ns_max < now_ns {
-                    wires.is_lost = true;
+                wires.is_lost |= is_unknown;
+                let silence_ns = now_ns - wires.well_ns;
+                for end in &mut wires.sent {
+                    end.has_timed_out |= end.silence_ns_max.is_some_and(|ns| ns < silence_ns);
+                }
+                if is_unknown || !is_well {
                     connection.wake.notify_all();
                 }
             }
@@ -235,6 +280,12 @@ impl SimNetwork {
             bytes[bit / 8] ^= 1 << (bit % 8);
         }
         bytes
+    }
+
+    /// Returns how long a connection to a machine takes to transmit this many bytes.
+    fn transmission_ns(&self, to: IpAddr, bytes: usize) -> u64 {
+        let rate = self.state.lock().rates.get(&to).copied();
+        rate.map_or(0, |rate| bytes as u64 * 1_000_000_000 / rate)
     }
 
     fn latency_ns(&self) -> u64 {
@@ -261,6 +312,13 @@ impl Network for Interface {
     }
 
     fn resolve(&self, authority: &str) -> io::Result<Vec<SocketAddr>> {
+        let dns = self.network.state.lock().dns;
+        if dns != Dns::Works && authority.parse::<SocketAddr>().is_err() {
+            if dns == Dns::IsSilent {
+                sleep(DNS_TIMEOUT);
+            }
+            return Err(io::Error::other("temporary failure in name resolution"));
+        }
         let address = self.network.resolve(authority);
         Ok(vec![address.ok_or(ErrorKind::NotFound)?])
     }
@@ -277,8 +335,8 @@ impl Network for Interface {
             wires: Mutex::new(Wires {
                 sent: Default::default(),
                 is_lost: false,
+                is_silent: false,
                 well_ns: network.threads.now_ns(),
-                silence_ns_max: PATIENCE_NS,
             }),
             wake: Condvar::new(),
         });
@@ -356,8 +414,9 @@ impl End {
 
     /// Sends as many bytes as fit into the window, or returns `None` if the window is full.
     fn send(&self, wires: &mut Wires, bytes: &[u8]) -> io::Result<Option<usize>> {
-        let is_gone = wires.sent[1 - self.side].left && self.reach().1;
-        if wires.is_lost || wires.sent[self.side].ended || is_gone {
+        let is_gone = wires.sent[1 - self.side].left && self.reach().1 && !wires.is_silent;
+        let own = &wires.sent[self.side];
+        if wires.is_lost || own.ended || own.has_timed_out || is_gone {
             wires.is_lost |= is_gone;
             return Err(ErrorKind::BrokenPipe.into());
         }
@@ -369,8 +428,9 @@ impl End {
         let arrives_ns = self.network.threads.now_ns() + self.network.latency_ns();
         // Data never arrives before data that was sent earlier.
         let before_ns = sent.pieces.back().map_or(0, |(arrives_ns, _)| *arrives_ns);
+        let to = self.connection.machines[1 - self.side];
         let piece = (
-            arrives_ns.max(before_ns),
+            arrives_ns.max(before_ns) + self.network.transmission_ns(to, count),
             self.network.carry(&bytes[..count]),
         );
         sent.pieces.push_back(piece);
@@ -389,13 +449,13 @@ impl Socket for End {
         let until_ns = self.until_ns(&self.read_ns_max);
         let mut wires = self.connection.wires.lock();
         loop {
-            if wires.is_lost {
+            if wires.is_lost || wires.sent[self.side].has_timed_out {
                 return Err(ErrorKind::ConnectionReset.into());
             }
             if wires.sent[self.side].left {
                 return Ok(0);
             }
-            let (hears, _) = self.reach();
+            let hears = self.reach().0 && !wires.is_silent;
             let other = &mut wires.sent[1 - self.side];
             let mut next_ns = None;
             if let Some((arrives_ns, piece)) = other.pieces.front_mut().filter(|_| hears) {
@@ -445,7 +505,7 @@ impl Socket for End {
     }
 
     fn set_silence_max(&self, silence: Duration) -> io::Result<()> {
-        self.connection.wires.lock().silence_ns_max = nanos(silence);
+        self.connection.wires.lock().sent[self.side].silence_ns_max = Some(nanos(silence));
         Ok(())
     }
 

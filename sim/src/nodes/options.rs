@@ -91,6 +91,12 @@ pub struct Options {
     pub has_shutdown_drill: bool,
     /// Whether a majority's clocks run ahead after healing, and are corrected. It needs backup.
     pub has_clock_drill: bool,
+    /// Whether a fault is held in place in the healed cluster, whose majority must keep serving.
+    pub has_availability_drill: bool,
+    /// Whether peer URLs have host names, and DNS can fail.
+    pub has_dns: bool,
+    /// Whether the old binary of an upgrade is version 0.2.0 instead of 0.1.0.
+    pub upgrades_from_0_2: bool,
     /// Whether machines run the current binary. Otherwise all stay at the first feature level.
     pub has_levels: bool,
     /// The longest pause between two upgrades or rollbacks, in ms; 0 for none.
@@ -131,6 +137,8 @@ const KINDS: &[Kind<Options>] = kinds! {
     "stale-reads": stale_reads = 0;
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
+    "availability-drill": has_availability_drill = false;
+    "dns": has_dns = false;
     "clock-drill": has_clock_drill = false;
     "shutdown-drill": has_shutdown_drill = false;
     "removal-drill": has_removal_drill = false;
@@ -229,6 +237,11 @@ impl Options {
             self.has_shutdown_drill = checks_archive && tape.chance(250);
             self.has_clock_drill = checks_archive && self.has_true_times() && tape.chance(500);
         }
+        if self.edition >= Edition::AVAILABILITY && !self.operator {
+            self.has_availability_drill = !self.has_moves && self.voters >= 3 && tape.chance(600);
+            self.has_dns = tape.chance(500);
+            self.upgrades_from_0_2 = tape.chance(500);
+        }
     }
 }
 
@@ -289,6 +302,9 @@ impl Mixture for Options {
             has_removal_drill: false,
             has_shutdown_drill: false,
             has_clock_drill: false,
+            has_availability_drill: false,
+            has_dns: false,
+            upgrades_from_0_2: false,
             upgrades_ms: 0,
             rollback_window_ms: 0,
             watchers: 0,

@@ -1,7 +1,7 @@
 //! Upgrades and rolls back machines, and checks when the feature level rises.
 //!
-//! The old binary is the current code with the capabilities of version 0.1.0. `cargo xtask upgrade`
-//! runs the real one.
+//! The old binary is the current code with the capabilities of version 0.1.0 or 0.2.0.
+//! `cargo xtask upgrade` runs the real ones.
 
 use super::machine::Machine;
 use super::world::World;
@@ -24,10 +24,10 @@ pub enum Binary {
 }
 
 impl Binary {
-    pub fn capabilities(self) -> Capabilities {
+    pub fn capabilities(self, old: &Capabilities) -> Capabilities {
         match self {
             Self::New => Capabilities::latest(),
-            Self::Old | Self::RolledBack => Capabilities::of_protocol_4(),
+            Self::Old | Self::RolledBack => old.clone(),
         }
     }
 
@@ -51,6 +51,13 @@ pub fn start(world: &Arc<World>) {
         *machine.binary.lock() = if is_old { Binary::Old } else { Binary::New };
     }
     if options.upgrades_ms > 0 {
+        for machine in world.machines.iter().filter(|_| options.upgrades_from_0_2) {
+            *machine.old_version.lock() = Capabilities {
+                protocol: 6,
+                version: "0.2.0".into(),
+                max_level: FeatureLevel::TIMESTAMPS,
+            };
+        }
         world.spawn(upgrade);
     }
 }
@@ -97,6 +104,7 @@ fn replace_binary(machine: &Machine, binary: Binary, tape: &mut Tape) {
 /// Checks that the feature level does not rise while a member has run only the old binary. A member
 /// with that binary that is added after the level has risen cannot start.
 fn check_old_members(world: &World) {
+    let old_level = world.machines[0].old_version.lock().max_level;
     let readers = world.machines.iter().filter_map(|machine| machine.reader());
     for members in readers.map(|reader| reader.members()) {
         let started = members
@@ -104,9 +112,7 @@ fn check_old_members(world: &World) {
             .values()
             .filter(|member| member.has_started());
         let mut old = started.filter(|it| *world.machine_of(it).binary.lock() == Binary::Old);
-        let old = old
-            .next()
-            .filter(|_| members.feature_level > FeatureLevel::FIRST);
+        let old = old.next().filter(|_| members.feature_level > old_level);
         world.observer.ensure(old.is_none(), "level-supported", || {
             format!("the feature level was raised although {old:?} was never upgraded")
         });

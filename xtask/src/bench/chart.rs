@@ -1,7 +1,8 @@
-//! Draws Quorate's ratios to etcd as an SVG bar chart.
+//! Draws Quorate's ratios to etcd, and the failed requests of both, as SVG bar charts.
 //!
-//! The chart has an opaque background, so that it is readable on both light and dark pages.
+//! A chart has an opaque background, so that it is readable on both light and dark pages.
 
+use super::publish::number;
 use super::report::{Row, Table};
 use super::stats::Ratio;
 
@@ -9,6 +10,8 @@ use super::stats::Ratio;
 pub const PATH: &str = "docs/pictures/benchmarks.svg";
 /// Where `--publish` writes the chart of the disk workloads.
 pub const DISKS_PATH: &str = "docs/pictures/slow-disks.svg";
+/// Where `--publish` writes the chart of the outages.
+pub const OUTAGES_PATH: &str = "docs/pictures/outages.svg";
 
 const TITLE: &str = "Quorate's figure divided by etcd's (lower is better)";
 const WIDTH: f64 = 820.0;
@@ -22,6 +25,9 @@ const BAR_WIDTH: f64 = 420.0;
 /// Longer bars are cut off at this ratio. Their labels still show the full value.
 const RATIO_MAX: f64 = 2.0;
 const INK: &str = "#1f2328";
+const BLUE: &str = "#4493f8";
+const ORANGE: &str = "#e16f24";
+const SMALL: &str = " font-size=\"11\"";
 
 fn heading(table: Table) -> &'static str {
     match table {
@@ -30,6 +36,7 @@ fn heading(table: Table) -> &'static str {
         Table::Failover => "Median write gap when the leader stops",
         Table::Trials => "CPU per event or request",
         Table::Disk => "p99 latency of a client with all endpoints",
+        Table::Outages => "Failed requests",
         Table::Large => "Sustained rate",
         Table::Counts => "Work per request",
         Table::Expiry | Table::Size | Table::Background | Table::Pods => "Time to complete",
@@ -52,11 +59,7 @@ fn text(x: f64, y: f64, attributes: &str, content: &str) -> String {
 /// Draws one row with its baseline at `y`. `x` maps a ratio to its position.
 fn bar(title: &str, ratio: Ratio, y: f64, x: impl Fn(f64) -> f64) -> String {
     let mut svg = text(BAR_X - 8.0, y, " text-anchor=\"end\"", title);
-    let color = if ratio.value <= 1.0 {
-        "#4493f8"
-    } else {
-        "#e16f24"
-    };
+    let color = if ratio.value <= 1.0 { BLUE } else { ORANGE };
     let (top, width) = (y - 12.0, x(ratio.value) - BAR_X);
     svg += &format!(
         "<rect x=\"{BAR_X}\" y=\"{top}\" width=\"{width:.1}\" height=\"15\" fill=\"{color}\"/>\n"
@@ -93,36 +96,64 @@ pub fn draw(rows: &[Row], caption: &str) -> Option<String> {
         }
         y += 1.5 * LINE;
     }
-    let (etcd, top, bottom, height) = (x(1.0), TOP - 8.0, y - LINE, y + LINE + MARGIN);
-    let small = " font-size=\"11\"";
+    let etcd = x(1.0);
+    let top = TOP - 8.0;
+    let bottom = y - LINE;
+    body += &format!(
+        "<path d=\"M{etcd:.1} {top}V{bottom}\" stroke=\"{INK}\" stroke-dasharray=\"4\"/>\n"
+    );
+    body += &text(etcd, top - 6.0, " text-anchor=\"middle\"", "etcd = 1.0");
+    let legend = "Thin lines span the best and the worst round.";
+    Some(frame(TITLE, &body, y, [legend, caption]))
+}
+
+/// Returns the chart with a bar for Quorate and one for etcd in each outage, or `None` without any.
+pub fn draw_failures(outages: &[(&str, [f64; 2])], caption: &str) -> Option<String> {
+    let counts = outages.iter().flat_map(|(_, counts)| *counts);
+    let largest = counts.reduce(f64::max)?.max(1.0);
+    let mut body = String::new();
+    let mut y = TOP;
+    for (title, counts) in outages {
+        body += &text(BAR_X - 8.0, y + 7.0, " text-anchor=\"end\"", title);
+        for (count, color) in counts.iter().zip([BLUE, ORANGE]) {
+            let top = y - 10.0;
+            let width = (BAR_WIDTH * count / largest).max(1.0);
+            body += &format!(
+                "<rect x=\"{BAR_X}\" y=\"{top}\" width=\"{width:.1}\" height=\"12\" \
+                 fill=\"{color}\"/>\n"
+            );
+            body += &text(BAR_X + width + 6.0, y, SMALL, &number(*count, 0));
+            y += 14.0;
+        }
+        y += 10.0;
+    }
+    let title = "Failed requests of a client with all three endpoints (lower is better)";
+    let legend = "The upper, blue bar is Quorate. The lower, orange bar is etcd.";
+    Some(frame(title, &body, y + 4.0, [legend, caption]))
+}
+
+/// Completes a chart with its background, its title, and two lines of notes from `y` on.
+fn frame(title: &str, body: &str, y: f64, notes: [&str; 2]) -> String {
+    let height = y + LINE + MARGIN;
     let parts = [
         format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
              viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" font-family=\"sans-serif\" \
-             font-size=\"13\" fill=\"{INK}\">\n<title>{TITLE}</title>\n\
+             font-size=\"13\" fill=\"{INK}\">\n<title>{title}</title>\n\
              <rect width=\"100%\" height=\"100%\" rx=\"8\" fill=\"#ffffff\"/>\n"
         ),
         text(
             MARGIN,
             28.0,
             " font-size=\"16\" font-weight=\"bold\"",
-            TITLE,
+            title,
         ),
-        body,
-        format!(
-            "<path d=\"M{etcd:.1} {top}V{bottom}\" stroke=\"{INK}\" stroke-dasharray=\"4\"/>\n"
-        ),
-        text(etcd, top - 6.0, " text-anchor=\"middle\"", "etcd = 1.0"),
-        text(
-            MARGIN,
-            y,
-            small,
-            "Thin lines span the best and the worst round.",
-        ),
-        text(MARGIN, y + 18.0, small, caption),
+        body.to_owned(),
+        text(MARGIN, y, SMALL, notes[0]),
+        text(MARGIN, y + 18.0, SMALL, notes[1]),
         "</svg>\n".to_owned(),
     ];
-    Some(parts.concat())
+    parts.concat()
 }
 
 #[cfg(test)]
@@ -162,6 +193,16 @@ mod tests {
         let svg = chart("a < b & c", &[0.5]);
         assert!(svg.contains(">A &lt; b &amp; c<"), "{svg}");
         assert!(svg.contains(">2 x &lt;cpu&gt;<"), "{svg}");
+    }
+
+    #[test]
+    fn failures_of_both_servers_share_one_scale() {
+        let outages = [("removal", [0.0, 500.0]), ("partition", [250.0, 2000.0])];
+        let svg = draw_failures(&outages, "").unwrap();
+        for width in ["1.0", "105.0", "52.5", "420.0"] {
+            assert!(svg.contains(&format!("width=\"{width}\"")), "{svg}");
+        }
+        assert!(svg.contains(">2,000<"), "{svg}");
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub fn leader(etcdctl: &Path, cluster: &Cluster) -> Result<usize> {
 }
 
 /// Returns a member's status response.
-fn status(etcdctl: &Path, cluster: &Cluster, slot: usize) -> Result<Value> {
+pub fn status(etcdctl: &Path, cluster: &Cluster, slot: usize) -> Result<Value> {
     let args = ["endpoint", "status", "--write-out=json"];
     let printed: Value = serde_json::from_str(&control(etcdctl, cluster, slot, &args)?)?;
     Ok(printed[0]["Status"].clone())
@@ -29,8 +29,18 @@ fn status(etcdctl: &Path, cluster: &Cluster, slot: usize) -> Result<Value> {
 /// Runs etcdctl against one member, and returns its output.
 pub fn control(etcdctl: &Path, cluster: &Cluster, slot: usize, args: &[&str]) -> Result<String> {
     let endpoint = cluster.endpoint(slot);
+    let files = [
+        ("cacert", "ca.crt"),
+        ("cert", "client.crt"),
+        ("key", "client.key"),
+    ];
+    let tls = cluster
+        .certificates()
+        .into_iter()
+        .flat_map(|dir| files.map(|(flag, file)| format!("--{flag}={}", dir.join(file).display())));
     let output = Command::new(etcdctl)
         .args(["--command-timeout=60s", "--endpoints", &endpoint])
+        .args(tls)
         .args(args)
         .output()
         .context("cannot start etcdctl")?;

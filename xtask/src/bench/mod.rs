@@ -18,6 +18,7 @@ mod kubernetes;
 mod large;
 mod load;
 mod million;
+mod outages;
 mod partitions;
 mod publish;
 mod report;
@@ -27,6 +28,7 @@ mod stats;
 mod training;
 mod trials;
 
+pub use outages::{Case as Outage, scene::run as run_outage};
 pub use training::train;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -55,7 +57,7 @@ pub struct Options {
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also measure watchers, leases, bad disks, backups and large stores (two hours, 40 GB).
+    /// Also measure watchers, leases, outages, backups and large stores (three hours, 40 GB).
     #[arg(long)]
     trials: bool,
     /// The number of rounds for each watch, lease and transaction trial.
@@ -105,7 +107,7 @@ pub fn run(options: &Options) -> Result<()> {
     if options.publish {
         // A failed trial must not lose the results of the hour before it.
         print!("{}", publish::tables(&report.rows));
-        let drawn = draw_charts(report.rows, &machine);
+        let drawn = draw_charts(report.rows, &report.failures, &machine);
         measured.and(drawn)?;
     } else {
         measured?;
@@ -116,10 +118,14 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn draw_charts(rows: Vec<Row>, machine: &str) -> Result<()> {
+fn draw_charts(rows: Vec<Row>, failures: &[(&str, [f64; 2])], machine: &str) -> Result<()> {
     let (disks, others): (Vec<_>, _) = rows.into_iter().partition(|it| it.table == Table::Disk);
-    let charts = [(chart::PATH, others), (chart::DISKS_PATH, disks)];
-    let charts = charts.map(|(path, rows)| Some((path, chart::draw(&rows, machine)?)));
+    let charts = [
+        (chart::PATH, chart::draw(&others, machine)),
+        (chart::DISKS_PATH, chart::draw(&disks, machine)),
+        (chart::OUTAGES_PATH, chart::draw_failures(failures, machine)),
+    ];
+    let charts = charts.map(|(path, chart)| Some((path, chart?)));
     ensure!(
         charts.iter().any(Option::is_some),
         "there is no chart, because no selected workload runs on etcd"
@@ -147,6 +153,7 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
         return Ok(());
     }
     disks::run(stage, report)?;
+    outages::run(stage, report)?;
     large::run(stage, report)?;
     trials::run(stage, report)?;
     counts::run(stage, report)?;

@@ -45,6 +45,12 @@ fn columns(table: Table) -> &'static [&'static str] {
         ],
         Table::Pods => &["Small / large", "Ratio"],
         Table::Disk => &["Failures", "p99 (ms)", "Healthy p99 (ms)"],
+        Table::Outages => &[
+            "Failed requests",
+            "Late failures",
+            "Lost leases",
+            "Lost events",
+        ],
         Table::Background => &["Time (s)", "p99 of puts (ms)", "Usual p99 (ms)"],
         Table::Size => &[
             "Keys",

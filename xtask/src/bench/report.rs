@@ -11,6 +11,7 @@ pub enum Table {
     Trials,
     Expiry,
     Disk,
+    Outages,
     Size,
     Background,
     Large,
@@ -32,6 +33,8 @@ pub struct Row {
 pub struct Report {
     pub rows: Vec<Row>,
     pub missed: Vec<String>,
+    /// The failed requests of Quorate and of etcd in each outage.
+    pub failures: Vec<(&'static str, [f64; 2])>,
     ties: Vec<String>,
     /// The table whose heading was printed last.
     printing: Option<Table>,

@@ -137,6 +137,7 @@ impl Trip {
             let layout = Layout {
                 members,
                 certificates,
+                ..Layout::default()
             };
             Cluster::start_as(etcd, &dir.join(name), port, FLAGS, layout)
         };

@@ -4,14 +4,17 @@ use crate::{packages, shell};
 use anyhow::Result;
 use std::path::Path;
 
-const EXTENSIONS: &str = "subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n";
+/// The certificates are valid for this host name, and for `127.0.0.1`.
+pub const HOST: &str = "members.test";
 
 /// Writes new P-256 keys and certificates to `dir`. The CA `ca` issues `server` and `client`, and
 /// the CA `peer-ca` issues `peer`. Each name has a `.key` and a `.crt` file.
 pub fn create(dir: &Path) -> Result<()> {
     packages::need("openssl", "openssl")?;
     std::fs::create_dir_all(dir)?;
-    std::fs::write(dir.join("extensions"), EXTENSIONS)?;
+    let extensions =
+        format!("subjectAltName=IP:127.0.0.1,DNS:{HOST}\nextendedKeyUsage=serverAuth,clientAuth\n");
+    std::fs::write(dir.join("extensions"), extensions)?;
     let openssl = |line: &str| {
         let args = line.split(' ').map(|arg| match arg.strip_prefix("./") {
             Some(file) => dir.join(file).to_string_lossy().into_owned(),

@@ -13,6 +13,7 @@ use std::time::Duration;
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of members in a cluster.
 const SLOTS: usize = 5;
+const LOOPBACK: &str = "127.0.0.1";
 
 /// Which server to start.
 #[derive(Clone, Debug)]
@@ -58,6 +59,8 @@ pub struct Layout {
     pub members: usize,
     /// A directory from [`certificates::create`]. With it, clients and peers need mutual TLS.
     pub certificates: Option<PathBuf>,
+    /// The host in the advertised peer URLs. It must lead to `127.0.0.1`.
+    pub peer_host: &'static str,
 }
 
 impl Default for Layout {
@@ -65,6 +68,7 @@ impl Default for Layout {
         Self {
             members: 3,
             certificates: None,
+            peer_host: LOOPBACK,
         }
     }
 }
@@ -132,6 +136,11 @@ impl Cluster {
         self.layout.members
     }
 
+    /// Returns the directory of the certificates, if the cluster uses TLS.
+    pub fn certificates(&self) -> Option<&Path> {
+        self.layout.certificates.as_deref()
+    }
+
     /// Returns the client addresses of the initial members, separated by commas.
     pub fn endpoints(&self) -> String {
         Vec::from_iter((0..self.size()).map(|slot| self.endpoint(slot))).join(",")
@@ -187,13 +196,13 @@ impl Cluster {
 
     /// Returns a member's peer URL.
     pub fn peer_url(&self, slot: usize) -> String {
-        self.url(self.port(slot) + 1)
+        self.url(self.layout.peer_host, self.port(slot) + 1)
     }
 
-    fn url(&self, port: u16) -> String {
+    fn url(&self, host: &str, port: u16) -> String {
         match self.layout.certificates {
-            Some(_) => format!("https://127.0.0.1:{port}"),
-            None => format!("http://127.0.0.1:{port}"),
+            Some(_) => format!("https://{host}:{port}"),
+            None => format!("http://{host}:{port}"),
         }
     }
 
@@ -213,13 +222,14 @@ impl Cluster {
             .create(true)
             .append(true)
             .open(self.data(slot).with_extension("log"))?;
-        let client_url = self.url(self.port(slot));
+        let client_url = self.url(LOOPBACK, self.port(slot));
+        let peer_url = self.url(LOOPBACK, self.port(slot) + 1);
         let child = Command::new(&self.server.program)
             .args(self.server.first)
             .args(self.identity(slot))
             .arg(format!("--listen-client-urls={client_url}"))
             .arg(format!("--advertise-client-urls={client_url}"))
-            .arg(format!("--listen-peer-urls={}", self.peer_url(slot)))
+            .arg(format!("--listen-peer-urls={peer_url}"))
             .arg("--log-level=warn")
             .args(self.tls_flags(slot))
             .args(self.server.more)

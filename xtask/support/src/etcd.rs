@@ -144,6 +144,11 @@ pub fn steady() -> Result<PathBuf> {
     client("etcd-steady", include_str!("steady.go"))
 }
 
+/// Builds the client that `outage.go` describes if it is missing, and returns its path.
+pub fn outage() -> Result<PathBuf> {
+    client("etcd-outage", include_str!("outage.go"))
+}
+
 /// Builds the client that `large.go` describes if it is missing, and returns its path.
 pub fn large() -> Result<PathBuf> {
     client("etcd-large", include_str!("large.go"))

@@ -1,4 +1,5 @@
-//! Creates programs that start a server with a slow disk, a small volume or a wrong clock.
+//! Creates programs that start a server with a slow disk, a small volume, a wrong clock or its own
+//! group.
 
 use crate::cluster::Server;
 use crate::shell;
@@ -34,6 +35,14 @@ pub fn with_clock(server: &Server, shift: &Path) -> Result<Server> {
     compile_clock(&library)?;
     let prefix = format!("env LD_PRELOAD={library:?} CLOCK_SHIFT={shift:?}");
     prefixed(server, &prefix, shift.with_extension("sh"))
+}
+
+/// Runs the member `mN` with the group ID `first_group + N`, by which a firewall can recognize it.
+pub fn in_own_group(server: &Server, dir: &Path, first_group: usize) -> Result<Server> {
+    let find = "for arg; do case $arg in --name=m*) slot=${arg#--name=m};; esac; done";
+    let start = format!("exec setpriv --clear-groups --regid=$(({first_group} + slot)) \"$@\"");
+    let prefix = format!("sh -c '{find}; {start}' sh");
+    prefixed(server, &prefix, dir.join("in-own-group"))
 }
 
 pub(crate) fn compile_clock(library: &Path) -> Result<()> {

@@ -1,17 +1,17 @@
-//! `quorate endpoint-health`: checks that each endpoint serves a linearizable read.
+//! `quorate endpoint-health`: checks that each endpoint serves clients.
 
 use clap::Args;
 use quorate_api::client::{Endpoint, KeyRange};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::member;
+use super::{member, status};
 use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::colours::Colours;
 use crate::output::text::printable;
-use crate::output::{Printer, Table};
+use crate::output::{Printer, Table, hex};
 
 /// The key that the health check reads. It need not exist.
 const PROBE: &[u8] = b"health";
@@ -24,8 +24,9 @@ Examples:
   quorate endpoint-health --cluster    check all members
   quorate endpoint-health --endpoints a:2379,b:2379
 
-An endpoint is healthy if it serves a linearizable read, which requires a quorum. The exit code \
-is 1 if any endpoint is unhealthy.")]
+An endpoint is healthy if it reports no error or alarm, and serves a linearizable read. With \
+--cluster, a voter that has never started is unhealthy. The exit code is 1 if any endpoint is \
+unhealthy.")]
 pub struct EndpointHealthArgs {
     /// Check all members of the cluster, not only those in --endpoints.
     #[arg(long)]
@@ -33,25 +34,34 @@ pub struct EndpointHealthArgs {
 }
 
 struct Health {
-    endpoint: Endpoint,
+    endpoint: String,
     took_ms: u128,
     error: Option<String>,
 }
 
 pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failure> {
     let mut client = Client::new(common)?;
+    let mut unlisted = Vec::new();
     if args.cluster {
-        client = client.with_endpoints(&member::client_endpoints(&client).await?.0)?;
+        let endpoints;
+        (endpoints, unlisted) = member::endpoints_and_unlisted(&client).await?;
+        client = client.with_endpoints(&endpoints.0)?;
     }
     let mut results = Vec::new();
     for endpoint in &client.endpoints().0 {
         results.push(probe(&client, endpoint).await);
     }
+    let voters = unlisted.iter().filter(|member| !member.is_learner);
+    results.extend(voters.map(|member| Health {
+        endpoint: format!("member {}", hex(member.id)),
+        took_ms: 0,
+        error: Some(member::why_unlisted(member).to_owned()),
+    }));
     print(&Printer::new(common, Format::Simple), &results)?;
     let sick: Vec<String> = results
         .iter()
         .filter(|health| health.error.is_some())
-        .map(|health| health.endpoint.to_string())
+        .map(|health| health.endpoint.clone())
         .collect();
     if sick.is_empty() {
         return Ok(());
@@ -66,17 +76,32 @@ pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failu
 
 async fn probe(client: &Client, endpoint: &Endpoint) -> Health {
     let begun = Instant::now();
-    let call = rpc!(kv.range(KeyRange::one(PROBE).request()));
-    let error = match client.ask(endpoint, call).await {
-        Ok(_) => None,
-        // The read got as far as the permission check, so the cluster has a quorum.
-        Err(status) if status.code() == tonic::Code::PermissionDenied => None,
-        Err(status) => Some(status.message().to_owned()),
-    };
+    let error = obstacle(client, endpoint).await;
     Health {
-        endpoint: endpoint.clone(),
+        endpoint: endpoint.to_string(),
         took_ms: begun.elapsed().as_millis(),
         error,
+    }
+}
+
+/// Returns why an endpoint is not healthy.
+async fn obstacle(client: &Client, endpoint: &Endpoint) -> Option<String> {
+    let call = rpc!(kv.range(KeyRange::one(PROBE).request()));
+    // A read that gets as far as the permission check has been confirmed by a quorum.
+    let is_denied = |status: &tonic::Status| status.code() == tonic::Code::PermissionDenied;
+    if let Some(status) = client
+        .ask(endpoint, call)
+        .await
+        .err()
+        .filter(|it| !is_denied(it))
+    {
+        return Some(status.message().to_owned());
+    }
+    match status::of_member(client, endpoint).await {
+        Ok(status) => Some(status.errors.join("; ")).filter(|errors| !errors.is_empty()),
+        // Some versions of etcd show their status only to root.
+        Err(status) if is_denied(&status) => None,
+        Err(status) => Some(status.message().to_owned()),
     }
 }
 
@@ -85,7 +110,7 @@ fn print(printer: &Printer, results: &[Health]) -> Result<(), Failure> {
         Format::Json => {
             let document = |health: &Health| {
                 json!({
-                    "endpoint": health.endpoint.to_string(),
+                    "endpoint": health.endpoint,
                     "healthy": health.error.is_none(),
                     "took_ms": u64::try_from(health.took_ms).unwrap_or(u64::MAX),
                     "error": health.error,
@@ -98,7 +123,7 @@ fn print(printer: &Printer, results: &[Health]) -> Result<(), Failure> {
             for health in results {
                 let healthy = if health.error.is_none() { "yes" } else { "no" };
                 table.row(vec![
-                    health.endpoint.to_string(),
+                    health.endpoint.clone(),
                     healthy.to_owned(),
                     format!("{} ms", health.took_ms),
                     health.error.clone().unwrap_or_default(),

@@ -196,6 +196,11 @@ pub async fn list(client: &Client, linearizable: bool) -> Result<MemberListRespo
 
 /// Returns the client URLs of all members, from the member list of any endpoint.
 pub async fn client_endpoints(client: &Client) -> Result<Endpoints, Failure> {
+    Ok(endpoints_and_unlisted(client).await?.0)
+}
+
+/// Like [`client_endpoints`], and also returns the members that have no usable client URL.
+pub async fn endpoints_and_unlisted(client: &Client) -> Result<(Endpoints, Vec<Member>), Failure> {
     // Try a serializable read first, because the URLs are needed most when there is no quorum.
     let answer = match list(client, false).await {
         Ok(answer) => answer,
@@ -206,11 +211,22 @@ pub async fn client_endpoints(client: &Client) -> Result<Endpoints, Failure> {
         .iter()
         .filter_map(|it| endpoint(client, it))
         .collect();
-    Endpoints::from_endpoints(endpoints).ok_or_else(|| {
+    let endpoints = Endpoints::from_endpoints(endpoints).ok_or_else(|| {
         Failure::refused(
             "no member advertises a usable client URL. List the members in --endpoints instead.",
         )
-    })
+    })?;
+    let mut unlisted = answer.members;
+    unlisted.retain(|member| endpoint(client, member).is_none());
+    Ok((endpoints, unlisted))
+}
+
+/// Explains why a member from [`endpoints_and_unlisted`] cannot be queried.
+pub fn why_unlisted(member: &Member) -> &'static str {
+    match member.client_urls.is_empty() {
+        true => "it has never started",
+        false => "it advertises no usable client URL",
+    }
 }
 
 /// Returns a member's first client URL that uses TLS if the client does, or else its first one.

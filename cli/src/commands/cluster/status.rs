@@ -26,7 +26,8 @@ Each member reports its own state, so this command works without a quorum. The e
 an endpoint does not respond.
 
 VERSION (ETCD API on a terminal) is the etcd version that the member reports to clients. QUORATE \
-is the member's Quorate version, and LEVEL is the feature level.")]
+is the member's Quorate version, and LEVEL is the feature level. ERRORS lists the alarms, and says \
+why a member does not serve clients.")]
 pub struct StatusArgs {
     /// Show all members of the cluster, not only those in --endpoints.
     #[arg(long)]
@@ -36,7 +37,12 @@ pub struct StatusArgs {
 pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     let mut client = Client::new(common)?;
     if args.cluster {
-        client = client.with_endpoints(&member::client_endpoints(&client).await?.0)?;
+        let (endpoints, unlisted) = member::endpoints_and_unlisted(&client).await?;
+        client = client.with_endpoints(&endpoints.0)?;
+        for member in &unlisted {
+            let why = member::why_unlisted(member);
+            eprintln!("Warning: member {} is not shown: {why}.", hex(member.id));
+        }
     }
     let mut answers = Vec::new();
     for endpoint in &client.endpoints().0 {
@@ -207,6 +213,7 @@ fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
             "raft_applied_index": status.raft_applied_index,
             "db_size_bytes": status.db_size,
             "db_size_in_use_bytes": status.db_size_in_use,
+            "serving": release.as_ref().map(|it| &it.serving).filter(|it| !it.is_empty()),
             "errors": status.errors,
             "clock_warning": report.clock_warning(),
             "disk_warning": report.disk_warning(),

@@ -90,7 +90,7 @@ impl Core {
         self.store.end_batch();
         self.follow_leases();
         self.follow_feature_level();
-        self.reads.applied(self.applied().index);
+        self.reads.applied(self.applied().index, self.time.ms());
         for (counter, applied) in answers {
             self.own.applied(counter);
             self.own_command_applied(counter, &applied);
@@ -156,7 +156,7 @@ impl Core {
             self.to_apply.skip_to(last.index);
             self.applying.term = self.applying.term.max(last.term);
             self.proposals.snapshot_installed(last.term);
-            self.reads.applied(last.index);
+            self.reads.applied(last.index, self.time.ms());
         }
         self.members = self.store().reader().members().list().into();
         self.removed |= self.store().reader().members().removed.contains(&self.id());

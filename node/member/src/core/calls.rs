@@ -4,7 +4,7 @@
 //! This module only stores the calls. It does not execute them.
 
 use crate::core::input::AdminReply;
-use crate::peer::MemberRequest;
+use crate::peer::{MemberChange, MemberRequest};
 use crate::types::MembershipView;
 use quorate_raft::{LogIndex, MemberId, Term};
 use std::collections::{BTreeMap, VecDeque};
@@ -66,6 +66,8 @@ pub struct Calls {
     pub queue: VecDeque<Requested>,
     pub active: Option<Active>,
     pub transfer: Option<RunningTransfer>,
+    /// The member that was asked to send its clients away before its removal, and since when.
+    pub draining: Option<(u64, u64)>,
 }
 
 impl Calls {
@@ -77,7 +79,19 @@ impl Calls {
             queue: VecDeque::new(),
             active: None,
             transfer: None,
+            draining: None,
         }
+    }
+
+    /// Ends the drain if its removal has completed or failed, so that the member serves again.
+    pub fn end_needless_drain(&mut self) {
+        let active = self.active.as_ref().map(|it| &it.request);
+        let next = active.or(self.queue.front().map(|it| &it.request));
+        let removed = match next.map(|request| &request.change) {
+            Some(MemberChange::Remove { id, .. }) => Some(*id),
+            _ => None,
+        };
+        self.draining.take_if(|(id, _)| removed != Some(*id));
     }
 }
 

@@ -18,6 +18,8 @@ const CONNECTION_AGE_MS_MIN: u64 = 5000;
 pub enum Held {
     Refused(CallRefusal),
     Later,
+    /// The member that is to be removed still has clients.
+    Draining,
 }
 
 enum Strict {
@@ -153,14 +155,36 @@ impl Core {
         }
         if voter && id != self.id() {
             let change = Change::AddLearner(MemberId(id));
+            self.drain(id, change)?;
             return self
                 .propose_change(change, expected, None)
                 .map(|()| Step::Demote);
         }
         // Do not demote a leader before its removal: a learner could not complete the removal.
         let change = Change::Remove(MemberId(id));
+        if voter {
+            self.drain(id, change)?;
+        }
         self.propose_change(change, expected, Some((caller, op)))
             .map(|()| Step::Finish)
+    }
+
+    /// Asks a voter to send its clients away before `change` removes it. Holds the change until the
+    /// voter has done so, for at most an election timeout.
+    fn drain(&mut self, id: u64, change: Change) -> Result<(), Held> {
+        let index = self.raft.status().membership_index;
+        let is_reachable = id == self.id() || self.speaks(id, 7);
+        // A change that Raft rejects must not disturb the member's clients.
+        if !is_reachable || self.raft.check_membership(&[change], index).is_err() {
+            return Ok(());
+        }
+        let now_ms = self.time.ms();
+        self.calls.draining.take_if(|(other, _)| *other != id);
+        let (_, since_ms) = *self.calls.draining.get_or_insert((id, now_ms));
+        match self.is_drained(id) || now_ms >= since_ms + self.config.election_ms {
+            true => Ok(()),
+            false => Err(Held::Draining),
+        }
     }
 
     fn check_members(&self, op: &MemberOp) -> Result<(), Held> {

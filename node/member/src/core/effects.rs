@@ -2,7 +2,7 @@
 
 use crate::peer::PeerMessage;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_raft::{EntryId, LogIndex, Persist, SnapshotWanted};
+use quorate_raft::{EntryId, LoadWanted, LogIndex, Persist, SnapshotWanted};
 
 /// The I/O that the core requests from the driver, in an order in which it may be carried out.
 #[derive(Default)]
@@ -14,8 +14,9 @@ pub struct Effects {
     pub snapshots: Vec<SnapshotWanted>,
     /// The snapshots that peers have requested because their revision logs are damaged.
     pub histories: Vec<SnapshotWanted>,
-    /// The WAL may delete the entries up to this index.
-    pub release: Option<LogIndex>,
+    /// The entries to read from the WAL. The driver passes them to [`super::Core::loaded`].
+    pub loads: Vec<LoadWanted>,
+    pub release: Option<Release>,
     /// An entry that is committed and locally durable, saved as a hint for the next start.
     pub commit: Option<EntryId>,
     pub peers_changed: bool,
@@ -24,6 +25,15 @@ pub struct Effects {
     /// A repair is complete. The driver makes that durable, then calls
     /// [`super::Core::repair_ended`].
     pub repaired: bool,
+}
+
+/// How much of the WAL is no longer needed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Release {
+    /// A restart does not need the entries up to this index.
+    pub up_to: LogIndex,
+    /// No follower will be sent the entries up to this index.
+    pub trimmed: LogIndex,
 }
 
 /// The events since the driver last collected the counts, for metrics.

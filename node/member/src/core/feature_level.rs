@@ -93,14 +93,17 @@ impl Core {
 
     /// Sends a message that needs protocol 6. An older peer would close the connection.
     pub(super) fn send_if_understood(&mut self, to: u64, message: PeerMessage) {
-        if self.speaks_protocol_6(to) {
+        if self.speaks(to, 6) {
             self.send(to, message);
         }
     }
 
-    pub(super) fn speaks_protocol_6(&self, peer: u64) -> bool {
+    /// Returns whether a peer is connected with this protocol or a later one.
+    pub(super) fn speaks(&self, peer: u64, protocol: u32) -> bool {
         self.connected.contains_key(&peer)
-            && self.capabilities(peer).is_some_and(|it| it.protocol >= 6)
+            && self
+                .capabilities(peer)
+                .is_some_and(|it| it.protocol >= protocol)
     }
 
     pub(super) fn versions(&self) -> Versions {

@@ -4,10 +4,13 @@
 //! while Raft cannot accept more, up to a limit on count and bytes. Beyond that limit the follower
 //! gets a "busy" response, which guarantees that nothing was proposed.
 //!
+//! A proposal that is lost on its way is sent again, which `tickets` makes safe.
+//!
 //! This module assumes that forwarded commands were validated on arrival (`sink`).
 
 use crate::core::Core;
 use crate::core::proposals::ForwardedProposal;
+use crate::core::tickets::Accepted;
 use crate::peer::{ForwardRefusal, PeerMessage};
 use crate::types::RequestError;
 use quorate_kv::command::stamp;
@@ -26,6 +29,10 @@ impl Core {
         let has_room = self.forwarded.has_room(self.config.limits.peer_bytes / 2);
         if leads && !self.is_overloaded() && has_room {
             for (counter, mut command) in commands {
+                if !self.accepted_from(from).accept(counter) {
+                    mark!("proposal: arrives after it was rejected as lost");
+                    continue;
+                }
                 stamp(&mut command, self.time.unix_ms());
                 self.forwarded.push(ForwardedProposal {
                     from,
@@ -43,6 +50,39 @@ impl Core {
         };
         let counters = commands.into_iter().map(|(counter, _)| counter).collect();
         self.refuse_forward(from, term, why, counters);
+    }
+
+    /// Returns the tickets that this leader has accepted from a follower in its current term.
+    fn accepted_from(&mut self, follower: u64) -> &mut Accepted {
+        let (term, accepted) = &mut self.accepted;
+        if std::mem::replace(term, self.raft.term()) != self.raft.term() {
+            accepted.clear();
+        }
+        accepted.entry(follower).or_default()
+    }
+
+    /// Asks the leader about the forwarded proposals that have had no result for a while.
+    pub(super) fn check_forwarded(&mut self) {
+        self.tickets.prune(|it| self.proposals.contains(it));
+        let term = self.raft.term();
+        let wait_ms = self.config.election_ms / 4;
+        if let Some((first, last)) = self.tickets.overdue(term, wait_ms, self.time.ms())
+            && let Some(leader) = self.raft.leader().filter(|it| self.speaks(it.0, 7))
+        {
+            self.send(leader.0, PeerMessage::CheckForwards { term, first, last });
+        }
+    }
+
+    /// Rejects the tickets from `first` to `last` that have not arrived. Only the process that has
+    /// led `term` from its start knows them.
+    pub(super) fn reject_lost(&mut self, from: u64, term: Term, first: u64, last: u64) {
+        if !self.leads_in(term) {
+            return;
+        }
+        let lost = self.accepted_from(from).check(first, last);
+        if !lost.is_empty() {
+            self.refuse_forward(from, term, ForwardRefusal::Lost, lost);
+        }
     }
 
     pub(super) fn tell_commits_at_once(&mut self, follower: u64, for_ms: u64) {
@@ -68,9 +108,14 @@ impl Core {
         leader: u64,
         term: Term,
         why: ForwardRefusal,
-        counters: Vec<u64>,
+        tickets: Vec<u64>,
     ) {
+        let counters = self.tickets.redeem(tickets);
         let error = match why {
+            ForwardRefusal::Lost => {
+                mark!("proposal: lost and sent again", !counters.is_empty());
+                return self.proposals.mark_unsent(counters, term);
+            }
             ForwardRefusal::NotLeader => {
                 mark!("proposal: forwarded to a former leader");
                 self.proposals.mark_unsent(counters, term);
@@ -93,7 +138,7 @@ impl Core {
         self.proposals.refuse(counters, term, &error);
     }
 
-    /// Notifies a follower that the commands with these counters were not proposed.
+    /// Notifies a follower that the commands with these tickets were not proposed.
     pub(super) fn refuse_forward(
         &mut self,
         to: u64,
@@ -195,9 +240,12 @@ impl Core {
             return;
         }
         while self.proposals.has_unsent() && self.connected.contains_key(&leader.0) {
-            let commands = self.proposals.unsent(PROPOSE_BYTES_MAX, None);
-            let counters: Vec<u64> = commands.iter().map(|(counter, _)| *counter).collect();
-            self.proposals.mark_sent(counters.into_iter(), term);
+            let mut commands = self.proposals.unsent(PROPOSE_BYTES_MAX, None);
+            let counters = commands.iter().map(|(counter, _)| *counter);
+            self.proposals.mark_sent(counters, term);
+            for (counter, _) in &mut commands {
+                *counter = self.tickets.issue(*counter, term);
+            }
             self.send(leader.0, PeerMessage::Forward { term, commands });
         }
     }

@@ -39,9 +39,11 @@ pub enum Input {
         from: u64,
         term: Term,
         why: ForwardRefusal,
-        /// The sequence numbers that the peer has assigned to the rejected commands.
+        /// The tickets of the rejected commands.
         counters: Vec<u64>,
     },
+    /// The member will be stopped as soon as its clients have left.
+    Leave,
     /// There is evidence that a peer's process has exited.
     PeerDown { peer: u64 },
     PeerRefused {

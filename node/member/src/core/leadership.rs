@@ -3,7 +3,7 @@
 use crate::core::calls::RunningTransfer;
 use crate::core::input::AdminReply;
 use crate::core::{Core, PROMOTE_LAG_MAX};
-use crate::types::{AdminError, CanStop};
+use crate::types::{AdminError, CanStop, RequestError};
 use quorate_raft::{MemberId, PeerStatus, TransferError, mark};
 
 impl Core {
@@ -33,8 +33,8 @@ impl Core {
         }
     }
 
-    /// Returns the best voter to lead next. It prefers recent contact, then a healthy disk, then
-    /// the longest log.
+    /// Returns the best voter to lead next. It prefers recent contact, then a member that is not
+    /// leaving, then a healthy disk, then the longest log.
     pub(super) fn best_successor(&self) -> Option<MemberId> {
         let voters = &self.raft.membership().voters;
         let status = self.raft.status();
@@ -46,6 +46,8 @@ impl Core {
         able.max_by_key(|peer| {
             (
                 std::cmp::Reverse(silence(peer)),
+                self.serving_report_of(peer.id.0)
+                    .is_none_or(|it| !it.is_leaving),
                 self.has_fit_disk(peer.id.0),
                 peer.matched,
             )
@@ -170,12 +172,30 @@ impl Core {
         !self.hand_over()
     }
 
-    /// Stops accepting requests, and transfers leadership.
-    pub fn begin_stop(&mut self) {
-        self.stopping = true;
-        if self.leads() {
+    /// Begins a planned stop. The member transfers leadership, and serves while its clients leave.
+    pub(super) fn leave(&mut self) {
+        if !std::mem::replace(&mut self.leaving, true) && self.leads() {
             self.hand_over();
         }
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.leaving
+    }
+
+    /// Fails the requests of a leaving member that has no quorum, so that they do not delay its
+    /// stop.
+    pub(super) fn end_futile_drain(&mut self) {
+        if self.leaving && !self.reaches_quorum() {
+            self.stopping = true;
+            self.fail_all(&RequestError::Stopped);
+        }
+    }
+
+    /// Stops accepting requests, and transfers leadership.
+    pub fn begin_stop(&mut self) {
+        self.leave();
+        self.stopping = true;
     }
 
     /// Returns whether a stopping member may exit. It must have given up leadership, and its

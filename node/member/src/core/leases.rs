@@ -231,9 +231,10 @@ impl Core {
 
     pub(super) fn tick_leases(&mut self) {
         let oldest_ms = self.time.ms().saturating_sub(self.config.election_ms);
+        // A batch that the leader has answered only waits for its barrier, which has its own limit.
         self.leases
             .asked
-            .retain(|_, asked| asked.since_ms >= oldest_ms);
+            .retain(|_, asked| asked.since_ms >= oldest_ms || asked.answers.is_some());
         self.follow_leases();
         self.checkpoint_leases();
     }

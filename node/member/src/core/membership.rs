@@ -161,6 +161,10 @@ impl Core {
                     self.count_refused(&requested.request, why);
                     self.finish(requested.origin, Err(why));
                 }
+                Err(Held::Draining) => {
+                    self.calls.queue.push_front(requested);
+                    break;
+                }
                 Err(Held::Later) => {
                     let patience_ms = PENDING_ELECTIONS * self.config.election_ms;
                     if requested.since_ms + patience_ms > self.time.ms() {
@@ -221,7 +225,7 @@ impl Core {
         match active.step {
             Step::Demote => match self.remove_learner(&active.request) {
                 Ok(step) => self.calls.active = Some(Active { step, ..active }),
-                Err(Held::Later) => self.calls.active = Some(active),
+                Err(Held::Later | Held::Draining) => self.calls.active = Some(active),
                 Err(Held::Refused(why)) => self.finish(active.origin, Err(why)),
             },
             Step::Finish | Step::Command(_) => {

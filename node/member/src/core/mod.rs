@@ -38,15 +38,18 @@ mod leases;
 mod membership;
 mod message_filter;
 mod output;
+mod peers;
 mod persistence;
 mod proposals;
 mod reads;
 mod refusals;
 mod repair;
 mod resources;
-mod retention;
+pub mod retention;
+mod serving;
 pub mod snapshots;
 mod stalled_moves;
+mod tickets;
 mod time;
 mod verdict;
 mod views;
@@ -75,15 +78,18 @@ use crate::core::reads::{READS_MAX, Reads};
 use crate::core::refusals::Refusals;
 use crate::core::repair::Repairing;
 use crate::core::retention::Retention;
+use crate::core::serving::ServingWatch;
+use crate::core::tickets::{Accepted, Tickets};
 use crate::core::time::Time;
 use crate::core::verdict::Verdict;
 use crate::ids;
-use crate::peer::{Capabilities, PeerMessage};
+use crate::peer::Capabilities;
+use crate::serving::Serving;
 use crate::types::RequestError;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::OwnIncarnation;
 use quorate_kv::{self as kv, Member};
-use quorate_raft::{EntryId, LogIndex, MemberId, Message, Node, Output, ReadError, RoleKind};
+use quorate_raft::{EntryId, LogIndex, MemberId, Node, Output, ReadError, RoleKind, Term};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -110,8 +116,9 @@ pub struct CoreConfig {
     pub election_ms: u64,
     pub tick_ms: u64,
     pub slow_apply_ms: u64,
-    /// The maximum number of applied entries that are kept in memory for followers that lag.
+    /// The number of applied entries that are kept for followers that are down.
     pub catchup_entries: usize,
+    /// The memory budget for those entries. The older ones are only on disk.
     pub catchup_bytes_max: usize,
     pub limits: crate::Limits,
     pub max_learners: usize,
@@ -123,6 +130,8 @@ pub struct CoreConfig {
     /// Whether this process has created the cluster.
     pub is_new_cluster: bool,
     pub rollback_window_ms: u64,
+    /// The serving state while the data directory was being opened.
+    pub serving: Serving,
 }
 
 /// One member: Raft, the state machine, and the requests that wait for them.
@@ -141,7 +150,10 @@ pub struct Core {
 
     // Pending client requests.
     proposals: Proposals,
+    tickets: Tickets,
     forwarded: Forwarded,
+    /// The term that this member led last, and the tickets that it accepted from each follower.
+    accepted: (Term, BTreeMap<u64, Accepted>),
     own: OwnProposals,
     batching: Batching,
     reads: Reads,
@@ -172,12 +184,15 @@ pub struct Core {
 
     // The phase of this member.
     progress: catch_up::Progress,
+    serving: ServingWatch,
     /// Whether the state machine is closed because a snapshot is about to replace it.
     exchanging: bool,
     /// This member's removal has been applied, or a majority of the other voters reports it.
     removed: bool,
     /// Whether this member has been a voter at any time since it started.
     was_voter: bool,
+    /// Whether a planned stop has begun. Requests are accepted until `stopping` is set too.
+    leaving: bool,
     stopping: bool,
     /// Set while this member fetches data that it has lost.
     repair: Option<Repairing>,
@@ -190,7 +205,6 @@ impl Core {
         // Read, call and proposal IDs are unique across restarts, so that a late response to an
         // earlier process matches no current request.
         let first = ids::first_counter(config.incarnation);
-        let status = raft.status();
         let mut core = Self {
             time: Time::default(),
             out: Output::default(),
@@ -200,7 +214,9 @@ impl Core {
             },
             counts: Counts::default(),
             proposals: Proposals::default(),
+            tickets: Tickets::new(first),
             forwarded: Forwarded::default(),
+            accepted: Default::default(),
             own: OwnProposals::new(first),
             batching: Batching::default(),
             reads: Reads::new(first),
@@ -211,7 +227,7 @@ impl Core {
             announcing: Announcing::default(),
             to_apply: Backlog::new(config.limits.log_bytes),
             applying: ApplyState::new(store.applied().term),
-            retention: Retention::new(status.first, status.applied),
+            retention: Retention::new(),
             members: store.reader().members().list().into(),
             connected: BTreeMap::new(),
             leader: LeaderTracker::default(),
@@ -223,9 +239,11 @@ impl Core {
             levels: FeatureLevels::new(config.recorded_level, config.is_new_cluster),
             resources: resources::ResourceWatch::default(),
             progress: catch_up::Progress::new(&raft),
+            serving: ServingWatch::new(config.serving),
             exchanging: false,
             removed: false,
             was_voter: false,
+            leaving: false,
             stopping: false,
             repair: raft.is_repairing().then(Repairing::default),
             healing: None,
@@ -329,6 +347,7 @@ impl Core {
                 let why = self.why_refused(term, why);
                 self.refuse_forward(from, term, why, counters);
             }
+            Input::Leave => self.leave(),
             Input::PeerDown { peer } => self.peer_down(peer),
             Input::PeerRefused { member, by, why } => {
                 if member == self.id() {
@@ -364,106 +383,6 @@ impl Core {
             || self.store().log().is_over_memory_limit()
     }
 
-    fn peer_message(&mut self, from: u64, message: PeerMessage) {
-        match message {
-            PeerMessage::Raft(envelope) => {
-                let is_heard = !self.exchanging || self.is_of_leader(&envelope);
-                if is_heard
-                    && self.filter.accepts(&self.raft, &envelope)
-                    && self.has_room_for(&envelope.message)
-                {
-                    self.observe_rival(&envelope);
-                    self.raft.step(envelope, &mut self.out);
-                } else {
-                    self.counts.dropped += 1;
-                }
-            }
-            PeerMessage::Forward { term, commands } => self.take_forward(from, term, commands),
-            PeerMessage::ForwardRefused {
-                term,
-                why,
-                counters,
-            } => self.forward_refused(from, term, why, counters),
-            PeerMessage::Call { call, request } => self.remote_call(from, call, request),
-            PeerMessage::CallReply { call, outcome } => self.call_reply(from, call, outcome),
-            PeerMessage::Ping { sent_ns } => {
-                self.send(from, PeerMessage::Pong { sent_ns });
-                let unix_ms = self.time.own_ms();
-                self.send_if_understood(from, PeerMessage::Time { sent_ns, unix_ms });
-            }
-            // The driver handles these messages before they reach the core.
-            PeerMessage::Pong { .. }
-            | PeerMessage::Time { .. }
-            | PeerMessage::BackupReport { .. }
-            | PeerMessage::BackupCheck => {}
-            PeerMessage::Resources { report } => self.hear_resources(from, report),
-            PeerMessage::RaiseFeatureLevel => self.levels.request(),
-            PeerMessage::Watched => self.tell_commits_at_once(from, 2 * self.config.election_ms),
-            PeerMessage::Leases {
-                term,
-                call,
-                questions,
-            } => {
-                let answers = self.answer_leases(term, questions);
-                self.send(from, PeerMessage::LeasesReply { call, answers });
-            }
-            PeerMessage::LeasesReply { call, answers } => self.leases.answered(call, answers),
-            PeerMessage::Compare { index, digest } => self.comparison.ask(from, index, digest),
-            PeerMessage::Compared { is_equal } => self.compared(from, is_equal),
-            PeerMessage::HistoryWanted { at_least } => self.history_wanted(from, at_least),
-        }
-    }
-
-    /// Returns false for new entries while the apply backlog is full. Raft resends them, and
-    /// heartbeats continue.
-    fn has_room_for(&self, message: &Message) -> bool {
-        let appends = matches!(message, Message::Append { entries, .. } if !entries.is_empty());
-        !(appends && self.to_apply.is_full())
-    }
-
-    fn send(&mut self, to: u64, message: PeerMessage) {
-        self.effects.send.push((to, message));
-    }
-
-    /// Pings every connected peer, so that both ends detect a broken connection. Also tells the
-    /// leader whether this member has watchers.
-    pub fn ping(&mut self, sent_ns: u64, is_watched: bool) {
-        let pings = self.connected.keys();
-        let pings = pings.map(|peer| (*peer, PeerMessage::Ping { sent_ns }));
-        self.effects.send.extend(pings);
-        self.share_resources();
-        if let Some(leader) = self.raft.leader().filter(|_| is_watched && !self.leads()) {
-            self.send(leader.0, PeerMessage::Watched);
-        }
-    }
-
-    /// Sends the leader's report on the backup to every peer.
-    pub fn share_backup_report(&mut self, report: &Arc<[u8]>) {
-        for peer in Vec::from_iter(self.connected.keys().copied()) {
-            let report = Arc::clone(report);
-            self.send_if_understood(peer, PeerMessage::BackupReport { report });
-        }
-    }
-
-    /// Asks the leader to check the backup archive.
-    pub fn ask_for_backup_check(&mut self) {
-        if let Some(leader) = self.raft.leader() {
-            self.send_if_understood(leader.0, PeerMessage::BackupCheck);
-        }
-    }
-
-    pub fn not_sent(&mut self, to: u64, message: PeerMessage) {
-        self.connected.remove(&to);
-        self.take_back(message);
-    }
-
-    fn take_back(&mut self, message: PeerMessage) {
-        if let PeerMessage::Forward { term, commands } = message {
-            let counters = commands.into_iter().map(|(counter, _)| counter);
-            self.proposals.mark_unsent(counters, term);
-        }
-    }
-
     /// Sets the monotonic time. Timeouts counted in ticks advance only with [`Core::tick`].
     pub fn set_now_us(&mut self, now_us: u64) {
         self.time.set_us(now_us);
@@ -483,15 +402,6 @@ impl Core {
     /// Sets the wall clock time for this event-loop iteration.
     pub fn set_reading(&mut self, reading: Reading) {
         self.time.set_reading(reading, self.store.last_change_ms());
-    }
-
-    pub fn set_connected(&mut self, connected: BTreeMap<u64, u64>) {
-        for member in self.members.iter() {
-            if !connected.contains_key(&member.id) {
-                self.raft.connection_lost(MemberId(member.id));
-            }
-        }
-        self.connected = connected;
     }
 
     pub fn tick(&mut self) {
@@ -517,6 +427,10 @@ impl Core {
         self.counts.proposals_failed += failed as u64;
         self.reads
             .expire(self.time.ms(), ms_max, unsent_ms_max, &timeout);
+        self.check_forwarded();
+        if self.is_probe_urgent() {
+            self.probe();
+        }
         self.expire_calls(ms_max);
         self.tick_feature_level(ms_max, &timeout);
         self.promote_late_voter();
@@ -559,9 +473,6 @@ impl Core {
         self.end_confirmed_rounds();
         self.flush_leases();
         self.progress.note_leader(self.raft.leader().is_some());
-        if self.reads.needs_first_barrier() && self.check_serves(false).is_ok() {
-            self.reads.request_round();
-        }
         if let Some(round) = self.reads.next_round() {
             match self.raft.read(round, &mut self.out) {
                 Ok(()) => {
@@ -572,6 +483,7 @@ impl Core {
             }
         }
         self.advance_calls();
+        self.calls.end_needless_drain();
     }
 
     pub fn fail_all(&mut self, error: &RequestError) {

@@ -22,6 +22,7 @@ impl Core {
             apply,
             reads,
             snapshots,
+            loads,
             notices,
         } = std::mem::take(&mut self.out);
         let some = !(persist.is_empty()
@@ -30,6 +31,7 @@ impl Core {
             && apply.is_empty()
             && reads.is_empty()
             && snapshots.is_empty()
+            && loads.is_empty()
             && notices.is_empty());
         self.resources.waits.begin(&persist, self.time.ms());
         self.effects.persist.extend(persist);
@@ -49,6 +51,7 @@ impl Core {
         self.to_apply.extend(apply);
         self.end_rounds(reads);
         self.effects.snapshots.extend(snapshots);
+        self.effects.loads.extend(loads);
         for notice in notices {
             self.notice(&notice);
         }
@@ -66,14 +69,14 @@ impl Core {
     fn end_rounds(&mut self, reads: Vec<ReadFloor>) {
         let applied = self.applied().index;
         for ReadFloor { read, outcome } in reads {
+            let age_ms = self.reads.round_age_ms(read, self.time.ms());
             match outcome {
                 ReadOutcome::Floor(floor) => {
-                    let age_ms = self.reads.round_age_ms(read, self.time.ms());
-                    self.counts.slow_reads += u64::from(age_ms >= SLOW_READ_MS);
-                    self.reads.confirm(read, floor, applied);
+                    self.counts.slow_reads += u64::from(age_ms >= Some(SLOW_READ_MS));
+                    self.reads.confirm(read, floor, applied, self.time.ms());
                 }
                 ReadOutcome::Dropped => {
-                    self.counts.reads_dropped += 1;
+                    self.counts.reads_dropped += u64::from(age_ms.is_some());
                     self.reads.retry(read);
                 }
             }
@@ -113,6 +116,7 @@ impl Core {
                     None => tracing::info!(%term, "no leader"),
                 }
                 self.leader.changed(self.time.ms());
+                self.probe();
                 self.transfer_observed(*leader);
             }
             Notice::TransferAborted { to } => {

@@ -1,7 +1,8 @@
 //! Tracks this node's linearizable reads, grouped by the ReadIndex round that confirms them.
 //!
 //! All waiting reads share the next round. A confirmed read then waits until the state machine has
-//! reached the round's read floor. This module does not depend on Raft's rules or on sockets.
+//! reached the round's read floor. A round without reads is a *probe*, with which the member
+//! measures itself. This module does not depend on Raft's rules or on sockets.
 
 use crate::core::input::ReadReply;
 use crate::types::RequestError;
@@ -15,6 +16,8 @@ pub const READS_MAX: usize = 65_536;
 const READ_ROUNDS_MAX: usize = 1;
 /// The maximum number of confirmed ReadIndex rounds that wait for entries to be applied.
 const CONFIRMED_MAX: usize = 4096;
+/// A confirmed probe is kept only while fewer rounds wait, so that probes never take up that room.
+const PROBES_MAX: usize = 64;
 
 struct WaitingRead {
     reply: ReadReply,
@@ -31,12 +34,17 @@ pub struct Reads {
     waiting: Vec<WaitingRead>,
     rounds: BTreeMap<ReadId, Round>,
     /// Confirmed reads, keyed by the index that must be applied before they complete.
-    confirmed: BTreeMap<LogIndex, Vec<WaitingRead>>,
+    confirmed: BTreeMap<LogIndex, Round>,
     next: u64,
     len: usize,
     /// Whether the next round starts even if no read waits for it.
     is_requested: bool,
+    /// Since when a round has been wanted, while none was confirmed.
+    unconfirmed_since_ms: Option<u64>,
+    has_been_confirmed: bool,
     has_passed_barrier: bool,
+    /// The duration of the quickest round since the last call of [`Reads::take_quickest_ms`].
+    quickest_ms: Option<u64>,
 }
 
 impl Reads {
@@ -54,6 +62,7 @@ impl Reads {
 
     pub fn add(&mut self, reply: ReadReply, now_ms: u64) {
         self.len += 1;
+        self.unconfirmed_since_ms.get_or_insert(now_ms);
         self.waiting.push(WaitingRead {
             reply,
             since_ms: now_ms,
@@ -65,14 +74,37 @@ impl Reads {
         self.has_passed_barrier
     }
 
-    /// Returns whether no round has completed yet, and none is under way.
-    pub fn needs_first_barrier(&self) -> bool {
-        !self.has_passed_barrier && self.rounds.is_empty() && self.confirmed.is_empty()
+    /// Returns whether a quorum has confirmed any round.
+    pub fn has_been_confirmed(&self) -> bool {
+        self.has_been_confirmed
     }
 
-    /// Makes the next call of [`Reads::next_round`] return a round even if no read waits.
-    pub fn request_round(&mut self) {
-        self.is_requested = true;
+    /// Makes sure that a round is in flight or starts soon, even if no read waits.
+    pub fn probe(&mut self, now_ms: u64) {
+        self.unconfirmed_since_ms.get_or_insert(now_ms);
+        self.is_requested = self.rounds.is_empty();
+    }
+
+    pub fn stop_probing(&mut self) {
+        self.unconfirmed_since_ms = None;
+        self.is_requested = false;
+    }
+
+    /// Returns how long a round has been wanted while none was confirmed.
+    pub fn unconfirmed_ms(&self, now_ms: u64) -> Option<u64> {
+        let since_ms = self.unconfirmed_since_ms?;
+        (self.confirmed.len() < CONFIRMED_MAX).then(|| now_ms - since_ms)
+    }
+
+    /// Returns the age of the first confirmed round that waits for entries to be applied.
+    pub fn lag_ms(&self, now_ms: u64) -> Option<u64> {
+        let (_, round) = self.confirmed.first_key_value()?;
+        Some(now_ms - round.begun_ms)
+    }
+
+    /// Returns the duration of the quickest round that has completed since the last call.
+    pub fn take_quickest_ms(&mut self) -> Option<u64> {
+        self.quickest_ms.take()
     }
 
     pub fn has_room(&self) -> bool {
@@ -81,8 +113,7 @@ impl Reads {
 
     /// Returns an unused ID for a round of all waiting reads, if another round may start (E2).
     pub fn next_round(&mut self) -> Option<ReadId> {
-        let is_requested = std::mem::take(&mut self.is_requested);
-        if self.waiting.is_empty() && !is_requested || !self.has_room() {
+        if self.waiting.is_empty() && !self.is_requested || !self.has_room() {
             return None;
         }
         self.next += 1;
@@ -93,25 +124,31 @@ impl Reads {
     pub fn begin(&mut self, round: ReadId, now_ms: u64) -> usize {
         let reads = std::mem::take(&mut self.waiting);
         let len = reads.len();
+        self.is_requested = false;
+        self.unconfirmed_since_ms.get_or_insert(now_ms);
         let begun_ms = now_ms;
         self.rounds.insert(round, Round { begun_ms, reads });
         len
     }
 
-    /// Returns how long a ReadIndex round has been in flight, or 0 if it is not in flight.
-    pub fn round_age_ms(&self, round: ReadId, now_ms: u64) -> u64 {
-        let begun_ms = self.rounds.get(&round).map(|round| round.begun_ms);
-        begun_ms.map_or(0, |begun_ms| now_ms.saturating_sub(begun_ms))
+    /// Returns how long a ReadIndex round has been in flight, unless it has ended or is a probe.
+    pub fn round_age_ms(&self, round: ReadId, now_ms: u64) -> Option<u64> {
+        let round = self.rounds.get(&round).filter(|it| !it.reads.is_empty())?;
+        Some(now_ms.saturating_sub(round.begun_ms))
     }
 
-    pub fn confirm(&mut self, round: ReadId, floor: LogIndex, applied: LogIndex) {
-        let Some(Round { reads, .. }) = self.rounds.remove(&round) else {
+    pub fn confirm(&mut self, round: ReadId, floor: LogIndex, applied: LogIndex, now_ms: u64) {
+        let Some(round) = self.rounds.remove(&round) else {
             return;
         };
+        self.has_been_confirmed = true;
+        self.unconfirmed_since_ms = None;
         if floor <= applied {
-            self.pass(reads);
-        } else {
-            self.confirmed.entry(floor).or_default().extend(reads);
+            self.pass(round, now_ms);
+        } else if let Some(earlier) = self.confirmed.get_mut(&floor) {
+            earlier.reads.extend(round.reads);
+        } else if !round.reads.is_empty() || self.confirmed.len() < PROBES_MAX {
+            self.confirmed.insert(floor, round);
         }
     }
 
@@ -123,13 +160,13 @@ impl Reads {
         }
     }
 
-    pub fn applied(&mut self, applied: LogIndex) {
+    pub fn applied(&mut self, applied: LogIndex, now_ms: u64) {
         while let Some(entry) = self.confirmed.first_entry() {
             if *entry.key() > applied {
                 return;
             }
-            let reads = entry.remove();
-            self.pass(reads);
+            let round = entry.remove();
+            self.pass(round, now_ms);
         }
     }
 
@@ -147,9 +184,8 @@ impl Reads {
             .waiting
             .extract_if(.., |read| read.since_ms + limit <= now_ms);
         leaderless.extend(gone);
-        let rounds = self.rounds.values_mut().map(|round| &mut round.reads);
-        for group in rounds.chain(self.confirmed.values_mut()) {
-            late.extend(group.extract_if(.., |read| read.since_ms + ms_max <= now_ms));
+        for Round { reads, .. } in self.rounds.values_mut().chain(self.confirmed.values_mut()) {
+            late.extend(reads.extract_if(.., |read| read.since_ms + ms_max <= now_ms));
         }
         self.finish(late, &Err(timeout.clone()));
         self.finish(leaderless, &Err(RequestError::NoLeader));
@@ -158,14 +194,16 @@ impl Reads {
     pub fn fail_all(&mut self, error: &RequestError) {
         let mut all = std::mem::take(&mut self.waiting);
         let rounds = std::mem::take(&mut self.rounds).into_values();
-        all.extend(rounds.flat_map(|round| round.reads));
-        all.extend(std::mem::take(&mut self.confirmed).into_values().flatten());
+        let confirmed = std::mem::take(&mut self.confirmed).into_values();
+        all.extend(rounds.chain(confirmed).flat_map(|round| round.reads));
         self.finish(all, &Err(error.clone()));
     }
 
-    fn pass(&mut self, reads: Vec<WaitingRead>) {
+    fn pass(&mut self, round: Round, now_ms: u64) {
+        let took_ms = now_ms - round.begun_ms;
+        self.quickest_ms = Some(self.quickest_ms.map_or(took_ms, |ms| ms.min(took_ms)));
         self.has_passed_barrier = true;
-        self.finish(reads, &Ok(()));
+        self.finish(round.reads, &Ok(()));
     }
 
     fn finish(&mut self, reads: Vec<WaitingRead>, result: &Result<(), RequestError>) {
@@ -197,9 +235,9 @@ mod tests {
         let second = reads.next_round().unwrap();
         assert_ne!(first, second);
         reads.begin(second, 0);
-        reads.confirm(first, LogIndex(1), LogIndex(1));
+        reads.confirm(first, LogIndex(1), LogIndex(1), 700);
         assert!(answer.try_recv().is_err(), "the old round confirms nothing");
-        reads.confirm(second, LogIndex(1), LogIndex(1));
+        reads.confirm(second, LogIndex(1), LogIndex(1), 700);
         assert_eq!(answer.try_recv().unwrap(), Ok(()));
     }
 
@@ -209,11 +247,11 @@ mod tests {
         let mut answer = read(&mut reads);
         let round = reads.next_round().unwrap();
         reads.begin(round, 0);
-        reads.confirm(round, LogIndex(9), LogIndex(8));
+        reads.confirm(round, LogIndex(9), LogIndex(8), 0);
         assert!(answer.try_recv().is_err());
-        reads.applied(LogIndex(8));
+        reads.applied(LogIndex(8), 0);
         assert!(answer.try_recv().is_err());
-        reads.applied(LogIndex(9));
+        reads.applied(LogIndex(9), 0);
         assert_eq!(answer.try_recv().unwrap(), Ok(()));
         assert_eq!(reads.len(), 0);
     }
@@ -243,8 +281,37 @@ mod tests {
         reads.add(reply, 10);
         let round = reads.next_round().unwrap();
         reads.begin(round, 100);
-        assert_eq!(reads.round_age_ms(round, 650), 550);
-        reads.confirm(round, LogIndex(1), LogIndex(1));
-        assert_eq!(reads.round_age_ms(round, 650), 0, "it is over");
+        assert_eq!(reads.round_age_ms(round, 650), Some(550));
+        reads.confirm(round, LogIndex(1), LogIndex(1), 700);
+        assert_eq!(reads.round_age_ms(round, 650), None, "it is over");
+    }
+
+    #[test]
+    fn probes_measure_the_wait_for_a_quorum_and_then_the_lag() {
+        let mut reads = Reads::default();
+        reads.probe(100);
+        let round = reads.next_round().unwrap();
+        reads.begin(round, 300);
+        reads.probe(600);
+        assert_eq!(reads.unconfirmed_ms(700), Some(600));
+        reads.confirm(round, LogIndex(9), LogIndex(8), 700);
+        assert!(reads.next_round().is_none(), "the probes share one round");
+        assert_eq!(reads.unconfirmed_ms(800), None);
+        assert_eq!(reads.lag_ms(800), Some(500));
+        reads.applied(LogIndex(9), 900);
+        assert_eq!(reads.lag_ms(900), None);
+        assert_eq!(reads.take_quickest_ms(), Some(600));
+    }
+
+    #[test]
+    fn probes_during_a_long_catch_up_leave_room_for_reads() {
+        let mut reads = Reads::default();
+        for floor in 1..2 * CONFIRMED_MAX as u64 {
+            reads.probe(0);
+            let round = reads.next_round().unwrap();
+            reads.begin(round, 0);
+            reads.confirm(round, LogIndex(floor), LogIndex(0), 0);
+        }
+        assert!(reads.has_room());
     }
 }

@@ -25,6 +25,8 @@ pub struct ResourceWatch {
     excused_ms: u64,
     /// No leadership transfer starts before this time.
     hand_over_ms: u64,
+    /// Since when this leader has been trying to give up leadership, because it cannot commit.
+    resigning_since_ms: Option<u64>,
     /// The member that this leader has allowed to rewrite its segments, and until when.
     turn: Option<(u64, u64)>,
     wants_turn: bool,
@@ -68,10 +70,7 @@ impl Core {
     pub(super) fn update_receipts(&mut self) {
         let (waits, buffer_bytes) = (&self.resources.waits, self.config.limits.log_bytes);
         let is_on = waits.wants_receipts(buffer_bytes, self.time.ms())
-            && self
-                .raft
-                .leader()
-                .is_some_and(|it| self.speaks_protocol_6(it.0));
+            && self.raft.leader().is_some_and(|it| self.speaks(it.0, 6));
         self.raft.set_receipts(is_on, &mut self.out);
     }
 
@@ -94,7 +93,7 @@ impl Core {
         let has_old_leader = self
             .raft
             .leader()
-            .is_some_and(|it| it.0 != self.id() && !self.speaks_protocol_6(it.0));
+            .is_some_and(|it| it.0 != self.id() && !self.speaks(it.0, 6));
         let watch = &mut self.resources;
         // On a full disk, the revision log counts as stalled only once its buffer is full too.
         let has_work = synced < writable && !self.exchanging && (!is_short || cannot_apply);
@@ -142,6 +141,7 @@ impl Core {
         if self.leads() && (decision.hands_over || is_short) {
             self.hand_over_for_disk(report);
         }
+        self.resign_if_stuck();
         self.publish_resources(decision.sheds_clients);
         decision.exits.then_some(hung_ms)
     }
@@ -161,10 +161,43 @@ impl Core {
         }
     }
 
+    /// Gives up leadership if this member's stalled disk may be what stops all commits. A peer that
+    /// sends no report counts as healthy: the stalled disk cannot even record that it has
+    /// restarted.
+    fn resign_if_stuck(&mut self) {
+        let now_ms = self.time.ms();
+        let election_ms = self.config.election_ms;
+        let is_slow = |id| {
+            let report = self.report_of(id);
+            report.is_some_and(|it| it.disk_wait_ms >= election_ms)
+        };
+        let is_stuck = self.leads()
+            && is_stalled(self.uncommitted_ms(), election_ms)
+            && self.has_stalled_disk(self.id())
+            && self.others_may_be_quorum(is_slow);
+        match self.resources.resigning_since_ms {
+            _ if !is_stuck => self.resources.resigning_since_ms = None,
+            None => {
+                mark!("driver: a stalled leader resigns");
+                tracing::error!(
+                    "this leader cannot commit, and its disk is stalled; stepping down"
+                );
+                self.resources.resigning_since_ms = Some(now_ms);
+                if !self.hand_over() {
+                    self.raft.step_down(&mut self.out);
+                }
+            }
+            Some(since_ms) if now_ms >= since_ms + election_ms / 2 => {
+                self.raft.step_down(&mut self.out);
+            }
+            Some(_) => {}
+        }
+    }
+
     /// Returns a member's recent disk report. Versions too old to send one count as healthy.
     fn report_of(&self, id: u64) -> Option<ResourceReport> {
         let is_connected = self.connected.contains_key(&id);
-        if is_connected && !self.speaks_protocol_6(id) {
+        if is_connected && !self.speaks(id, 6) {
             return Some(ResourceReport::default());
         }
         let (at_ms, report) = *self.resources.reports.get(&id)?;
@@ -198,7 +231,11 @@ impl Core {
         let mut waits =
             Vec::from_iter(others.filter_map(|id| Some(self.report_of(id.0)?.disk_wait_ms)));
         waits.sort_unstable();
-        waits.get(voters.len() / 2).copied()
+        // Without reports, commits that pass this member's log still show that the others work.
+        let is_passed = self.raft.commit() > self.raft.durable()
+            && !is_stalled(self.uncommitted_ms(), self.config.election_ms);
+        let reported = waits.get(voters.len() / 2).copied();
+        reported.or(is_passed.then_some(0))
     }
 
     fn publish_resources(&mut self, sheds_clients: bool) {
@@ -212,7 +249,7 @@ impl Core {
             .min_by_key(|(id, (_, it))| (it.state_bytes, **id != us));
         // Without a leader that schedules rewrites, every member rewrites whenever it needs to.
         let leader = self.raft.leader().map(|it| it.0);
-        let leader = leader.filter(|id| *id == us || self.speaks_protocol_6(*id));
+        let leader = leader.filter(|id| *id == us || self.speaks(*id, 6));
         let of_leader = leader.and_then(|id| self.report_of(id));
         let now = Resources {
             awaits_turn: of_leader.is_some_and(|it| it.rewriter != us),
@@ -232,11 +269,6 @@ impl Core {
             }
             (true, false) => tracing::info!("this member's disk has recovered"),
             _ => {}
-        }
-        if sheds_clients && !before.sheds_clients {
-            tracing::error!(
-                "sending clients to the other members until this member's disk recovers"
-            );
         }
     }
 }

@@ -1,129 +1,189 @@
-//! Keeps applied entries in memory for followers that lag, and releases the log before them.
+//! Keeps applied entries for followers that lag, and releases the log before them.
+//!
+//! ```text
+//! trimmed | only on disk | also in memory | applied
+//! ```
+//!
+//! Every member keeps `--snapshot-catchup-entries` entries. A leader also keeps all entries that a
+//! responsive follower lacks, so that one snapshot is enough for it. The memory limit only decides
+//! where they are kept. The free disk space limits how many are.
 
 use crate::core::Core;
 use crate::core::backlog::payload_bytes;
-use quorate_raft::{Entry, EntryId, LogIndex};
+use crate::core::effects::Release;
+use quorate_raft::{Entry, LoadWanted, LogIndex, mark};
 use std::collections::VecDeque;
 
+/// How many entries over the limit are dropped together, because each trim has a fixed cost.
+const TRIM_STEP: u64 = 512;
+/// The entries that are only on disk are tracked in spans of about this size.
+const SPAN_BYTES: usize = 64 << 10;
+
+/// The disk space for entries that have left memory.
+#[derive(Clone, Copy)]
+pub struct DiskBudget {
+    pub usual_bytes: u64,
+    /// The budget while a responsive follower needs such entries.
+    pub catching_up_bytes: u64,
+}
+
 pub struct Retention {
-    retained: Retained,
-    /// Raft has dropped the entries up to this index from memory.
-    trimmed: LogIndex,
-    /// The disk may delete the entries up to this index.
-    released: LogIndex,
+    in_memory: Spans,
+    on_disk: Spans,
+    budget: DiskBudget,
+    released: Release,
 }
 
 impl Retention {
-    /// Starts with the applied entries that the log still has after a restart.
-    pub fn new(first: LogIndex, applied: LogIndex) -> Self {
+    pub fn new() -> Self {
         Self {
-            retained: Retained::since(first, applied),
-            trimmed: LogIndex(0),
-            released: LogIndex(0),
+            in_memory: Spans::default(),
+            on_disk: Spans::default(),
+            budget: DiskBudget {
+                usual_bytes: u64::MAX,
+                catching_up_bytes: u64::MAX,
+            },
+            released: Release::default(),
         }
     }
 
     pub fn push(&mut self, entry: &Entry) {
-        self.retained.push(entry);
+        self.in_memory.push(entry.id.index, payload_bytes(entry), 0);
     }
 }
 
 impl Core {
-    /// Lets Raft forget entries beyond what is kept for followers that lag.
+    /// Drops the entries that exceed a limit from memory, or from the disk too.
     pub(super) fn maybe_trim(&mut self) {
-        let (entries_max, bytes_max) = (self.config.catchup_entries, self.config.catchup_bytes_max);
-        if !self.retention.retained.is_beyond(entries_max, bytes_max) {
-            return;
+        let retention = &mut self.retention;
+        let mut unloaded = None;
+        while let Some((last, bytes)) = retention.in_memory.pop(self.config.catchup_bytes_max) {
+            retention.on_disk.push(last, bytes, SPAN_BYTES);
+            unloaded = Some(last);
         }
-        let lacked = self.lacked_by_peers();
-        if let Some(target) = self.retention.retained.trim(entries_max, bytes_max, lacked) {
-            self.raft.trim(target);
-            self.retention.trimmed = target;
-            self.maybe_release();
+        if let Some(up_to) = unloaded {
+            self.raft.unload(up_to);
+        }
+        let spare = self.spare_index();
+        if unloaded.is_some() || spare.0 >= self.raft.trimmed().0 + TRIM_STEP {
+            self.trim_unneeded();
         }
     }
 
-    /// Returns the first index that a recently active peer lacks. A peer that is receiving a
-    /// snapshot will need every entry after it, so it counts as lacking all entries.
-    fn lacked_by_peers(&self) -> LogIndex {
-        let (status, ticks_max) = (
-            self.raft.status(),
-            self.config.election_ms / self.config.tick_ms,
-        );
-        let present = status.peers.iter().filter(|peer| {
-            let silent_ticks = peer.silent_ticks.map(u64::from);
-            silent_ticks.is_some_and(|ticks| ticks < ticks_max)
+    /// Runs once per tick, because a peer can catch up and the disk can fill without any write.
+    pub fn watch_retention(&mut self, budget: DiskBudget) {
+        self.retention.budget = budget;
+        if self.raft.trimmed() < self.raft.unloaded() {
+            self.trim_unneeded();
+        }
+    }
+
+    /// Returns the last index that `--snapshot-catchup-entries` does not keep.
+    fn spare_index(&self) -> LogIndex {
+        let kept = self.config.catchup_entries as u64;
+        LogIndex(self.applied().index.0.saturating_sub(kept))
+    }
+
+    fn trim_unneeded(&mut self) {
+        let held = self.held_by_peers();
+        let mut up_to = self.spare_index().min(held);
+        let retention = &mut self.retention;
+        let bytes_max = match held < self.raft.unloaded() {
+            true => retention.budget.catching_up_bytes,
+            false => retention.budget.usual_bytes,
+        };
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+        while let Some((last, _)) = retention.on_disk.pop(bytes_max) {
+            up_to = up_to.max(last);
+        }
+        self.trim(up_to);
+    }
+
+    fn trim(&mut self, up_to: LogIndex) {
+        self.retention.in_memory.drop_up_to(up_to);
+        self.retention.on_disk.drop_up_to(up_to);
+        self.raft.trim(up_to);
+        self.maybe_release();
+    }
+
+    /// Returns the last index that every recently active peer has. A peer that is receiving a
+    /// snapshot will need every entry after it, so it counts as having none.
+    fn held_by_peers(&self) -> LogIndex {
+        let ticks_max = self.config.election_ms / self.config.tick_ms;
+        let peers = self.raft.status().peers.into_iter();
+        let held = peers.filter_map(|peer| match peer.silent_ticks {
+            _ if peer.snapshotting => Some(LogIndex(0)),
+            Some(ticks) if u64::from(ticks) < ticks_max => Some(peer.matched),
+            Some(_) | None => None,
         });
-        let lacked = present.map(|peer| {
-            if peer.snapshotting {
-                LogIndex(0)
-            } else {
-                peer.matched.next()
+        held.min().unwrap_or(LogIndex(u64::MAX))
+    }
+
+    /// Passes on the entries that were read from the WAL for a peer.
+    pub fn loaded(&mut self, wanted: &LoadWanted, entries: Result<Vec<Entry>, String>) {
+        let LoadWanted { to, first, .. } = *wanted;
+        let entries = entries.unwrap_or_else(|error| {
+            if first.index > self.raft.trimmed() {
+                mark!("log: an entry cannot be read back");
+                tracing::warn!(
+                    peer = %to,
+                    entry = %first,
+                    %error,
+                    "cannot read an entry from the write-ahead log; sending a snapshot instead"
+                );
+                self.trim(first.index);
             }
+            Vec::new()
         });
-        lacked.min().unwrap_or(LogIndex(u64::MAX))
+        self.raft.loaded(to, entries, &mut self.out);
     }
 
-    /// Lets the WAL delete the entries that Raft has trimmed and the durable state contains (W10).
+    /// Lets the WAL release the entries that have left memory and that the durable state contains
+    /// (W10).
     pub(super) fn maybe_release(&mut self) {
-        let synced = self.store().log().synced().index;
-        let up_to = self.retention.trimmed.min(synced);
-        if up_to > self.retention.released {
-            self.retention.released = up_to;
-            self.effects.release = Some(up_to);
+        let release = Release {
+            up_to: self.raft.unloaded().min(self.store().log().synced().index),
+            trimmed: self.raft.trimmed(),
+        };
+        if std::mem::replace(&mut self.retention.released, release) != release {
+            self.effects.release = Some(release);
         }
     }
 
-    /// Records that the log now starts after `last`.
-    pub(super) fn log_replaced(&mut self, last: EntryId) {
-        self.retention.retained = Retained::default();
-        self.retention.trimmed = last.index;
+    /// Records that a snapshot has replaced the log.
+    pub(super) fn log_replaced(&mut self) {
+        self.retention.in_memory = Spans::default();
+        self.retention.on_disk = Spans::default();
     }
 }
 
-/// How many entries over the limit are dropped together, because each trim has a fixed cost.
-const TRIM_STEP: usize = 512;
-
-/// Entries applied and kept in memory, oldest first, with their sizes.
+/// Consecutive spans of entries, oldest first, each with its last index and its size.
 #[derive(Default)]
-struct Retained {
-    entries: VecDeque<(LogIndex, usize)>,
+struct Spans {
+    spans: VecDeque<(LogIndex, usize)>,
     bytes: usize,
 }
 
-impl Retained {
-    /// Starts with the entries that were applied before a restart. Their sizes count as 0.
-    fn since(first: LogIndex, applied: LogIndex) -> Self {
-        let entries = (first.0..=applied.0).map(|index| (LogIndex(index), 0));
-        Self {
-            entries: entries.collect(),
-            bytes: 0,
-        }
-    }
-
-    fn push(&mut self, entry: &Entry) {
-        let bytes = payload_bytes(entry);
-        self.entries.push_back((entry.id.index, bytes));
+impl Spans {
+    /// Appends a span, or extends the last one if that is smaller than `bytes_min`.
+    fn push(&mut self, last: LogIndex, bytes: usize, bytes_min: usize) {
+        let small = self.spans.pop_back_if(|(_, bytes)| *bytes < bytes_min);
+        let before = small.map_or(0, |(_, bytes)| bytes);
+        self.spans.push_back((last, before + bytes));
         self.bytes += bytes;
     }
 
-    /// Returns whether the limits are exceeded enough to justify a [`Retained::trim`].
-    fn is_beyond(&self, entries_max: usize, bytes_max: usize) -> bool {
-        self.entries.len() >= entries_max + TRIM_STEP || self.bytes > bytes_max
+    /// Removes the oldest span if all of them together exceed `bytes_max`.
+    fn pop(&mut self, bytes_max: usize) -> Option<(LogIndex, usize)> {
+        let (last, bytes) = self.spans.pop_front_if(|_| self.bytes > bytes_max)?;
+        self.bytes -= bytes;
+        Some((last, bytes))
     }
 
-    /// Drops the entries over the limits, and returns the last dropped index. Entries from `wanted`
-    /// on, which a lagging peer still needs, are dropped only to meet the byte limit.
-    fn trim(&mut self, entries_max: usize, bytes_max: usize, wanted: LogIndex) -> Option<LogIndex> {
-        let mut forgotten = None;
-        while let Some((index, bytes)) = self.entries.front().copied()
-            && (self.bytes > bytes_max || self.entries.len() > entries_max && index < wanted)
-        {
-            self.entries.pop_front();
+    fn drop_up_to(&mut self, index: LogIndex) {
+        while let Some((_, bytes)) = self.spans.pop_front_if(|(last, _)| *last <= index) {
             self.bytes -= bytes;
-            forgotten = Some(index);
         }
-        forgotten
     }
 }
 
@@ -132,18 +192,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_that_a_peer_lacks_are_retained_up_to_the_byte_limit() {
-        let last = 3 * TRIM_STEP as u64;
-        let mut retained = Retained::since(LogIndex(1), LogIndex(last));
-        assert!(retained.is_beyond(10, 100));
-        assert_eq!(retained.trim(10, 100, LogIndex(0)), None);
-        assert_eq!(retained.trim(10, 100, LogIndex(8)), Some(LogIndex(7)));
-        retained.bytes = 101;
-        let all = Some(LogIndex(last));
-        assert_eq!(
-            retained.trim(10, 100, LogIndex(8)),
-            all,
-            "they hold no byte"
-        );
+    fn small_spans_are_merged_and_dropped_oldest_first() {
+        let mut spans = Spans::default();
+        for index in 1..=9 {
+            spans.push(LogIndex(index), 10, 30);
+        }
+        assert_eq!(spans.pop(90), None);
+        assert_eq!(spans.pop(89), Some((LogIndex(3), 30)));
+        spans.drop_up_to(LogIndex(8));
+        assert_eq!(spans.pop(0), Some((LogIndex(9), 30)));
+        assert_eq!(spans.pop(0), None);
     }
 }

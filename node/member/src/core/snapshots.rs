@@ -80,11 +80,10 @@ impl Core {
     /// Passes a snapshot to Raft, once its state is installed and the log on disk starts after it.
     /// Returns whether Raft has accepted it.
     pub fn install_snapshot(&mut self, from: u64, term: Term, meta: SnapshotMeta) -> bool {
-        let last = meta.last;
         let from = MemberId(from);
         match self.raft.install_snapshot(from, term, meta, &mut self.out) {
             InstallOutcome::Installed => {
-                self.log_replaced(last);
+                self.log_replaced();
                 true
             }
             InstallOutcome::Ignored => false,

@@ -70,6 +70,20 @@ impl Core {
         }
     }
 
+    pub(super) fn phase(&self) -> Phase {
+        if self.removed {
+            Phase::Removed
+        } else if self.leaving {
+            Phase::Stopping
+        } else if self.repair.is_some() {
+            Phase::Repairing
+        } else if self.is_cut_off() {
+            Phase::Doubted
+        } else {
+            Phase::Joined
+        }
+    }
+
     pub fn status(&self) -> MemberStatus {
         let status = self.raft.status();
         let (membership_index, membership_settled) = self.membership_shown(&status);
@@ -77,17 +91,8 @@ impl Core {
         // An empty member list, as in a member that has just joined, does not make it a learner.
         let is_listed_so = |me: &Member| me.id == self.id() && me.learner && !me.becomes_voter;
         MemberStatus {
-            phase: if self.removed {
-                Phase::Removed
-            } else if self.stopping {
-                Phase::Stopping
-            } else if self.repair.is_some() {
-                Phase::Repairing
-            } else if self.is_cut_off() {
-                Phase::Doubted
-            } else {
-                Phase::Joined
-            },
+            phase: self.phase(),
+            serving: self.serving.state(),
             catch_up: self.catch_up(),
             cluster_id: self.cluster_id(),
             cluster_uuid: Some(self.config.cluster_uuid),

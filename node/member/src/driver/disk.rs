@@ -6,16 +6,17 @@
 //!
 //! This module does not depend on Raft, and does not know who waits for a completion.
 
+use crate::core::effects::Release;
 use crate::driver::event::Event;
 use crate::driver::inbox::Inbox;
 use crate::driver::turns::Turns;
 use crate::metrics::Metrics;
 use crate::reply::Reply;
-use quorate_base::env::Clock;
 use quorate_base::env::threads::{Thread, sleep, spawn};
+use quorate_base::env::{Clock, Disk};
 use quorate_base::feature_level::FeatureLevel;
-use quorate_raft::{EntryId, LogIndex, Persist, SnapshotMeta, mark};
-use quorate_storage::{Error, FeatureLevelWriter, Wal};
+use quorate_raft::{EntryId, LoadWanted, Persist, SnapshotMeta, mark};
+use quorate_storage::{Error, FeatureLevelWriter, PeerAddresses, Wal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -36,8 +37,8 @@ const STOP_WAIT: Duration = Duration::from_secs(3);
 
 /// A job for the disk thread to do.
 ///
-/// Writes happen in queue order. `Release` and `Commit` run before the `Persist` jobs of the same
-/// batch, so they must refer only to entries that are already durable.
+/// Writes happen in queue order. `Release`, `Load` and `Commit` run before the `Persist` jobs of
+/// the same batch, so they must refer only to entries that are already durable.
 pub enum DiskJob {
     Persist(Vec<Persist>),
     /// Make the log start after an installed snapshot.
@@ -46,8 +47,11 @@ pub enum DiskJob {
     Repaired(Reply<()>),
     /// Reply when all earlier jobs are durable.
     Barrier(Reply<()>),
-    /// The entries up to this index are no longer needed.
-    Release(LogIndex),
+    Release(Release),
+    /// Read entries for a follower that lags.
+    Load(LoadWanted),
+    /// Save the peers' addresses in the data directory with this ID.
+    Addresses(Arc<dyn Disk>, [u8; 16], PeerAddresses),
     /// Record a committed entry, as a hint for the next start.
     Commit(EntryId),
     /// Record the feature level in the identity file, so that older versions reject the directory.
@@ -264,7 +268,20 @@ impl Owner {
                     self.flush(&mut batch)?;
                     done.send(());
                 }
-                DiskJob::Release(up_to) => self.wal.release(up_to)?,
+                DiskJob::Release(Release { up_to, trimmed }) => {
+                    self.wal.keep_above(trimmed)?;
+                    self.wal.release(up_to)?;
+                }
+                DiskJob::Load(wanted) => {
+                    let loaded = Event::Loaded(wanted, self.wal.read(&wanted));
+                    // The push fails only if the member is shutting down.
+                    let _ = self.completions.inbox.push_always(loaded);
+                }
+                DiskJob::Addresses(disk, owner, addresses) => {
+                    if let Err(error) = addresses.write(&*disk, owner) {
+                        tracing::warn!(%error, "cannot save the addresses of the peers");
+                    }
+                }
                 DiskJob::Commit(commit) => self.wal.note_commit(commit),
                 DiskJob::FeatureLevel(writer, level) => self.with_room(|_| writer.raise(level))?,
                 DiskJob::Stop => on = false,
@@ -355,7 +372,7 @@ mod tests {
         let thread = DiskThread::start(wal, Arc::clone(&completions), clock, metrics).unwrap();
         let id = quorate_raft::EntryId {
             term: quorate_raft::Term(1),
-            index: LogIndex(7),
+            index: quorate_raft::LogIndex(7),
         };
         let gap = quorate_raft::Entry {
             id,

@@ -6,7 +6,7 @@ use crate::peer::PeerMessage;
 use crate::reply::Reply;
 use crate::transport::SnapshotTurn;
 use quorate_kv as kv;
-use quorate_raft::{LogIndex, PersistId, SnapshotMeta, Term};
+use quorate_raft::{Entry, LoadWanted, LogIndex, PersistId, SnapshotMeta, Term};
 use quorate_storage::revision_log::SnapshotReceiver;
 
 pub enum Event {
@@ -22,6 +22,8 @@ pub enum Event {
     PeerConnected { peer: u64, peer_urls: Vec<String> },
     /// Every write up to this one is durable.
     Persisted(PersistId),
+    /// Entries were read from the WAL for a peer.
+    Loaded(LoadWanted, std::io::Result<Vec<Entry>>),
     /// A snapshot transfer to a peer has ended. On success, `outcome` is the snapshot's last index.
     SnapshotSent {
         to: u64,

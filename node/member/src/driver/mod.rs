@@ -44,6 +44,7 @@ pub mod volume;
 
 use crate::core::effects::Effects;
 use crate::core::input::Input;
+use crate::core::retention::DiskBudget;
 use crate::core::{Core, TICKS_PER_HEARTBEAT};
 use crate::driver::background::BackgroundThread;
 use crate::driver::disk::{DiskJob, DiskThread};
@@ -60,9 +61,11 @@ use crate::driver::turns::{Runner, Turning};
 use crate::handle::Handle;
 use crate::metrics::{ApplyTimes, Metrics};
 use crate::reply::Reply;
+use crate::serving::Serving;
 use crate::transport::Transport;
 use crate::types::{CatchUp, MemberStatus, RequestError};
 use quorate_raft::mark;
+use quorate_storage::space::released_bytes_max;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -257,6 +260,7 @@ impl Driver {
             }
         }
         self.core.maybe_end_repair();
+        self.core.update_serving();
         self.carry_out()?;
         self.delete_old_history();
         self.count(clock_ns);
@@ -280,6 +284,9 @@ impl Driver {
                 }
             }
             Event::Persisted(up_to) => self.core.persisted(up_to),
+            Event::Loaded(wanted, entries) => self
+                .core
+                .loaded(&wanted, entries.map_err(|it| it.to_string())),
             Event::SnapshotSent { to, outcome } => self.snapshot_sent(to, outcome),
             Event::SnapshotReceived(snapshot) => self.install(*snapshot)?,
             Event::StateOpened(opened) => self.state_opened(*opened)?,
@@ -306,6 +313,11 @@ impl Driver {
         self.ping();
         self.resume_transfers();
         self.core.maybe_heal();
+        let space = self.shared.volume.space();
+        self.core.watch_retention(DiskBudget {
+            usual_bytes: released_bytes_max(space, false),
+            catching_up_bytes: released_bytes_max(space, true),
+        });
         if let Some(failure) = self.core.store().log().failure() {
             mark!("history: stops after an error");
             return Err(Ended::Failed(format!(
@@ -342,6 +354,7 @@ impl Driver {
             send,
             snapshots,
             histories,
+            loads,
             commit,
             release,
             peers_changed,
@@ -371,8 +384,11 @@ impl Driver {
         if let Some(commit) = commit {
             self.disk.push(DiskJob::Commit(commit));
         }
-        if let Some(up_to) = release {
-            self.disk.push(DiskJob::Release(up_to));
+        for wanted in loads {
+            self.disk.push(DiskJob::Load(wanted));
+        }
+        if let Some(release) = release {
+            self.disk.push(DiskJob::Release(release));
         }
         if repaired && self.runner == Runner::Inline {
             self.repair_ends = true;
@@ -408,8 +424,11 @@ impl Driver {
         if (self.published.as_ref()).is_some_and(|before| before.catch_up != status.catch_up) {
             log_catch_up(&status);
         }
+        if (self.published.as_ref()).is_some_and(|before| before.serving != status.serving) {
+            log_serving(status.serving);
+        }
         if self.published.as_ref() != Some(&status) {
-            self.shared.status.store(Arc::new(status.clone()));
+            self.shared.publish(status.clone());
             self.published = Some(status);
         }
     }
@@ -444,6 +463,16 @@ impl Driver {
             return Err(Ended::Stopped);
         }
         Ok(())
+    }
+}
+
+fn log_serving(serving: Serving) {
+    let state = serving.as_str();
+    match serving {
+        Serving::Serving | Serving::Starting | Serving::Leaving => {
+            tracing::info!(state, "the serving state has changed");
+        }
+        _ => tracing::warn!(state, "the serving state has changed"),
     }
 }
 

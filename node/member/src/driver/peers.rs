@@ -2,11 +2,13 @@
 //! send to them.
 
 use crate::driver::addresses::check_addresses;
+use crate::driver::disk::DiskJob;
 use crate::driver::{Driver, Ended};
-use crate::peer::PeerMessage;
+use crate::peer::{Lane, PeerMessage};
 use crate::transport::Sent;
 use crate::types::Role;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// The frames for a peer are sent once they reach this size, without waiting for the rest. A peer
@@ -20,6 +22,9 @@ impl Driver {
         let ids: BTreeSet<u64> = ids.chain(hinted).collect();
         let clock_ms = self.shared.clock.monotonic_ns() / 1_000_000;
         let (mut connected, mut capabilities) = (BTreeMap::new(), Vec::new());
+        let is_refused = |id: &u64| self.transport.is_refused(*id);
+        let refusing = ids.iter().copied().filter(is_refused).collect();
+        self.core.set_refusing(refusing);
         for id in ids {
             if let Some((since_ms, theirs)) = self.transport.connection(id) {
                 let age_ms = clock_ms.saturating_sub(since_ms);
@@ -32,15 +37,16 @@ impl Driver {
     }
 
     /// Pings every peer periodically, so that both ends detect a broken connection even if it is
-    /// idle. A stopping member pings on every tick, to learn quickly which peers have also left.
+    /// idle. A leaving member pings on every tick, to learn quickly which peers have also left.
     pub(super) fn ping(&mut self) {
-        if self.core.now_ms() < self.next_ping_ms && self.stopping.is_none() {
+        if self.core.now_ms() < self.next_ping_ms && !self.core.is_leaving() {
             return;
         }
         self.next_ping_ms = self.core.now_ms() + self.core.config().election_ms / 2;
         let sent_ns = self.shared.clock.monotonic_ns();
         let is_watched = self.shared.is_watched.load(Ordering::Relaxed);
         self.core.ping(sent_ns, is_watched);
+        self.save_addresses();
         let mut reports = self.shared.backup_reports.lock();
         if self.shared.status.load().role == Role::Leader {
             let reporter = reports.own.clone();
@@ -50,6 +56,20 @@ impl Driver {
             }
         } else if std::mem::take(&mut reports.is_wanted) {
             self.core.ask_for_backup_check();
+        }
+    }
+
+    /// Saves the addresses at which the peers were reached, if they have changed.
+    fn save_addresses(&mut self) {
+        let saved = &mut self.history.local.addresses;
+        let mut addresses = saved.clone();
+        addresses.by_member.extend(self.transport.addresses());
+        addresses.by_member.retain(|id, _| !self.gone.contains(id));
+        if addresses != *saved {
+            saved.clone_from(&addresses);
+            let disk = Arc::clone(&self.history.disk);
+            let owner = self.core.config().directory_id;
+            self.disk.push(DiskJob::Addresses(disk, owner, addresses));
         }
     }
 
@@ -77,25 +97,26 @@ impl Driver {
     }
 
     pub(super) fn send(&mut self, messages: Vec<(u64, PeerMessage)>) {
-        let mut frames: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
+        let mut frames: BTreeMap<(Lane, u64), Vec<u8>> = BTreeMap::new();
         for (to, message) in messages {
+            let lane = message.lane();
             if !message.is_sent_once() {
-                let frames = frames.entry(to).or_default();
+                let frames = frames.entry((lane, to)).or_default();
                 message.put(frames);
                 if frames.len() >= TOGETHER_BYTES {
-                    self.transport.send(to, std::mem::take(frames), false);
+                    self.transport.send(to, lane, std::mem::take(frames), false);
                 }
                 continue;
             }
-            let mut own = frames.remove(&to).unwrap_or_default();
+            let mut own = frames.remove(&(lane, to)).unwrap_or_default();
             message.put(&mut own);
-            if self.transport.send(to, own, true) == Sent::Disconnected {
+            if self.transport.send(to, lane, own, true) == Sent::Disconnected {
                 self.core.not_sent(to, message);
             }
         }
-        for (to, frames) in frames {
+        for ((lane, to), frames) in frames {
             if !frames.is_empty() {
-                self.transport.send(to, frames, false);
+                self.transport.send(to, lane, frames, false);
             }
         }
     }

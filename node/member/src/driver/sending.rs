@@ -1,7 +1,7 @@
 //! Sends a snapshot of this member's state to a peer, on a dedicated thread.
 
 use crate::driver::shared::Shared;
-use crate::transport::{Local, SnapshotOffer, TransferError, send_snapshot};
+use crate::transport::{Local, Route, SnapshotOffer, TransferError, send_snapshot};
 use quorate_base::codec::Codec;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::sleep;
@@ -31,7 +31,7 @@ pub struct Sending {
     pub shared: Arc<Shared>,
     pub local: Local,
     pub to: u64,
-    pub urls: Vec<String>,
+    pub route: Route,
     pub term: Term,
     pub at_least: LogIndex,
     /// The metadata of the snapshot to create. Its last entry is filled in later.
@@ -50,7 +50,7 @@ impl Sending {
             manifest: Arc::from(&snapshot.manifest()[..]),
         };
         let id = snapshot.id().0;
-        let sent = send_snapshot(&self.local, self.to, &self.urls, id, offer, |number| {
+        let sent = send_snapshot(&self.local, self.to, &self.route, id, offer, |number| {
             let began_ns = self.shared.clock.monotonic_ns();
             let chunk = snapshot
                 .chunk(number, true)

@@ -6,6 +6,7 @@ use crate::driver::pace::{Pace, Syncs};
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
 use crate::metrics::Metrics;
+use crate::serving::Serving;
 use crate::types::MemberStatus;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use prometheus::IntCounter;
@@ -17,12 +18,15 @@ use quorate_storage::revision_log::{Hold, Verified};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// The member's inbox, and the state that the member publishes to other threads.
 pub struct Shared {
     pub turns: Arc<Turns>,
+    /// Only [`Shared::publish`] replaces it.
     pub status: ArcSwap<MemberStatus>,
+    /// The serving state in `status`, for tasks that wait until it changes.
+    pub serving: watch::Sender<Serving>,
     pub reader: ArcSwapOption<kv::Reader>,
     pub applied: Notify,
     pub is_watched: AtomicBool,
@@ -66,6 +70,13 @@ pub struct BackupReports {
 }
 
 impl Shared {
+    pub fn publish(&self, status: MemberStatus) {
+        let serving = status.serving;
+        self.status.store(Arc::new(status));
+        self.serving
+            .send_if_modified(|before| std::mem::replace(before, serving) != serving);
+    }
+
     pub fn now_ms(&self) -> u64 {
         self.clock.monotonic_ns() / 1_000_000
     }

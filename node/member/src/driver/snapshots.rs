@@ -21,7 +21,7 @@ use crate::driver::sending::{Kept, Sending};
 use crate::driver::shared::Shared;
 use crate::driver::{Driver, Ended};
 use crate::reply::Reply;
-use crate::transport::SnapshotTurn;
+use crate::transport::{Route, SnapshotTurn};
 use prometheus::IntGauge;
 use quorate_base::env::Disk;
 use quorate_base::env::threads::{spawn, wait_for};
@@ -102,15 +102,14 @@ impl Driver {
     fn sending(&self, wanted: &SnapshotWanted) -> Option<Sending> {
         let snapshotter = self.core.store().log().snapshotter();
         let at = snapshotter.mark().applied.index.max(wanted.at_least);
-        let (mut local, mut urls) = (self.history.local.clone(), Vec::new());
-        if let Some(route) = self.transport.route(wanted.to.0) {
-            (local.dialer, urls) = (route.dialer, route.urls);
-        }
+        let local = self.history.local.clone();
+        let route = self.transport.route(wanted.to.0);
+        let route = route.unwrap_or_else(|| Route::new(&local.dialer, &[]));
         Some(Sending {
             shared: Arc::clone(&self.shared),
             local,
             to: wanted.to.0,
-            urls,
+            route,
             term: wanted.term,
             at_least: wanted.at_least,
             meta: self.core.snapshot_meta(at)?,

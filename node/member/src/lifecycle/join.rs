@@ -204,7 +204,7 @@ impl Lifecycle {
 }
 
 fn ask(urls: &[String], dialer: &Dialer) -> Result<(kv::Members, u64), ConnectError> {
-    let (bytes, epoch) = transport::query_membership(dialer, urls)?;
+    let (bytes, epoch) = transport::Route::new(dialer, urls).query_membership()?;
     kv::Members::decode(&bytes)
         .map(|members| (members, epoch))
         .map_err(|error| ConnectError::Protocol(error.to_string()))

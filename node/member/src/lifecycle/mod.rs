@@ -43,6 +43,7 @@ use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::NewMember;
 use crate::metrics::Metrics;
 use crate::peer;
+use crate::serving::Serving;
 use crate::transport::{Dialer, Transport};
 use crate::types::{
     AdminError, Bootstrap, MemberStatus, MembershipView, Origin, Phase, RequestError, Role,
@@ -58,15 +59,33 @@ use std::time::Duration;
 /// How long a node without a cluster sleeps before it checks its inbox again.
 const IDLE_WAIT: Duration = Duration::from_secs(1);
 
-pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
+/// Returns the status of a node whose member does not run.
+pub fn idle_status(dir: &DataDir, config: &NodeConfig, seen: &PeersSeen) -> MemberStatus {
     let identity = dir.identity();
+    let phase = match identity {
+        None => Phase::Unjoined,
+        Some(identity) if identity.removed => Phase::Removed,
+        Some(identity) if identity.stale => Phase::Stale,
+        Some(identity) if is_fenced(&identity, config.epoch) => Phase::Fenced,
+        Some(_) => Phase::Joined,
+    };
+    let has_peers = match (phase, &config.start) {
+        (Phase::Joined, _) => Some(seen.knows_others()),
+        (
+            Phase::Unjoined,
+            Start::Static {
+                initial_cluster, ..
+            },
+        ) => Some(initial_cluster.iter().any(|it| it.name != config.name)),
+        _ => None,
+    };
     MemberStatus {
-        phase: match identity {
-            None => Phase::Unjoined,
-            Some(identity) if identity.removed => Phase::Removed,
-            Some(identity) if identity.stale => Phase::Stale,
-            Some(identity) if is_fenced(&identity, epoch_told) => Phase::Fenced,
-            Some(_) => Phase::Joined,
+        phase,
+        serving: match has_peers {
+            Some(true) => Serving::Starting,
+            // No other member could serve the clients of a sole member.
+            Some(false) => Serving::NoQuorum,
+            None => Serving::Out,
         },
         catch_up: crate::CatchUp::Pending,
         cluster_id: identity.map_or(0, |identity| identity.cluster_id),
@@ -129,8 +148,8 @@ impl Lifecycle {
             self.force_new_cluster()?;
         }
         loop {
-            let status = idle_status(&self.dir, self.config.epoch);
-            self.shared.status.store(Arc::new(status));
+            let status = idle_status(&self.dir, &self.config, &self.seen.lock());
+            self.shared.publish(status);
             let idle = match self.dir.identity() {
                 None => match self.config.start.clone() {
                     Start::Managed => self.wait(&RequestError::Unjoined)?,
@@ -198,7 +217,11 @@ impl Lifecycle {
     pub fn end(&mut self) {
         self.shared.reader.store(None);
         self.transport.stop();
-        self.show(Phase::Stopping);
+        self.shared.publish(MemberStatus {
+            phase: Phase::Stopping,
+            serving: Serving::Out,
+            ..MemberStatus::clone(&self.shared.status.load())
+        });
         for event in self.shared.turns.inbox.close() {
             refuse(event, &RequestError::Stopped);
         }
@@ -213,9 +236,8 @@ impl Lifecycle {
         };
         // Publish the new member ID before unlocking `seen`, so that peers are recorded under that
         // ID. Requests wait until the member runs.
-        self.shared
-            .status
-            .store(Arc::new(idle_status(&self.dir, self.config.epoch)));
+        let status = idle_status(&self.dir, &self.config, &seen);
+        self.shared.publish(status);
         drop(seen);
         self.opened = Some(opened);
         self.has_created_cluster = new.first_entry.is_some();
@@ -357,12 +379,6 @@ impl Lifecycle {
         self.create_member(new, origin)
             .map_err(|error| AdminError::Invalid(error.to_string()))
     }
-
-    fn show(&self, phase: Phase) {
-        let mut status = MemberStatus::clone(&self.shared.status.load());
-        status.phase = phase;
-        self.shared.status.store(Arc::new(status));
-    }
 }
 
 /// Rejects a request that cannot be served in this phase.
@@ -376,12 +392,14 @@ fn refuse(event: Event, error: &RequestError) {
             Input::Lease { .. }
             | Input::Messages { .. }
             | Input::ForwardRefused { .. }
+            | Input::Leave
             | Input::PeerDown { .. }
             | Input::PeerRefused { .. },
         )
         | Event::Messages { .. }
         | Event::PeerConnected { .. }
         | Event::Persisted(_)
+        | Event::Loaded(..)
         | Event::SnapshotSent { .. }
         | Event::SnapshotReceived(_)
         | Event::StateOpened(_)

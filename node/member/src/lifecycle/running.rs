@@ -23,8 +23,7 @@ use quorate_storage::revision_log::Hold;
 use quorate_storage::{self as storage, DataDir, PeersSeen};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use tokio::sync::Notify;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot, watch};
 
 // Every accepted request must fit in a log record and in a forwarded frame.
 const _: () = assert!(REQUEST_BYTES_MAX + 4096 <= storage::PAYLOAD_BYTES_MAX);
@@ -54,10 +53,12 @@ impl Running {
         let (dir, _) = DataDir::open_up_to(*max_level, Arc::clone(&env.disk), &mut *env.rng, pid)?;
         let removed = dir.identity().map(|identity| identity.removed);
         let seen = PeersSeen::open(Arc::clone(&env.disk), dir.directory_id(), removed.is_some())?;
+        let status = idle_status(&dir, config, &seen);
         let seen = Arc::new(Mutex::new(seen));
         let shared = Arc::new(Shared {
             turns: Arc::default(),
-            status: ArcSwap::from_pointee(idle_status(&dir, config.epoch)),
+            serving: watch::Sender::new(status.serving),
+            status: ArcSwap::from_pointee(status),
             reader: ArcSwapOption::empty(),
             boot_nonce: dir.boot_nonce(),
             applied: Notify::new(),

@@ -12,8 +12,8 @@ use crate::lifecycle::error::LifecycleError;
 use crate::transport::Local;
 use quorate_base::env::Disk;
 use quorate_raft::{Config, Node, Repair};
-use quorate_storage::Identity;
 use quorate_storage::space::catchup_bytes_max;
+use quorate_storage::{Identity, PeerAddresses};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -52,7 +52,8 @@ impl Lifecycle {
         let raft = Node::new(self.raft_config(&identity, seed), restored)
             .map_err(LifecycleError::Contradiction)?;
         let core = Core::new(self.core_config(&identity), raft, store);
-        self.transport.identify(Some(self.local(&identity)));
+        let local = self.local(&identity);
+        self.transport.identify(Some(local.clone()));
         let (shared, metrics) = (Arc::clone(&self.shared), Arc::clone(&self.metrics));
         let clock = Arc::clone(&shared.clock);
         let disk = DiskThread::start(wal, Arc::clone(&shared.turns), clock, Arc::clone(&metrics))
@@ -61,7 +62,7 @@ impl Lifecycle {
         let history = History {
             disk: history_disk,
             options,
-            local: self.local(&identity),
+            local,
             log_found,
             cleanup_at,
             level_writer: self.dir.feature_level_writer(),
@@ -110,7 +111,7 @@ impl Lifecycle {
 
     fn core_config(&self, identity: &Identity) -> CoreConfig {
         let entries = self.config.snapshot_catchup_entries;
-        // Catch-up entries are kept both in memory and in the log on disk, so both limits apply.
+        // The entries in memory are in the log on disk too, so both limits apply.
         let catchup_bytes = catchup_bytes_max(self.shared.volume.space().total_bytes);
         CoreConfig {
             boot_nonce: self.shared.boot_nonce,
@@ -135,6 +136,7 @@ impl Lifecycle {
             recorded_level: identity.feature_level,
             is_new_cluster: self.has_created_cluster,
             rollback_window_ms: self.config.rollback_window_ms,
+            serving: self.shared.status.load().serving,
         }
     }
 
@@ -146,6 +148,8 @@ impl Lifecycle {
             life: self.dir.life(),
             peer_urls: self.config.advertise_peer_urls.clone(),
             seeds: self.seen.lock().seeds().to_vec(),
+            addresses: PeerAddresses::read(&*self.env.disk, identity.directory_id),
+            election_ms: self.config.election_ms,
             dialer: self.dialer.clone(),
         }
     }

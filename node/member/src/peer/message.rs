@@ -67,6 +67,8 @@ pub(crate) enum ForwardRefusal {
     /// The commands are malformed, or a peer may not propose them. A retry would fail too.
     Inadmissible,
     NoSpace,
+    /// The commands have not arrived, and will be ignored if they still do. It needs protocol 7.
+    Lost,
 }
 
 /// A request to change the membership.
@@ -181,6 +183,30 @@ pub struct ResourceReport {
     pub rewriter: u64,
 }
 
+/// What the peers of a member need to know for their own serving states.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ServingReport {
+    /// Whether a quorum has confirmed the member's recent read rounds.
+    pub has_quorum: bool,
+    /// Whether the member is slow to apply the entries that a quorum has committed.
+    pub is_lagging: bool,
+    /// Whether the member is stopping, or is about to be removed.
+    pub is_leaving: bool,
+    /// Whether the member has sent its clients away and has finished their requests.
+    pub is_drained: bool,
+    /// The member that this leader is about to remove, or 0.
+    pub removes: u64,
+}
+
+/// The two connections to a peer. Messages on one never wait for those on the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// Small messages, such as heartbeats, votes, read rounds and lease renewals.
+    Control,
+    /// Log entries and forwarded proposals, and the messages that must not overtake them.
+    Entries,
+}
+
 /// One message of the stream between two members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PeerMessage {
@@ -190,8 +216,7 @@ pub(crate) enum PeerMessage {
     Forward {
         /// The leader's term as the follower knows it.
         term: Term,
-        /// The encoded commands, each with the follower's counter, which identifies it in a
-        /// rejection.
+        /// The encoded commands, each with a ticket that identifies this attempt in a rejection.
         commands: Vec<(u64, Arc<[u8]>)>,
     },
     ForwardRefused {
@@ -199,8 +224,15 @@ pub(crate) enum PeerMessage {
         /// affected, and may have been proposed.
         term: Term,
         why: ForwardRefusal,
-        /// The sequence numbers that the follower has assigned to the rejected commands.
+        /// The tickets of the rejected commands.
         counters: Vec<u64>,
+    },
+    /// Asks the leader of `term` to reject each ticket in this range that it has not received. It
+    /// needs protocol 7.
+    CheckForwards {
+        term: Term,
+        first: u64,
+        last: u64,
     },
     Call {
         call: u64,
@@ -263,9 +295,26 @@ pub(crate) enum PeerMessage {
     Resources {
         report: ResourceReport,
     },
+    /// Sent with each ping and after each change. It needs protocol 7.
+    Serving {
+        report: ServingReport,
+    },
 }
 
 impl PeerMessage {
+    /// Returns the connection on which this message is sent.
+    pub const fn lane(&self) -> Lane {
+        match self {
+            Self::Forward { .. }
+            | Self::CheckForwards { .. }
+            | Self::Raft(Envelope {
+                message: Message::Append { .. } | Message::Committed { .. },
+                ..
+            }) => Lane::Entries,
+            _ => Lane::Control,
+        }
+    }
+
     /// Returns whether this message must be delivered at most once, because the receiver executes
     /// every copy. It is never kept for a later connection, and the sender learns if it was not
     /// sent.
@@ -279,8 +328,15 @@ impl PeerMessage {
             | Self::BackupReport { .. }
             | Self::Resources { .. }
             | Self::BackupCheck => true,
-            // These messages need protocol 6, and the peer may reconnect as an older version.
-            Self::Raft(Envelope {
+            // These messages need a recent protocol, and the peer may reconnect as an older
+            // version.
+            Self::Serving { .. }
+            | Self::CheckForwards { .. }
+            | Self::ForwardRefused {
+                why: ForwardRefusal::Lost,
+                ..
+            }
+            | Self::Raft(Envelope {
                 message: Message::Received { .. } | Message::UnsyncedReadIndex { .. },
                 ..
             }) => true,

@@ -7,5 +7,7 @@ mod message;
 pub mod url;
 
 pub use capabilities::{Capabilities, PROTOCOL_MAX, PROTOCOL_MIN};
-pub(crate) use message::{CallRefusal, ForwardRefusal, LeaseQuestion, MemberRequest, PeerMessage};
+pub(crate) use message::{
+    CallRefusal, ForwardRefusal, Lane, LeaseQuestion, MemberRequest, PeerMessage, ServingReport,
+};
 pub use message::{HelloRefusal, MemberChange, ResourceReport};

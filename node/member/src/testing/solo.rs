@@ -7,6 +7,7 @@ use crate::driver::event::Event;
 use crate::driver::shared::Shared;
 use crate::driver::volume::Volume;
 use crate::handle::Handle;
+use crate::serving::Serving;
 use crate::types::{CatchUp, MemberStatus, MembershipView, Phase, Role};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_base::env::locks::Mutex;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// Largest encoded request, bytes: small, so that tests reach it.
 pub const REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -58,7 +59,7 @@ impl Solo {
     pub fn change(&self, change: impl FnOnce(&mut MemberStatus)) {
         let mut status = MemberStatus::clone(&self.handle.status());
         change(&mut status);
-        self.handle.shared.status.store(Arc::new(status));
+        self.handle.shared.publish(status);
     }
 
     /// Removes the state machine, as during a snapshot installation or after the member has exited.
@@ -100,6 +101,7 @@ impl Solo {
             shared: Arc::new(Shared {
                 turns: Arc::default(),
                 status: ArcSwap::from_pointee(status(joined)),
+                serving: watch::Sender::new(status(joined).serving),
                 reader: ArcSwapOption::new(reader),
                 boot_nonce: 1,
                 applied: Notify::new(),
@@ -163,6 +165,11 @@ fn status(joined: bool) -> MemberStatus {
             Phase::Joined
         } else {
             Phase::Unjoined
+        },
+        serving: if joined {
+            Serving::Serving
+        } else {
+            Serving::Out
         },
         catch_up: if joined {
             CatchUp::Complete

@@ -11,6 +11,7 @@ mod oversized;
 mod recover;
 mod repair;
 mod resources;
+mod serving;
 
 use super::*;
 use crate::types::PeerView;

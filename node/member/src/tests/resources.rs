@@ -4,7 +4,7 @@ use super::cluster::TestCluster;
 use crate::{AdminError, Limits, Role};
 use quorate_kv::{Compact, Op};
 
-fn with_limits(limits: Limits) -> TestCluster {
+pub(super) fn with_limits(limits: Limits) -> TestCluster {
     let mut cluster = TestCluster::of_static(3);
     (0..3).for_each(|slot| cluster.limit(slot, limits));
     (0..3).for_each(|slot| drop(cluster.put(slot, "before", "x")));
@@ -13,7 +13,7 @@ fn with_limits(limits: Limits) -> TestCluster {
 
 /// Blocks the syncs of files whose path starts with `part`, and writes until a peer reports the
 /// stall.
-fn stall(cluster: &TestCluster, slot: usize, part: &'static str) {
+pub(super) fn stall(cluster: &TestCluster, slot: usize, part: &'static str) {
     cluster.gate(slot).close(part);
     cluster.put(slot, "during", "x");
     let (id, other) = (cluster.id(slot), cluster.handle((slot + 1) % 3));

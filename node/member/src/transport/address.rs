@@ -3,15 +3,31 @@
 use crate::peer::url::parse;
 use quorate_api::client::Endpoint;
 use quorate_base::env::Network;
+use quorate_base::env::locks::{Condvar, Mutex};
+use quorate_base::env::threads::spawn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a [`Resolver`] waits for a lookup before it uses the previous result.
+const LOOKUP_PATIENCE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     pub address: SocketAddr,
+    /// The peer URL that leads to the address.
+    pub url: String,
     /// The host as the URL names it, which a certificate must be issued for; without brackets.
     pub host: String,
     pub secure: bool,
+}
+
+impl Place {
+    /// Returns whether finding the address takes a DNS server.
+    pub fn needs_dns(&self) -> bool {
+        self.host != "localhost" && self.host.parse::<IpAddr>().is_err()
+    }
 }
 
 /// Resolves the URLs to socket addresses, in order. This may block on DNS.
@@ -33,21 +49,82 @@ pub fn resolve(network: &dyn Network, urls: &[String]) -> io::Result<Vec<Place>>
 
 /// Combines a known IP address with the port and host name of each URL, without a DNS lookup.
 pub fn places_at(urls: &[String], address: IpAddr) -> Vec<Place> {
-    let at = |url: Endpoint| Some(place(&url, SocketAddr::new(address, url.port()?)));
-    urls.iter().filter_map(|url| at(parse(url).ok()?)).collect()
+    let at = |url: &String| {
+        let endpoint = parse(url).ok()?;
+        let address = SocketAddr::new(address, endpoint.port()?);
+        Some(place(url, &endpoint, address))
+    };
+    urls.iter().filter_map(at).collect()
 }
 
 fn places(network: &dyn Network, url: &str) -> io::Result<Vec<Place>> {
-    let url = parse(url).map_err(io::Error::other)?;
-    let addresses = network.resolve(&url.to_string())?.into_iter();
-    Ok(addresses.map(|address| place(&url, address)).collect())
+    let endpoint = parse(url).map_err(io::Error::other)?;
+    let addresses = network.resolve(&endpoint.to_string())?.into_iter();
+    let places = addresses.map(|address| place(url, &endpoint, address));
+    Ok(places.collect())
 }
 
-fn place(url: &Endpoint, address: SocketAddr) -> Place {
+fn place(url: &str, endpoint: &Endpoint, address: SocketAddr) -> Place {
     Place {
         address,
-        host: url.host().to_owned(),
-        secure: url.is_secure() == Some(true),
+        url: url.to_owned(),
+        host: endpoint.host().to_owned(),
+        secure: endpoint.is_secure() == Some(true),
+    }
+}
+
+/// Resolves one list of URLs on a separate thread, so that a silent DNS server blocks no caller.
+#[derive(Default)]
+pub struct Resolver {
+    state: Mutex<Lookups>,
+    done: Condvar,
+}
+
+#[derive(Default)]
+struct Lookups {
+    is_running: bool,
+    /// The URLs of the last completed lookup, and its result.
+    last: Option<(Vec<String>, io::Result<Vec<Place>>)>,
+}
+
+impl Resolver {
+    /// Starts a lookup unless one is running, waits briefly, and returns the latest result.
+    pub fn resolve(
+        self: &Arc<Self>,
+        network: &Arc<dyn Network>,
+        urls: &[String],
+    ) -> io::Result<Vec<Place>> {
+        let any_address = IpAddr::from([0; 4]);
+        if !places_at(urls, any_address).iter().any(Place::needs_dns) {
+            return resolve(&**network, urls);
+        }
+        let is_running = std::mem::replace(&mut self.state.lock().is_running, true);
+        if !is_running {
+            self.start(Arc::clone(network), urls.to_vec())
+                .inspect_err(|_| self.state.lock().is_running = false)?;
+        }
+        let mut state = self.state.lock();
+        if state.is_running {
+            self.done.wait_for(&mut state, LOOKUP_PATIENCE);
+        }
+        match state.last.as_ref().filter(|(asked, _)| asked == urls) {
+            Some((_, Ok(places))) => Ok(places.clone()),
+            Some((_, Err(error))) => Err(io::Error::other(error.to_string())),
+            None => Err(io::Error::other("the DNS lookup has not completed yet")),
+        }
+    }
+
+    fn start(self: &Arc<Self>, network: Arc<dyn Network>, urls: Vec<String>) -> io::Result<()> {
+        let resolver = Arc::clone(self);
+        let thread = spawn("peer-lookup", move || {
+            let result = resolve(&*network, &urls);
+            *resolver.state.lock() = Lookups {
+                is_running: false,
+                last: Some((urls, result)),
+            };
+            resolver.done.notify_all();
+        });
+        thread.map(drop)
     }
 }
 
@@ -75,11 +152,16 @@ mod tests {
         let urls = ["https://a.b:1", "nonsense", "http://[::1]:2/"].map(str::to_owned);
         let at = IpAddr::from([10, 0, 0, 7]);
         let found = places_at(&urls, at);
-        let place = |port, host: &str, secure| Place {
+        let place = |port, url: &String, host: &str, secure| Place {
             address: SocketAddr::new(at, port),
+            url: url.clone(),
             host: host.to_owned(),
             secure,
         };
-        assert_eq!(found, [place(1, "a.b", true), place(2, "::1", false)]);
+        let expected = [
+            place(1, &urls[0], "a.b", true),
+            place(2, &urls[2], "::1", false),
+        ];
+        assert_eq!(found, expected);
     }
 }

@@ -1,10 +1,10 @@
 //! Opens connections to peers with the configured network and certificates, and sends the hello.
 
-use super::address::{self, Place};
+use super::address::Place;
 use super::frame::{FrameError, FrameReader};
 use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, Purpose};
 use super::stream::{PeerStream, failure_within};
-use super::{Local, message};
+use super::{Local, Route, message};
 use crate::peer::{Capabilities, HelloRefusal, PROTOCOL_MIN};
 use crate::tls::Port;
 use quorate_api::tls::HandshakeFailure;
@@ -13,7 +13,6 @@ use quorate_base::env::{Network, Socket};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 use std::io::{self, Write};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,6 +106,26 @@ impl ConnectError {
         }
     }
 
+    /// Returns whether no other address needs to be tried. Any node can be not ready, including one
+    /// that has taken over the peer's old address.
+    pub(super) const fn is_final(&self) -> bool {
+        self.is_from_the_peer() && !matches!(self, Self::Refused(HelloRefusal::NotReady))
+    }
+
+    /// Returns whether the error shows that no member runs at the address.
+    pub(super) fn is_member_down(&self) -> bool {
+        self.is_port_closed() || matches!(self, Self::Refused(HelloRefusal::NotReady))
+    }
+
+    /// Returns the error that says more about the peer, of those from two of its addresses.
+    pub(super) fn or_clearer(self, later: Self) -> Self {
+        match (&self, &later) {
+            (Self::Io(_), Self::Io(_)) if self.is_port_closed() => self,
+            (Self::Io(_), _) => later,
+            _ => self,
+        }
+    }
+
     fn is_port_closed(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
@@ -161,12 +180,11 @@ impl Dialer {
     /// Dials a peer and exchanges hellos in the latest protocol that both speak.
     pub(super) fn open(
         &self,
-        urls: &[String],
-        caller: Option<IpAddr>,
+        place: &Place,
         hello: &Hello,
     ) -> Result<(PeerStream, HelloReply), ConnectError> {
         let attempt = |capabilities| {
-            let stream = self.dial(urls, caller)?;
+            let stream = self.connect(place)?;
             let hello = Hello {
                 capabilities,
                 ..hello.clone()
@@ -200,33 +218,13 @@ impl Dialer {
         Err(ConnectError::Refused(HelloRefusal::Version))
     }
 
-    /// Connects to the first address that accepts, and starts TLS for an `https://` URL. `caller`
-    /// is the peer's last seen IP address, which is tried before a DNS lookup.
-    pub(super) fn dial(
-        &self,
-        urls: &[String],
-        caller: Option<IpAddr>,
-    ) -> Result<PeerStream, ConnectError> {
-        let seen = caller.map(|caller| address::places_at(urls, caller));
-        for place in seen.unwrap_or_default() {
-            if let Ok(stream) = self.connect(&place) {
-                return Ok(stream);
-            }
-        }
-        let places = address::resolve(&*self.network, urls).map_err(ConnectError::Io)?;
-        let mut failure = ConnectError::Io(io::ErrorKind::NotFound.into());
-        for place in places {
-            match self.connect(&place) {
-                Ok(stream) => return Ok(stream),
-                // Keep an earlier "connection refused", which is more informative than this error.
-                Err(ConnectError::Io(_)) if failure.is_port_closed() => {}
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
+    /// Asks the node at `place` for the replicated membership, encoded, and for its epoch.
+    pub(super) fn query_membership(&self, place: &Place) -> Result<(Vec<u8>, u64), ConnectError> {
+        self.negotiate(|capabilities| query(&self.connect(place)?, capabilities))
     }
 
-    pub(super) fn connect(&self, place: &Place) -> Result<PeerStream, ConnectError> {
+    /// Connects to an address, and starts TLS for an `https://` URL.
+    fn connect(&self, place: &Place) -> Result<PeerStream, ConnectError> {
         let tls = match (place.secure, &self.tls) {
             (false, Some(_)) if !self.allows_plaintext => {
                 return Err(ConnectError::Scheme(
@@ -263,28 +261,15 @@ impl Dialer {
 pub(crate) fn connect_snapshot(
     local: &Local,
     peer: u64,
-    urls: &[String],
+    route: &Route,
 ) -> Result<PeerStream, ConnectError> {
     let hello = local.hello(peer, Purpose::Snapshot);
-    let (stream, reply) = local.dialer.open(urls, None, &hello)?;
+    let (stream, reply) = route.open(&hello)?;
     if reply.member != peer {
         return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
     }
     expect_silence(stream.socket()).map_err(ConnectError::Io)?;
     Ok(stream)
-}
-
-/// Asks the node at `urls` for the replicated membership, encoded, and for its epoch.
-pub(crate) fn query_membership(
-    dialer: &Dialer,
-    urls: &[String],
-) -> Result<(Vec<u8>, u64), ConnectError> {
-    dialer.negotiate(|capabilities| query(&dialer.dial(urls, None)?, capabilities))
-}
-
-/// Like [`query_membership`], at an address that is already resolved.
-pub(super) fn query_at(dialer: &Dialer, place: &Place) -> Result<(Vec<u8>, u64), ConnectError> {
-    dialer.negotiate(|capabilities| query(&dialer.connect(place)?, capabilities))
 }
 
 fn query(

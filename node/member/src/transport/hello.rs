@@ -24,6 +24,8 @@ const MAGIC: [u8; 8] = *b"quorate\n";
 pub enum Purpose {
     /// A long-lived stream of Raft messages and other peer messages.
     Messages,
+    /// A second stream, for log entries, so that they delay no other message. It needs protocol 7.
+    Entries,
     /// One snapshot, so that it delays no message.
     Snapshot,
     /// One membership query, from a node that has no identity yet or does not know a caller.
@@ -37,7 +39,7 @@ impl Purpose {
     /// Returns whether only a cluster member may open a connection for this purpose.
     pub(super) const fn is_a_members(self) -> bool {
         match self {
-            Self::Messages | Self::Snapshot => true,
+            Self::Messages | Self::Entries | Self::Snapshot => true,
             Self::Query | Self::Confirm => false,
         }
     }
@@ -90,6 +92,7 @@ codec! {
         2 = Snapshot,
         3 = Query,
         4 = Confirm,
+        5 = Entries,
     }
 
     enum HelloRefusal {

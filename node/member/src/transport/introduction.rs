@@ -8,13 +8,12 @@
 //! joined. It then asks the members that it does know for the address (C15). This module does not
 //! track which incarnations were seen before.
 
-use super::dialer::query_membership;
 use super::hello::{Hello, Purpose};
-use super::{Links, Local, Sink};
+use super::{Links, Local, Route, Sink};
 
 /// Returns whether the caller is the member that it claims to be. Blocks while peers respond.
 pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello: &Hello) -> bool {
-    let Some(urls) = known_urls(local, links, sink, hello.from) else {
+    let Some(mut route) = known_route(local, links, sink, hello.from) else {
         return false;
     };
     let question = Hello {
@@ -22,35 +21,33 @@ pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello:
         ..local.hello(hello.from, Purpose::Confirm)
     };
     // Dial only the member's known address, never the address that the call came from.
-    let dialer = local.dialer.toward(&urls, &hello.peer_urls);
-    let answer = dialer.open(&urls, None, &question);
+    route.dialer = local.dialer.toward(&route.urls, &hello.peer_urls);
+    let answer = route.open(&question);
     answer.is_ok_and(|(_, answer)| answer.member == hello.from)
 }
 
-/// Returns the peer URLs of `member`, from this member's links or else from its peers or seeds.
-fn known_urls(local: &Local, links: &Links, sink: &dyn Sink, member: u64) -> Option<Vec<String>> {
-    let known: Vec<(u64, Vec<String>)> = {
+/// Returns the route to `member`, from this member's links or else from its peers or seeds.
+fn known_route(local: &Local, links: &Links, sink: &dyn Sink, member: u64) -> Option<Route> {
+    let known: Vec<(u64, Route)> = {
         let links = links.lock();
-        links
-            .iter()
-            .map(|(id, link)| (*id, link.route().urls))
-            .collect()
+        links.iter().map(|(id, link)| (*id, link.route())).collect()
     };
-    if let Some((_, urls)) = known.iter().find(|(id, _)| *id == member) {
-        return Some(urls.clone());
+    if let Some((_, route)) = known.iter().find(|(id, _)| *id == member) {
+        return Some(route.clone());
     }
-    let ask = |urls: &[String]| {
-        let (membership, epoch) = query_membership(&local.dialer, urls).ok()?;
+    let ask = |route: &Route| {
+        let (membership, epoch) = route.query_membership().ok()?;
         (epoch == local.epoch).then_some(membership)
     };
-    let mut answers = known.iter().filter_map(|(_, urls)| ask(urls)).peekable();
+    let mut answers = known.iter().filter_map(|(_, route)| ask(route)).peekable();
     // The seeds from the join are queried only if no known member responds.
     let needs_seeds = answers.peek().is_none();
     let seeds = local.seeds.iter().filter(|_| needs_seeds);
-    let seeds = seeds.map(std::slice::from_ref).filter_map(ask);
-    answers
+    let seeds = seeds.filter_map(|url| ask(&Route::new(&local.dialer, std::slice::from_ref(url))));
+    let urls = answers
         .chain(seeds)
-        .find_map(|membership| sink.urls_in(&membership, member))
+        .find_map(|membership| sink.urls_in(&membership, member))?;
+    Some(Route::new(&local.dialer, &urls))
 }
 
 /// Returns whether `question` refers to a call from this member's current incarnation.

@@ -6,12 +6,12 @@ use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use super::hello::check_urls;
 use crate::peer::{
     CallRefusal, ForwardRefusal, LeaseQuestion, MemberChange, MemberRequest, PeerMessage,
-    ResourceReport,
+    ResourceReport, ServingReport,
 };
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 
 /// The first bytes of the frames that have no codec table. [`PeerMessage`] uses 3 to 9 and 16 to
-/// 26, and `SnapshotMessage` uses 11 to 15.
+/// 28, and `SnapshotMessage` uses 11 to 15.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
     pub const HELLO_REPLY: u8 = 2;
@@ -38,6 +38,8 @@ codec! {
         24 = BackupReport { report },
         25 = BackupCheck,
         26 = Resources { report },
+        27 = Serving { report },
+        28 = CheckForwards { term, first, last },
     }
 
     enum ForwardRefusal {
@@ -45,6 +47,7 @@ codec! {
         2 = Busy,
         3 = Inadmissible,
         4 = NoSpace,
+        5 = Lost,
     }
 
     enum MemberChange {
@@ -71,6 +74,7 @@ codec! {
     }
 
     struct ResourceReport { disk_wait_ms, is_disk_short, memory_bytes, state_bytes, wants_turn, rewriter }
+    struct ServingReport { has_quorum, is_lagging, is_leaving, is_drained, removes }
     struct LeaseQuestion { id, renews }
     struct MemberRequest { caller, change }
 }

@@ -1,7 +1,8 @@
 //! The peer transport: length-prefixed, checksummed frames over TCP.
 //!
-//! Two members use one connection in each direction. Each snapshot gets a separate connection, so
-//! that it does not delay other messages. The scheme of a URL decides whether TLS is used.
+//! Two members use two connections in each direction: one for log entries, and one for all other
+//! messages. Each snapshot gets a separate connection too. Heartbeats therefore never wait behind
+//! bulk data. The scheme of a URL decides whether TLS is used.
 //!
 //! ```text
 //! member A                          member B
@@ -19,7 +20,7 @@
 //! The transport never blocks the member. If a peer is too slow, its connection is dropped, and
 //! Raft resends what is needed. The transport does not depend on Raft's rules or on storage.
 
-use crate::peer::{Capabilities, HelloRefusal, PeerMessage};
+use crate::peer::{Capabilities, HelloRefusal, Lane, PeerMessage};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::{OwnIncarnation, PeerIncarnation, PeerStart};
 mod address;
@@ -28,8 +29,10 @@ mod frame;
 mod hello;
 mod introduction;
 mod message;
+mod outbound;
 mod probe;
 mod receiver;
+mod route;
 mod sender;
 mod snapshot_message;
 mod stream;
@@ -38,23 +41,24 @@ mod turn;
 
 #[cfg(test)]
 pub(crate) use dialer::connect_snapshot;
-pub(crate) use dialer::query_membership;
 pub use dialer::{ConnectError, Dialer};
 pub use frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES, put_frame};
 pub use hello::{Hello, HelloReply, Purpose};
+pub use outbound::Sent;
 pub use quorate_base::codec::DecodeError;
-pub use sender::Sent;
+pub(crate) use route::Route;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use snapshot_message::SnapshotMessage;
 #[cfg(test)]
 pub(crate) use stream::PeerStream;
-pub(crate) use transfer::{BEAT, Beat, IncomingSnapshot};
-pub use transfer::{SnapshotOffer, TransferError, send_snapshot};
+pub(crate) use transfer::{BEAT, Beat, IncomingSnapshot, send_snapshot};
+pub use transfer::{SnapshotOffer, TransferError};
 pub(crate) use turn::SnapshotTurn;
 
 use crate::metrics::PeerMetrics;
 use quorate_base::env::Listener;
 use quorate_base::env::locks::Mutex;
+use quorate_storage::{PeerAddress, PeerAddresses};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -74,6 +78,10 @@ pub struct Local {
     pub peer_urls: Vec<String>,
     /// The peer URLs from when this member joined. They are queried if no known member responds.
     pub seeds: Vec<String>,
+    /// Where the peers were reached before this start.
+    pub addresses: PeerAddresses,
+    /// The election timeout. A connection that is silent for this long is replaced.
+    pub election_ms: u64,
     /// Opens this member's outgoing peer connections.
     pub dialer: Dialer,
 }
@@ -86,14 +94,6 @@ pub struct PeerPort {
     pub plaintext: Vec<Box<dyn Listener>>,
     /// Opens outgoing connections. Its TLS settings also apply to callers on `listeners`.
     pub dialer: Dialer,
-}
-
-/// The route to a peer that last worked, or else its stored URLs.
-#[derive(Clone)]
-pub(crate) struct Route {
-    pub dialer: Dialer,
-    pub urls: Vec<String>,
-    place: Option<address::Place>,
 }
 
 impl Local {
@@ -226,10 +226,10 @@ impl Transport {
     }
 
     /// Sends whole frames to a peer without blocking; see [`Sent`].
-    pub fn send(&self, to: u64, frames: Vec<u8>, must_connect: bool) -> Sent {
+    pub fn send(&self, to: u64, lane: Lane, frames: Vec<u8>, must_connect: bool) -> Sent {
         let link = self.links.lock().get(&to).cloned();
         match link {
-            Some(link) => link.send(frames, must_connect),
+            Some(link) => link.send(lane, frames, must_connect),
             None => Sent::Disconnected,
         }
     }
@@ -239,6 +239,20 @@ impl Transport {
     pub fn connection(&self, peer: u64) -> Option<(u64, Capabilities)> {
         let link = self.links.lock().get(&peer).cloned();
         link?.connection()
+    }
+
+    /// Returns whether the host of `peer` responds, but no member runs there.
+    pub fn is_refused(&self, peer: u64) -> bool {
+        let link = self.links.lock().get(&peer).cloned();
+        link.is_some_and(|link| link.is_refused())
+    }
+
+    /// Returns the last working address of each peer whose URL needs DNS.
+    pub fn addresses(&self) -> Vec<(u64, PeerAddress)> {
+        let links = self.links.lock();
+        let links = links.iter();
+        let addresses = links.filter_map(|(id, link)| Some((*id, link.address()?)));
+        addresses.collect()
     }
 
     /// Returns how a peer is reached, or `None` if no URL of it is known.

@@ -4,9 +4,8 @@
 //! of a host on which the process has exited also refuses new connections. A host that is down or
 //! unreachable does neither, so only the election timeout detects it.
 
-use super::dialer::{ConnectError, query_at, query_membership};
+use super::dialer::ConnectError;
 use super::{Hello, Links, Route, Sink};
-use crate::peer::HelloRefusal;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::sleep;
 use quorate_base::incarnation::PeerIncarnation;
@@ -46,9 +45,9 @@ fn is_down(route: &Route) -> bool {
     let attempt = |pause_ms| {
         sleep(Duration::from_millis(pause_ms));
         // Prefer the last address: DNS is slow, and the name of a deleted pod no longer resolves.
-        let response = match &route.place {
-            Some(place) => query_at(&route.dialer, place),
-            None => query_membership(&route.dialer, &route.urls),
+        let response = match route.known.first() {
+            Some(place) => route.dialer.query_membership(place),
+            None => route.query_membership(),
         };
         response.map_or_else(|error| judge(&error), |_| Some(false))
     };
@@ -58,13 +57,11 @@ fn is_down(route: &Route) -> bool {
 /// Returns whether a failed probe shows that the peer is down, or `None` to try again.
 fn judge(error: &ConnectError) -> Option<bool> {
     match error {
+        _ if error.is_member_down() => Some(true),
         ConnectError::Io(error) => match error.kind() {
-            ErrorKind::ConnectionRefused => Some(true),
             ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => None,
             _ => Some(false),
         },
-        // The process is stopping, or has already been restarted.
-        ConnectError::Refused(HelloRefusal::NotReady) => Some(true),
         ConnectError::Tls(_) | ConnectError::Protocol(_) => None,
         ConnectError::Scheme(_)
         | ConnectError::Refused(_)
@@ -77,6 +74,7 @@ fn judge(error: &ConnectError) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer::HelloRefusal;
 
     #[test]
     fn probe_reports_peer_down_only_if_its_port_is_closed_or_it_is_not_ready() {

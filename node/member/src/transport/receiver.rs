@@ -97,12 +97,8 @@ struct Shared {
 /// An open connection, kept so that it can be closed.
 struct Open {
     stream: Arc<dyn Socket>,
-    /// The peer that sends messages on this connection, or 0.
-    peer: u64,
-    /// The peer that sends a snapshot on this connection, or 0.
-    snapshot_from: u64,
-    /// Whether the caller was accepted as a member, which protects the connection from eviction.
-    admitted: bool,
+    /// The member that was accepted, and its purpose. It protects the connection from eviction.
+    member: Option<(u64, Purpose)>,
 }
 
 pub(super) struct Acceptor {
@@ -171,7 +167,8 @@ impl Acceptor {
 
     pub(super) fn disconnect(&self, peer: u64) {
         for open in self.shared.open.lock().values() {
-            if open.peer == peer {
+            let is_messages = |purpose| open.member == Some((peer, purpose));
+            if is_messages(Purpose::Messages) || is_messages(Purpose::Entries) {
                 open.stream.shutdown(Shutdown::Both);
             }
         }
@@ -221,15 +218,8 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener, tls: Option<&Arc<Port>>
                 continue;
             }
             let stream = Arc::clone(&stream);
-            open.insert(
-                number,
-                Open {
-                    stream,
-                    peer: 0,
-                    snapshot_from: 0,
-                    admitted: false,
-                },
-            );
+            let member = None;
+            open.insert(number, Open { stream, member });
         }
         let (thread, tls) = (Arc::clone(shared), tls.cloned());
         let spawned = spawn("peer-receive", move || {
@@ -266,7 +256,7 @@ fn report(shared: &Shared, from: SocketAddr, reason: &Closed) {
 /// Closes the oldest connection of an unidentified caller, and returns whether there was one. This
 /// keeps idle connections from locking out a peer.
 fn make_room(open: &mut BTreeMap<u64, Open>) -> bool {
-    let stranger = open.iter().find(|(_, open)| !open.admitted);
+    let stranger = open.iter().find(|(_, open)| open.member.is_none());
     let Some(number) = stranger.map(|(number, _)| *number) else {
         return false;
     };
@@ -309,10 +299,8 @@ fn serve(
         (refusal, ..) => return Err(Closed::Refused(refusal.unwrap_or(HelloRefusal::NotReady))),
     };
     reader.limit(FRAME_BYTES_MAX);
-    if hello.purpose.is_a_members()
-        && let Some(open) = shared.open.lock().get_mut(&number)
-    {
-        open.admitted = true;
+    if hello.purpose.is_a_members() {
+        register(shared, number, (hello.from, hello.purpose));
     }
     match hello.purpose {
         Purpose::Confirm => Ok(()),
@@ -325,17 +313,17 @@ fn serve(
         }
         Purpose::Snapshot => {
             expect_silence(&**socket)?;
-            if let Some(open) = shared.open.lock().get_mut(&number) {
-                open.snapshot_from = hello.from;
-            }
             if let Some(turn) = turn {
                 let (to, from) = (local.member, hello.from);
                 transfer::receive(&*shared.sink, to, from, turn, &mut reader, &stream);
             }
             Ok(())
         }
+        Purpose::Entries => {
+            socket.set_read_timeout(FRAME_CHECK_INTERVAL)?;
+            receive(shared, &local, hello.from, &mut reader)
+        }
         Purpose::Messages => {
-            replace(shared, number, hello.from);
             shared.restarts.check(&*shared.sink, &hello);
             shared.sink.connected(hello.from, &hello.peer_urls);
             let link = shared.links.lock().get(&hello.from).cloned();
@@ -433,13 +421,13 @@ fn is_timeout(error: &io::Error) -> bool {
     )
 }
 
-/// Makes this the peer's only message connection, and closes any older one.
-fn replace(shared: &Shared, number: u64, peer: u64) {
+/// Records who uses a connection. It closes an older stream of messages with the same purpose.
+fn register(shared: &Shared, number: u64, member: (u64, Purpose)) {
     let mut open = shared.open.lock();
     for (other, open) in open.iter_mut() {
         if *other == number {
-            open.peer = peer;
-        } else if open.peer == peer {
+            open.member = Some(member);
+        } else if open.member == Some(member) && member.1 != Purpose::Snapshot {
             open.stream.shutdown(Shutdown::Both);
         }
     }
@@ -452,7 +440,7 @@ fn make_way(shared: &Shared, caller: u64) {
         return;
     }
     for open in shared.open.lock().values() {
-        if open.snapshot_from != 0 && open.snapshot_from != caller {
+        if matches!(open.member, Some((from, Purpose::Snapshot)) if from != caller) {
             open.stream.shutdown(Shutdown::Both);
         }
     }

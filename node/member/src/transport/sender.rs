@@ -1,44 +1,55 @@
-//! The outgoing side of the transport: one dialed connection and a bounded backlog per peer.
+//! The link to one peer: dials its two connections, and replaces them when they fail.
 //!
-//! The thread that runs the member writes directly to the socket if that does not block. The rest
-//! waits in the backlog for the link's own thread, which also dials and encrypts large chunks.
-//!
-//! If the backlog exceeds its limit, the connection is dropped instead of blocking the member. Raft
-//! resends what is needed. This module assumes that each chunk contains complete frames, and does
-//! not interpret them.
+//! The control connection decides whether the peer counts as connected. The connection for entries
+//! exists only alongside it. Without that one, entries use the control connection too.
 
-use super::dialer::{ConnectError, query_membership};
+use super::address::{self, Place, Resolver};
+use super::dialer::ConnectError;
 use super::hello::{Hello, Purpose};
+use super::outbound::{Outbound, Sent};
 use super::stream::PeerStream;
 use super::{Local, Route, Sink};
 use crate::metrics::PeerMetrics;
-use crate::peer::{Capabilities, HelloRefusal};
+use crate::peer::{Capabilities, HelloRefusal, Lane};
 use crate::tls::Side;
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::spawn;
 use quorate_base::incarnation::PeerIncarnation;
 use quorate_kv::Members;
-use std::collections::{BTreeSet, VecDeque};
-use std::io::{self, Write};
-use std::net::{IpAddr, Shutdown};
+use quorate_storage::PeerAddress;
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum bytes queued for a slow connection.
-pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
-/// The maximum bytes kept for a disconnected peer. Only the latest frames are kept, because a
-/// returning peer would otherwise respond to every heartbeat that it missed.
-pub const BACKLOG_DISCONNECTED_BYTES_MAX: usize = 256 << 10;
-/// The maximum bytes of the backlog that are combined into one write.
-const PIECE_BYTES_MAX: usize = 256 << 10;
 /// Longest time a blocking write may take before the connection is given up.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before the first redial of a peer. It doubles after each failure, up to a maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// How long a refused connection counts as evidence that the peer is down. It covers the backoff.
+const REFUSAL_MS: u64 = 1500;
+/// The shortest silence after which a connection is replaced. TCP needs time to retransmit.
+const SILENCE_MS_MIN: u64 = 1000;
+/// How long entries use the control connection after their own has failed. If the network drops
+/// large packets, they then hold up the heartbeats, and the peers elect another leader.
+const SHARING_TIME: Duration = Duration::from_secs(10);
 
 type Connected = (PeerStream, PeerIncarnation, Capabilities);
 
+/// The control connection of a link.
+#[derive(Clone, PartialEq, Eq)]
+struct Connection {
+    /// Counts the connections of this link.
+    number: u64,
+    since_ms: u64,
+    /// The process at the other end, and its capabilities.
+    life: PeerIncarnation,
+    capabilities: Capabilities,
+}
+
+#[derive(Default)]
 struct State {
     /// The URLs in the membership.
     urls: Vec<String>,
@@ -46,16 +57,13 @@ struct State {
     advertised: Vec<String>,
     /// The route of the last connection.
     route: Option<Route>,
-    stream: Option<Arc<PeerStream>>,
-    life: Option<PeerIncarnation>,
-    /// When `stream` was established, in ms, and the capabilities of the process at its other end.
-    connection: Option<(u64, Capabilities)>,
+    /// The address of the last connection, which may be from before this process started.
+    place: Option<Place>,
+    connection: Option<Connection>,
     /// The IP address and incarnation of the peer's last call, until that address has been dialed.
     caller: Option<(IpAddr, PeerIncarnation)>,
-    backlog: VecDeque<Vec<u8>>,
-    backlog_bytes: usize,
-    /// The link's thread is writing, so no other thread may write.
-    writing: bool,
+    /// When the last dial found that the peer is down, or `None` if it had another result.
+    refused_ms: Option<u64>,
     closed: bool,
 }
 
@@ -64,18 +72,12 @@ pub(super) struct Link {
     local: Arc<Local>,
     sink: Arc<dyn Sink>,
     counters: PeerMetrics,
+    /// The lookups of the stored URLs, and those of the advertised ones.
+    resolvers: [Arc<Resolver>; 2],
+    control: Outbound,
+    entries: Outbound,
     state: Mutex<State>,
     wake: Condvar,
-}
-
-/// The outcome of an attempt to send to a peer. It never confirms delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sent {
-    /// Written, or waiting for a live connection.
-    Accepted,
-    /// There is no connection, and nothing was sent. Without `must_connect`, the frames may go
-    /// later.
-    Disconnected,
 }
 
 impl Link {
@@ -85,47 +87,71 @@ impl Link {
         local: Arc<Local>,
         sink: Arc<dyn Sink>,
     ) -> io::Result<Arc<Self>> {
-        let state = State {
-            urls,
-            advertised: Vec::new(),
-            route: None,
-            stream: None,
-            life: None,
-            connection: None,
-            caller: None,
-            backlog: VecDeque::new(),
-            backlog_bytes: 0,
-            writing: false,
-            closed: false,
-        };
+        let saved = local.addresses.by_member.get(&peer);
+        let place = saved.and_then(|PeerAddress { url, ip }| {
+            address::places_at(std::slice::from_ref(url), ip.parse().ok()?).pop()
+        });
         let counters = sink.counters(local.member, peer);
         let link = Arc::new(Self {
+            control: Outbound::new(counters.clone()),
+            entries: Outbound::new(counters.clone()),
             counters,
             peer,
             local,
             sink,
-            state: Mutex::new(state),
+            resolvers: Default::default(),
+            state: Mutex::new(State {
+                urls,
+                place,
+                ..State::default()
+            }),
             wake: Condvar::new(),
         });
-        let thread = Arc::clone(&link);
-        spawn(&format!("peer-{peer:x}"), move || thread.run()).map(|_| link)
+        let control = Arc::clone(&link);
+        let entries = Arc::clone(&link);
+        spawn(&format!("peer-{peer:x}"), move || control.run_control())
+            .and_then(|_| spawn(&format!("entries-{peer:x}"), move || entries.run_entries()))
+            .inspect_err(|_| link.close())?;
+        Ok(link)
     }
 
+    /// Returns when the control connection was established, and the peer's capabilities.
     pub(super) fn connection(&self) -> Option<(u64, Capabilities)> {
-        self.state.lock().connection.clone()
+        let connection = self.state.lock().connection.clone()?;
+        let is_open = self.control.is_connected();
+        is_open.then_some((connection.since_ms, connection.capabilities))
     }
 
+    /// Returns whether the peer's host responds, but no member runs there.
+    pub(super) fn is_refused(&self) -> bool {
+        let refused_ms = self.state.lock().refused_ms;
+        refused_ms.is_some_and(|at_ms| self.sink.now_ms() < at_ms + REFUSAL_MS)
+    }
+
+    /// Returns the last working address, unless the URL leads there without DNS.
+    pub(super) fn address(&self) -> Option<PeerAddress> {
+        let place = self.state.lock().place.clone().filter(Place::needs_dns)?;
+        Some(PeerAddress {
+            url: place.url,
+            ip: place.address.ip().to_string(),
+        })
+    }
+
+    /// Returns the route that last worked, or else the one to the stored URLs.
     pub(super) fn route(&self) -> Route {
         let state = self.state.lock();
-        let stored = || self.route_to(&state.urls, &state.advertised);
+        let stored = || self.route_to(&state, &state.urls, &state.advertised);
         state.route.clone().unwrap_or_else(stored)
     }
 
-    fn route_to(&self, urls: &[String], advertised: &[String]) -> Route {
+    fn route_to(&self, state: &State, urls: &[String], advertised: &[String]) -> Route {
+        let known = state.place.iter().filter(|place| urls.contains(&place.url));
+        let resolver = &self.resolvers[usize::from(urls != state.urls)];
         Route {
             dialer: self.local.dialer.toward(urls, advertised),
             urls: urls.to_vec(),
-            place: None,
+            known: known.cloned().collect(),
+            resolver: Some(Arc::clone(resolver)),
         }
     }
 
@@ -134,7 +160,7 @@ impl Link {
         let mut state = self.state.lock();
         if !urls.is_empty() && state.urls != urls {
             state.urls = urls.to_vec();
-            self.wake.notify_one();
+            self.wake.notify_all();
         }
     }
 
@@ -142,139 +168,167 @@ impl Link {
     /// because that process has exited even if the network never reports it. `from` is dialed next,
     /// because it shows the peer's new address before DNS does.
     pub(super) fn called(&self, from: IpAddr, hello: &Hello) {
-        let (mut state, life) = (self.state.lock(), hello.life);
+        let mut state = self.state.lock();
         state.advertised.clone_from(&hello.peer_urls);
-        if state.stream.is_none() {
-            state.caller = Some((from, life));
-            self.wake.notify_one();
-        } else if state.life != Some(life) {
-            state.caller = Some((from, life));
-            self.drop_stream(&mut state);
+        state.refused_ms = None;
+        let is_same = |connection: &Connection| connection.life == hello.life;
+        if state.connection.as_ref().is_some_and(is_same) && self.control.is_connected() {
+            return;
         }
+        state.caller = Some((from, hello.life));
+        if state.connection.is_some() {
+            self.disconnect(&mut state);
+        }
+        self.wake.notify_all();
     }
 
-    /// Sends complete frames without blocking. With `must_connect`, they are dropped if there is no
-    /// connection, so that the caller knows that they were not sent.
-    pub(super) fn send(&self, mut frames: Vec<u8>, must_connect: bool) -> Sent {
-        let mut state = self.state.lock();
-        let Some(stream) = state.stream.clone() else {
-            self.counters.sent_failures.inc();
-            if !must_connect {
-                keep(&mut state, frames);
-            }
-            return Sent::Disconnected;
-        };
-        if state.writing || !state.backlog.is_empty() {
-            if state.backlog_bytes + frames.len() > BACKLOG_BYTES_MAX {
-                // The oldest chunk may start within a frame, so no part of the stream can be
-                // skipped. A peer this far behind gets a new connection.
-                self.counters.sent_failures.inc();
-                self.drop_stream(&mut state);
-                return Sent::Disconnected;
-            }
-            state.backlog_bytes += frames.len();
-            state.backlog.push_back(frames);
-            if !state.writing {
-                state.writing = true;
-                self.wake.notify_one();
-            }
-            return Sent::Accepted;
+    /// Sends complete frames without blocking. See [`Outbound::send`].
+    pub(super) fn send(&self, lane: Lane, frames: Vec<u8>, must_connect: bool) -> Sent {
+        match lane {
+            Lane::Entries if self.entries.is_connected() => self.entries.send(frames, must_connect),
+            Lane::Entries | Lane::Control => self.control.send(frames, must_connect),
         }
-        let Ok(written) = stream.write_now(&frames) else {
-            self.counters.sent_failures.inc();
-            self.drop_stream(&mut state);
-            return Sent::Disconnected;
-        };
-        self.counters.sent_bytes.inc_by(written.bytes as u64);
-        if written.bytes < frames.len() || written.needs_flush {
-            // The first chunk of the backlog may begin within a frame, or be empty. The link's
-            // thread writes and flushes it before anything else may be written.
-            frames.drain(..written.bytes);
-            state.backlog_bytes += frames.len();
-            state.backlog.push_back(frames);
-            state.writing = true;
-            self.wake.notify_one();
-        }
-        Sent::Accepted
     }
 
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         state.closed = true;
-        self.drop_stream(&mut state);
+        self.disconnect(&mut state);
     }
 
-    fn drop_stream(&self, state: &mut State) {
-        if let Some(stream) = state.stream.take() {
-            stream.socket().shutdown(Shutdown::Both);
-        }
-        // The remaining bytes may start within a frame, so a new connection cannot use them.
-        state.backlog.clear();
-        state.backlog_bytes = 0;
-        state.writing = false;
+    fn disconnect(&self, state: &mut State) {
         state.connection = None;
-        self.wake.notify_one();
+        if self.control.is_connected() {
+            self.control.disconnect();
+        }
+        self.entries.disconnect();
+        self.wake.notify_all();
     }
 
-    fn run(&self) {
+    /// Keeps the control connection open until the link is closed.
+    fn run_control(&self) {
         let mut backoff = BACKOFF_MIN;
-        let (mut complained, mut has_logged_lists) = (None, false);
-        while let Some((urls, caller)) = self.target() {
-            match self.connect_anywhere(&urls, caller) {
-                Ok((stream, life, capabilities)) => {
-                    // The start script of Bitnami's etcd image waits for this exact log message.
-                    tracing::info!(
-                        peer = %format_args!("{:x}", self.peer),
-                        version = %capabilities.version,
-                        protocol = capabilities.protocol,
-                        "established TCP streaming connection with remote peer"
-                    );
+        let mut complained = None;
+        let mut has_logged_lists = false;
+        for number in 0.. {
+            let Some(caller) = self.next_caller() else {
+                return;
+            };
+            let failure = match self.connect_anywhere(caller) {
+                Ok(connected) => {
                     backoff = BACKOFF_MIN;
                     complained = None;
-                    self.counters.active.set(1);
-                    self.serve(&Arc::new(stream), life, capabilities);
-                    self.counters.active.set(0);
-                    self.counters.disconnected.inc();
+                    self.serve_control(number, connected);
+                    continue;
                 }
-                Err(failure) => {
-                    if let ConnectError::Refused(refusal) = failure {
-                        self.sink.refused(self.local.member, self.peer, refusal);
-                    }
-                    if let (ConnectError::Tls(failure), Some(port)) =
-                        (&failure, &self.local.dialer.tls)
-                    {
-                        port.count(Side::Dial, failure.reason);
-                    }
-                    // Log each kind of failure once, because a peer may be down for days.
-                    let text = failure.to_string();
-                    if complained.as_ref() != Some(&text) {
-                        let peer = format_args!("{:x}", self.peer);
-                        tracing::warn!(%peer, ?urls, reason = %text, "cannot connect to peer");
-                        complained = Some(text);
-                    }
-                    if matches!(failure, ConnectError::Refused(HelloRefusal::OtherCluster)) {
-                        has_logged_lists =
-                            has_logged_lists || self.log_both_member_lists(&urls).is_some();
-                    }
-                    let mut state = self.state.lock();
-                    if !state.closed && state.caller.is_none() {
-                        self.wake.wait_for(&mut state, backoff);
-                    }
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                Err(failure) => failure,
+            };
+            self.report(&failure, &mut complained);
+            if matches!(failure, ConnectError::Refused(HelloRefusal::OtherCluster)) {
+                has_logged_lists = has_logged_lists || self.log_both_member_lists().is_some();
+            }
+            let mut state = self.state.lock();
+            state.refused_ms = failure.is_member_down().then(|| self.sink.now_ms());
+            if !state.closed && state.caller.is_none() {
+                self.wake.wait_for(&mut state, backoff);
+            }
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    /// Uses a new control connection until it is lost.
+    fn serve_control(&self, number: u64, (stream, life, capabilities): Connected) {
+        // The start script of Bitnami's etcd image waits for this exact log message.
+        tracing::info!(
+            peer = %format_args!("{:x}", self.peer),
+            version = %capabilities.version,
+            protocol = capabilities.protocol,
+            "established TCP streaming connection with remote peer"
+        );
+        let mut state = self.state.lock();
+        let has_restarted = state.caller.is_some_and(|(_, called)| called != life);
+        if state.closed || has_restarted {
+            return;
+        }
+        state.caller = None;
+        state.connection = Some(Connection {
+            number,
+            since_ms: self.sink.now_ms(),
+            life,
+            capabilities,
+        });
+        self.control.attach(stream);
+        self.wake.notify_all();
+        drop(state);
+        self.counters.active.set(1);
+        self.control.write_backlog();
+        self.disconnect(&mut self.state.lock());
+        self.counters.active.set(0);
+        self.counters.disconnected.inc();
+    }
+
+    /// Keeps a connection for entries next to each control connection, until the link is closed.
+    fn run_entries(&self) {
+        let mut state = self.state.lock();
+        while !state.closed {
+            let control = state.connection.clone();
+            let Some(control) = control.filter(|it| it.capabilities.protocol >= 7) else {
+                self.wake.wait(&mut state);
+                continue;
+            };
+            drop(state);
+            let pause = match self.connect(&self.route(), Purpose::Entries) {
+                Ok((stream, life, _)) if life == control.life => {
+                    self.serve_entries(&control, stream);
+                    SHARING_TIME
                 }
+                Ok(_) | Err(_) => BACKOFF_MAX,
+            };
+            state = self.state.lock();
+            if state.connection.as_ref() == Some(&control) {
+                self.wake.wait_for(&mut state, pause);
             }
         }
     }
 
+    /// Uses a new connection for entries until it or `control` is lost.
+    fn serve_entries(&self, control: &Connection, stream: PeerStream) {
+        let state = self.state.lock();
+        if state.connection.as_ref() == Some(control) {
+            self.entries.attach(stream);
+            drop(state);
+            self.entries.write_backlog();
+        }
+    }
+
+    /// Passes on why a dial has failed. Each kind of failure is logged once, because a peer may be
+    /// down for days.
+    fn report(&self, failure: &ConnectError, complained: &mut Option<String>) {
+        match (failure, &self.local.dialer.tls) {
+            (ConnectError::Refused(refusal), _) => {
+                self.sink.refused(self.local.member, self.peer, *refusal);
+            }
+            (ConnectError::Tls(failure), Some(port)) => port.count(Side::Dial, failure.reason),
+            _ => {}
+        }
+        let reason = failure.to_string();
+        if complained.as_ref() != Some(&reason) {
+            let urls = self.state.lock().urls.clone();
+            let peer = format_args!("{:x}", self.peer);
+            tracing::warn!(%peer, ?urls, %reason, "cannot connect to peer");
+            *complained = Some(reason);
+        }
+    }
+
     /// Logs this member's and the peer's member lists. Returns `None` if one is unavailable.
-    fn log_both_member_lists(&self, urls: &[String]) -> Option<()> {
+    fn log_both_member_lists(&self) -> Option<()> {
         let peer_urls = |encoded: &[u8]| {
             let members = Members::decode(encoded).ok()?.members.into_values();
             Some(BTreeSet::from_iter(members.flat_map(|it| it.peer_urls)))
                 .filter(|it| !it.is_empty())
         };
         let ours = peer_urls(&self.sink.membership()?)?;
-        let theirs = peer_urls(&query_membership(&self.local.dialer, urls).ok()?.0)?;
+        let theirs = peer_urls(&self.route().query_membership().ok()?.0)?;
         tracing::error!(
             ?ours,
             ?theirs,
@@ -286,30 +340,36 @@ impl Link {
         Some(())
     }
 
-    /// Returns the URLs and the last caller address to dial, or `None` if the link is closed.
-    fn target(&self) -> Option<(Vec<String>, Option<IpAddr>)> {
+    /// Takes the address of the peer's last call, if any. Returns `None` if the link is closed.
+    fn next_caller(&self) -> Option<Option<IpAddr>> {
         let mut state = self.state.lock();
         let caller = state.caller.take().map(|(from, _)| from);
-        (!state.closed).then(|| (state.urls.clone(), caller))
+        (!state.closed).then_some(caller)
     }
 
     /// Tries the stored URLs, and then those that the peer has advertised. The stored ones come
     /// first, because a member that restarts without its initial flags advertises the defaults.
-    fn connect_anywhere(
-        &self,
-        urls: &[String],
-        caller: Option<IpAddr>,
-    ) -> Result<Connected, ConnectError> {
-        let advertised = self.state.lock().advertised.clone();
-        let has_others = advertised.iter().any(|url| !urls.contains(url));
-        let failure = match self.connect(self.route_to(urls, &advertised), caller) {
-            Err(failure) if has_others && !failure.is_from_the_peer() => failure,
-            result => return result,
-        };
+    fn connect_anywhere(&self, caller: Option<IpAddr>) -> Result<Connected, ConnectError> {
+        let state = self.state.lock();
+        let urls = state.urls.clone();
+        let advertised = state.advertised.clone();
+        let mut stored = self.route_to(&state, &urls, &advertised);
         // A peer cannot ask for plaintext while its stored URL requires TLS.
         let requires_tls = urls.iter().any(|url| url.starts_with("https://"));
         let confirmed = if requires_tls { &[][..] } else { &advertised };
-        let moved = self.connect(self.route_to(&advertised, confirmed), None);
+        let moved = self.route_to(&state, &advertised, confirmed);
+        drop(state);
+        if let Some(caller) = caller {
+            let places = address::places_at(&urls, caller);
+            stored.known.retain(|place| !places.contains(place));
+            stored.known.splice(..0, places);
+        }
+        let has_others = advertised.iter().any(|url| !urls.contains(url));
+        let failure = match self.connect(&stored, Purpose::Messages) {
+            Err(failure) if has_others && !failure.is_from_the_peer() => failure,
+            result => return result,
+        };
+        let moved = self.connect(&moved, Purpose::Messages);
         match moved {
             Ok(_) => tracing::warn!(
                 peer = %format_args!("{:x}", self.peer),
@@ -328,12 +388,13 @@ impl Link {
         moved.or(Err(failure))
     }
 
-    fn connect(&self, mut route: Route, caller: Option<IpAddr>) -> Result<Connected, ConnectError> {
+    fn connect(&self, route: &Route, purpose: Purpose) -> Result<Connected, ConnectError> {
         let hello = Hello {
             seen: self.sink.seen(self.peer),
-            ..self.local.hello(self.peer, Purpose::Messages)
+            ..self.local.hello(self.peer, purpose)
         };
-        let (stream, reply) = route.dialer.open(&route.urls, caller, &hello)?;
+        let (stream, reply) = route.open(&hello)?;
+        self.state.lock().refused_ms = None;
         if reply.member != self.peer {
             return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
         }
@@ -347,88 +408,32 @@ impl Link {
         self.sink
             .admit(self.local.member, self.peer, life, true)
             .map_err(ConnectError::RefusedHere)?;
-        stream
-            .socket()
+        // Pings keep data in flight on the control connection, so its silence is always noticed. A
+        // busy peer can leave entries unread for a while, so their connection gets more time.
+        let silence = Duration::from_millis(self.local.election_ms.max(SILENCE_MS_MIN));
+        let silence = silence * if purpose == Purpose::Entries { 2 } else { 1 };
+        let socket = stream.socket();
+        socket
             .set_write_timeout(WRITE_TIMEOUT)
+            .and_then(|()| socket.set_silence_max(silence))
             .map_err(ConnectError::Io)?;
-        route.place.clone_from(&stream.dialed);
-        self.state.lock().route = Some(route);
-        Ok((stream, life, peer))
-    }
-
-    /// Writes the backlog whenever there is one, until the connection is lost.
-    fn serve(&self, stream: &Arc<PeerStream>, life: PeerIncarnation, capabilities: Capabilities) {
         let mut state = self.state.lock();
-        let called_since = state.caller.is_some_and(|(_, called)| called != life);
-        if state.closed || called_since {
-            // Drop this connection if the link is closed or the peer restarted during the
-            // handshake.
-            return;
-        }
-        state.stream = Some(Arc::clone(stream));
-        state.life = Some(life);
-        state.connection = Some((self.sink.now_ms(), capabilities));
-        state.caller = None;
-        loop {
-            if state.backlog.is_empty() {
-                state.writing = false;
-                if state.stream.is_none() {
-                    return;
-                }
-                self.wake.wait(&mut state);
-                continue;
-            }
-            state.writing = true;
-            let piece = next_piece(&mut state);
-            drop(state);
-            let mut writer = &**stream;
-            let written = writer.write_all(&piece).and_then(|()| writer.flush());
-            if written.is_ok() {
-                self.counters.sent_bytes.inc_by(piece.len() as u64);
-            } else {
-                self.counters.sent_failures.inc();
-            }
-            state = self.state.lock();
-            if written.is_err() || state.stream.is_none() {
-                self.drop_stream(&mut state);
-                return;
-            }
-        }
-    }
-}
-
-impl Drop for Link {
-    fn drop(&mut self) {
-        self.close();
-    }
-}
-
-/// Returns the next bytes to write. Small chunks are combined, to save writes and TLS records.
-fn next_piece(state: &mut State) -> Vec<u8> {
-    let mut piece = state.backlog.pop_front().unwrap_or_default();
-    while let Some(next) = state.backlog.front()
-        && piece.len() + next.len() <= PIECE_BYTES_MAX
-    {
-        piece.extend_from_slice(next);
-        state.backlog.pop_front();
-    }
-    state.backlog_bytes -= piece.len();
-    piece
-}
-
-/// Keeps complete frames for the next connection, replacing any earlier ones.
-fn keep(state: &mut State, frames: Vec<u8>) {
-    state.backlog.clear();
-    state.backlog_bytes = 0;
-    if frames.len() <= BACKLOG_DISCONNECTED_BYTES_MAX {
-        state.backlog_bytes = frames.len();
-        state.backlog.push_back(frames);
+        state.place.clone_from(&stream.dialed);
+        state.route = Some(Route {
+            known: Vec::from_iter(stream.dialed.clone()),
+            ..route.clone()
+        });
+        Ok((stream, life, peer))
     }
 }
 
 #[cfg(test)]
 impl Link {
     pub(super) fn is_writing(&self) -> bool {
-        self.state.lock().writing
+        self.control.is_writing()
+    }
+
+    pub(super) fn has_entries_connection(&self) -> bool {
+        self.entries.is_connected()
     }
 }

@@ -4,7 +4,9 @@ use crate::peer::{HelloRefusal, PeerMessage};
 use quorate_base::feature_level::FeatureLevel;
 mod callers;
 mod codec;
+mod lanes;
 mod limits;
+mod names;
 mod secure;
 mod strangers;
 mod versions;
@@ -18,6 +20,7 @@ use proptest::prelude::*;
 use quorate_base::env::Network;
 use quorate_base::env::real::RealNetwork;
 use quorate_raft::{Envelope, MemberId, Message, SnapshotMeta, Term};
+use quorate_support::wait;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,6 +39,8 @@ struct Recorder {
 struct Recorded {
     delivered: Vec<(u64, PeerMessage)>,
     refusals: Vec<(u64, HelloRefusal)>,
+    /// While this is set, the thread that delivers entries blocks.
+    blocks_entries: bool,
     stale: Option<u64>,
     leader: Option<u64>,
     down: Vec<u64>,
@@ -74,6 +79,9 @@ impl Sink for Recorder {
 
     fn deliver(&self, from: u64, messages: Vec<PeerMessage>, _: usize) {
         let mut state = self.state.lock();
+        while state.blocks_entries && messages.iter().any(|it| it.lane() == Lane::Entries) {
+            self.changed.wait(&mut state);
+        }
         state
             .delivered
             .extend(messages.into_iter().map(|message| (from, message)));
@@ -157,7 +165,7 @@ impl Sink for Recorder {
 
 /// Queries the node at `url` for the membership.
 fn ask(url: &str, tls: Option<&Arc<Port>>) -> Result<(Vec<u8>, u64), ConnectError> {
-    query_membership(&Dialer::real(tls.cloned()), &[url.to_owned()])
+    Route::new(&Dialer::real(tls.cloned()), &[url.to_owned()]).query_membership()
 }
 
 struct Peer {
@@ -206,6 +214,10 @@ impl Peer {
         format!("{scheme}://{}", self.address)
     }
 
+    fn route_to(&self, other: &Peer) -> Route {
+        Route::new(&self.dialer, &[other.url()])
+    }
+
     fn identify(&mut self, member: u64, uuid: u8) {
         self.identify_as(member, uuid, member);
     }
@@ -227,6 +239,8 @@ impl Peer {
             life: OwnIncarnation::new([1; 16], 1, boot_nonce),
             peer_urls: vec![self.url()],
             seeds: Vec::new(),
+            addresses: PeerAddresses::default(),
+            election_ms: 1000,
             dialer: self.dialer.clone(),
         }
     }
@@ -236,10 +250,21 @@ impl Peer {
         self.transport.set_peers(&peers).unwrap();
     }
 
+    fn wait_for_entries_connection(&self, to: u64) {
+        let link = self.transport.links.lock()[&to].clone();
+        wait::until(
+            "the connection for entries",
+            Duration::from_secs(10),
+            || link.has_entries_connection(),
+        )
+        .unwrap();
+    }
+
     fn send(&self, to: u64, message: &PeerMessage) -> Sent {
         let mut frames = Vec::new();
         message.put(&mut frames);
-        self.transport.send(to, frames, message.is_sent_once())
+        self.transport
+            .send(to, message.lane(), frames, message.is_sent_once())
     }
 }
 
@@ -286,8 +311,8 @@ fn at_most_once_messages_are_not_kept_for_a_later_connection() {
     assert_eq!(b.recorder.state.lock().delivered, [(1, ping)]);
     assert_eq!(
         once.len(),
-        7,
-        "a forward, every call, and Raft's new messages"
+        10,
+        "a forward, every call, and the messages of protocols 6 and 7"
     );
 }
 
@@ -341,13 +366,19 @@ fn large_message_arrives_intact_and_in_order() {
         term: Term(1),
         commands: vec![(1, vec![9; 20 << 20].into())],
     };
+    a.wait_for_entries_connection(2);
+    let next = PeerMessage::CheckForwards {
+        term: Term(1),
+        first: 1,
+        last: 1,
+    };
     a.send(2, &large);
-    a.send(2, &PeerMessage::Ping { sent_ns: 2 });
+    a.send(2, &next);
     b.recorder
         .wait_for("delivery", |seen| seen.delivered.len() == 3);
     let seen = b.recorder.state.lock();
     assert_eq!(seen.delivered[1].1, large);
-    assert_eq!(seen.delivered[2].1, PeerMessage::Ping { sent_ns: 2 });
+    assert_eq!(seen.delivered[2].1, next);
 }
 
 #[test]
@@ -444,7 +475,7 @@ fn second_incoming_snapshot_is_rejected_until_the_first_is_released() {
     a.identify(1, 7);
     b.identify(2, 7);
     let local = a.transport.who.load_full().unwrap();
-    let connect = || connect_snapshot(&local, 2, &[b.url()]);
+    let connect = || connect_snapshot(&local, 2, &a.route_to(&b));
     let stream = connect().unwrap();
     let offer = SnapshotMessage::Offer {
         term: Term(1),

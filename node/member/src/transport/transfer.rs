@@ -19,7 +19,7 @@ use super::frame::FrameReader;
 use super::snapshot_message::{SnapshotMessage, WANTED_RANGES_MAX};
 use super::stream::PeerStream;
 use super::turn::SnapshotTurn;
-use super::{DecodeError, FrameError, Local, Sink};
+use super::{DecodeError, FrameError, Local, Route, Sink};
 use quorate_raft::{LogIndex, MemberId, SnapshotMeta, Term};
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -94,15 +94,15 @@ impl TransferError {
 
 /// Sends a snapshot to `peer`, reading its chunks with `chunk`. Returns once the peer has installed
 /// it.
-pub fn send_snapshot(
+pub(crate) fn send_snapshot(
     local: &Local,
     peer: u64,
-    urls: &[String],
+    route: &Route,
     id: u64,
     offer: SnapshotOffer,
     mut chunk: impl FnMut(u32) -> Result<Arc<[u8]>, TransferError>,
 ) -> Result<LogIndex, TransferError> {
-    let stream = connect_snapshot(local, peer, urls)?;
+    let stream = connect_snapshot(local, peer, route)?;
     let mut reader = FrameReader::new(&stream);
     let last = offer.meta.last.index;
     let SnapshotOffer {

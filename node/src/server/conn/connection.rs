@@ -11,6 +11,7 @@ use super::authority::Authorities;
 use super::bdp::LazyPongs;
 use super::client_io::ClientIo;
 use super::connection_limit::Permit;
+use super::hold::hold;
 use super::receive::{Pieces, RequestBody, receive};
 use crate::server::context::{CONCURRENT_STREAMS_MAX, Context};
 use crate::server::grpc;
@@ -40,7 +41,7 @@ use std::fmt::Display;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
@@ -88,6 +89,10 @@ pub struct Connection {
     pub surface: Surface,
     /// The request that upgraded this connection to a WebSocket.
     pub upgrade: OnceLock<request::Parts>,
+    /// Whether the client repeats a refused call. Its first call shows that.
+    pub repeats_calls: OnceLock<bool>,
+    /// Set before a call is refused, so that a GOAWAY precedes the refusal.
+    pub must_leave: AtomicBool,
     unfinished: AtomicUsize,
 }
 
@@ -98,6 +103,8 @@ impl Connection {
             is_secure,
             surface,
             upgrade: OnceLock::new(),
+            repeats_calls: OnceLock::new(),
+            must_leave: AtomicBool::new(false),
             unfinished: AtomicUsize::new(0),
             context,
         }
@@ -174,11 +181,15 @@ where
 {
     let _open = Open::new(connection.context.metrics.server.connections.clone());
     // A client that disconnects or stays silent is dropped without a response.
-    let found = tokio::select! {
-        found = timeout(HEAD_TIMEOUT, sniff(&mut io)) => found,
-        () = permit.closing().cancelled() => return,
+    let opened = async {
+        let (protocol, mut read) = timeout(HEAD_TIMEOUT, sniff(&mut io)).await??;
+        if protocol == Protocol::Http2 {
+            hold(&connection.context, &mut io, &mut read).await?;
+        }
+        io::Result::Ok((protocol, read.freeze()))
     };
-    if let Ok(Ok((protocol, read))) = found {
+    if let Some(Ok((protocol, read))) = permit.closing().run_until_cancelled(opened).await {
+        let dismissal = connection.context.dismissal();
         let io = ClientIo::new(read, io, Transfer::new(&connection.client.unsent));
         let served = async {
             match protocol {
@@ -199,7 +210,7 @@ where
         let dismissed = async {
             tokio::select! {
                 _ = connection.client.dismissed() => {}
-                _ = connection.context.dismissal() => {}
+                _ = dismissal => {}
             }
             permit.closing().cancel();
             std::future::pending().await
@@ -219,7 +230,7 @@ enum Protocol {
 }
 
 /// Detects the protocol by reading until the bytes match the HTTP/2 preface or differ from it.
-async fn sniff(io: &mut (impl AsyncRead + Unpin)) -> io::Result<(Protocol, Bytes)> {
+async fn sniff(io: &mut (impl AsyncRead + Unpin)) -> io::Result<(Protocol, BytesMut)> {
     let mut read = BytesMut::with_capacity(PREFACE.len());
     loop {
         let mut buffer = [0; PREFACE.len()];
@@ -229,10 +240,10 @@ async fn sniff(io: &mut (impl AsyncRead + Unpin)) -> io::Result<(Protocol, Bytes
         }
         read.extend_from_slice(&buffer[..len]);
         if !PREFACE.starts_with(&read) {
-            return Ok((Protocol::Http1, read.freeze()));
+            return Ok((Protocol::Http1, read));
         }
         if read.len() == PREFACE.len() {
-            return Ok((Protocol::Http2, read.freeze()));
+            return Ok((Protocol::Http2, read));
         }
     }
 }
@@ -267,7 +278,8 @@ async fn http2(connection: &Connection, io: impl AsyncRead + AsyncWrite + Unpin,
     let mut is_closing = false;
     let is_evicted = poll_fn(|task| {
         loop {
-            if !is_closing && closing.as_mut().poll(task).is_ready() {
+            let must_leave = connection.must_leave.load(Ordering::Relaxed);
+            if !is_closing && (must_leave || closing.as_mut().poll(task).is_ready()) {
                 is_closing = true;
                 if !permit.is_evicted() {
                     http.graceful_shutdown();
@@ -514,7 +526,7 @@ mod tests {
         assert!(bytes(exchange) <= 4096, "{} bytes", bytes(exchange));
     }
 
-    async fn sniffed(pieces: &[&[u8]]) -> io::Result<(Protocol, Bytes)> {
+    async fn sniffed(pieces: &[&[u8]]) -> io::Result<(Protocol, BytesMut)> {
         let (mut client, mut server) = tokio::io::duplex(64);
         let pieces: Vec<Vec<u8>> = pieces.iter().map(|piece| piece.to_vec()).collect();
         let writer = tokio::spawn(async move {

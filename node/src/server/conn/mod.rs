@@ -10,6 +10,7 @@ pub mod client_io;
 pub mod connection;
 pub mod connection_limit;
 mod gather;
+pub mod hold;
 pub mod listeners;
 pub mod monitor_port;
 pub mod read_ahead;

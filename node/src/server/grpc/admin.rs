@@ -380,6 +380,7 @@ fn identity(admin: &AdminService) -> pb::IdentityResponse {
     // Reload the settings file, because it may have just changed.
     service.settings().refresh();
     let settings = service.settings().in_force();
+    let problem = service.why_not_serving(&member);
     pb::IdentityResponse {
         state: state.into(),
         cluster_uuid: member.cluster_uuid.map(hyphenated).unwrap_or_default(),
@@ -394,6 +395,10 @@ fn identity(admin: &AdminService) -> pb::IdentityResponse {
         cluster_id: member.cluster_id,
         name: admin.name.clone(),
         detail: service.trouble(),
+        serving: member.serving.as_str().to_owned(),
+        serving_problem: problem
+            .map(|why| why.message.into_owned())
+            .unwrap_or_default(),
         certificates: admin.tls.all().map(certificate).collect(),
         last_log_term: member.last_term,
         last_log_index: member.last,

@@ -6,7 +6,7 @@ use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use super::{auth, backup, convert, health, inspect, keyspace, txn_wire, upgrade};
 use crate::server::context::Context;
-use crate::service::{Call, Claim, Code, MembershipView, Service, Status};
+use crate::service::{Call, Claim, Clients, Code, MembershipView, Service, Status};
 use bytes::Bytes;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
@@ -66,8 +66,13 @@ pub async fn answer(
             Box::pin(lease(service, call, rpc, message)).await
         }
         Rpc::Lock | Rpc::Unlock | Rpc::Campaign | Rpc::Proclaim | Rpc::Leader | Rpc::Resign => {
-            let answer = Box::pin(election(service, call, rpc, message)).await;
-            answer.map_err(|status| Status::new(Code::Unknown, status.message))
+            let answer = Box::pin(election(context, call, rpc, message)).await;
+            // As in etcd, the code is `Unknown`, unless the client should try another member.
+            let should_move = service.serving().clients() != Clients::Stay;
+            answer.map_err(|status| match status.code {
+                Code::Unavailable if should_move => status,
+                _ => Status::new(Code::Unknown, status.message),
+            })
         }
         Rpc::Alarm
         | Rpc::Hash
@@ -323,18 +328,20 @@ async fn lease(
     }
 }
 
-/// Serves etcd's Lock and Election services, whose errors all have the code `Unknown`.
+/// Serves etcd's Lock and Election services.
 async fn election(
-    service: &Service,
+    context: &Context,
     call: Call<'_>,
     rpc: Rpc,
     message: Bytes,
 ) -> Result<Bytes, Status> {
-    let header = |revision| Some(convert::header(&service.member(), revision));
+    let header = |revision| Some(convert::header(&context.service.member(), revision));
     match rpc {
         Rpc::Lock => {
             let v3lockpb::LockRequest { name, lease } = decode(message)?;
-            let (revision, claim) = call.campaign(&name, LeaseId(lease), Bytes::new()).await?;
+            let turn =
+                call.campaign_until(&name, LeaseId(lease), Bytes::new(), context.dismissal());
+            let (revision, claim) = turn.await?;
             let (header, key) = (header(revision), claim.key);
             encode(&v3lockpb::LockResponse { header, key })
         }
@@ -345,7 +352,8 @@ async fn election(
         }
         Rpc::Campaign => {
             let v3electionpb::CampaignRequest { name, lease, value } = decode(message)?;
-            let (revision, claim) = call.campaign(&name, LeaseId(lease), value).await?;
+            let turn = call.campaign_until(&name, LeaseId(lease), value, context.dismissal());
+            let (revision, claim) = turn.await?;
             let leader = Some(v3electionpb::LeaderKey {
                 name,
                 key: claim.key,

@@ -1,6 +1,6 @@
 //! `grpc.health.v1`: whether this member serves clients.
 
-use crate::service::{Code, Service, Status};
+use crate::service::{Code, Service, Serving, Status};
 use std::collections::BTreeMap;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
@@ -41,7 +41,7 @@ pub fn list(service: &Service) -> HealthListResponse {
 pub fn watched(service: &Service, name: &str) -> HealthCheckResponse {
     let status = if !SERVICES.contains(&name) {
         ServingStatus::ServiceUnknown
-    } else if service.is_serving() {
+    } else if service.serving() == Serving::Serving {
         ServingStatus::Serving
     } else {
         ServingStatus::NotServing

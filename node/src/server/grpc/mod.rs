@@ -22,6 +22,7 @@ pub mod keyspace_moves;
 pub mod methods;
 pub mod protobuf;
 pub mod reflection;
+pub mod refusal;
 pub mod spans;
 pub mod streams;
 pub mod txn_wire;
@@ -33,7 +34,7 @@ use crate::server::conn::read_ahead::read_ahead;
 use crate::server::counting::Counted;
 use crate::server::pieces::{self, Answer, Shape};
 use crate::service::budget::{SMALL_BYTES, Transfer};
-use crate::service::{ApiVersion, Code, Status, Terms};
+use crate::service::{ApiVersion, Code, Movable, Status, Terms};
 use bytes::Bytes;
 use frame::{
     Message, messages, read_message, read_messages, send, send_patiently, trailers, trailers_ok,
@@ -44,6 +45,7 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue, header, request};
 use methods::{Kind, Method, Rpc, unknown};
+use refusal::Attempt;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::OnceLock;
@@ -122,6 +124,7 @@ pub async fn call(
     rpc: Rpc,
     headers: HeaderMap,
     message: Message,
+    movable: Option<&Movable>,
 ) -> Result<Answer, Status> {
     let uncounted = if message.held.is_some() {
         0
@@ -132,6 +135,9 @@ pub async fn call(
     let (mut call, mut lists) = (client.call(terms(&headers, uncounted)), OnceLock::new());
     if shape(rpc).is_some() {
         call = call.in_pieces(&lists);
+    }
+    if let Some(movable) = movable {
+        call = call.movable(movable);
     }
     let timeout = headers.get(GRPC_TIMEOUT).and_then(parse_timeout);
     // Free the headers early. Decoded, they can be many times their wire size, and calls can be
@@ -179,10 +185,17 @@ async fn unary(
     method.counters.received.inc();
     // Only `Lock` and `Campaign` wait indefinitely. A canceled call must leave the lock's queue.
     let queues = matches!(method.rpc, Rpc::Lock | Rpc::Campaign);
+    let attempt = Attempt::of(connection, method.rpc, &headers, message.bytes.clone());
+    let attempt = attempt.filter(|it| it.is_first(connection));
+    let movable = attempt.as_ref().map(|it| &it.movable);
     let made = tokio::select! {
         biased;
-        made = call(connection, method.rpc, headers, message) => made?,
+        made = call(connection, method.rpc, headers, message, movable) => made,
         _ = poll_fn(|task| respond.poll_reset(task)), if queues => return Ok(Status::new(Code::Cancelled, "")),
+    };
+    let made = match (made, attempt) {
+        (Err(error), Some(it)) if it.refuses(connection, &error, respond) => return Ok(error),
+        (made, _) => made?,
     };
     method.counters.sent.inc();
     if let Some(shape) = shape(method.rpc).filter(|_| made.is_outline()) {
@@ -246,6 +259,9 @@ async fn streamed(
     body: RecvStream,
     respond: &mut SendResponse<Bytes>,
 ) -> Result<Status, Status> {
+    if let Some(error) = refuse_stream(connection, method.rpc, &headers, respond) {
+        return Ok(error);
+    }
     if method.kind != Kind::BidiStream {
         let request = read_message(connection, &headers, body).await?.bytes;
         let requests = stream::iter([Ok(request)]).boxed();
@@ -258,6 +274,27 @@ async fn streamed(
         never = receive => match never {},
         ended = respond_to(connection, method, headers, requests, respond) => ended,
     }
+}
+
+/// Refuses a stream that belongs on another member, and returns the reason.
+fn refuse_stream(
+    connection: &Connection,
+    rpc: Rpc,
+    headers: &HeaderMap,
+    respond: &mut SendResponse<Bytes>,
+) -> Option<Status> {
+    let attempt = Attempt::of(connection, rpc, headers, Bytes::new())?;
+    let terms = terms(headers, 0);
+    // Such a stream would stay silent here, even after a load balancer has dropped this member.
+    let is_endless = matches!(rpc, Rpc::Watch | Rpc::Observe) && !terms.needs_leader;
+    if rpc == Rpc::HealthWatch || !is_endless && !attempt.is_first(connection) {
+        return None;
+    }
+    let call = connection.client.call(terms).movable(&attempt.movable);
+    let error = call.check_stream_stays(rpc == Rpc::Snapshot).err()?;
+    attempt
+        .refuses(connection, &error, respond)
+        .then_some(error)
 }
 
 async fn respond_to(

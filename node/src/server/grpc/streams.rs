@@ -53,13 +53,10 @@ impl Streamed {
         mut requests: Requests,
     ) -> Result<Answers, Status> {
         let (this, terms) = (Arc::new(self), super::terms(metadata, 0));
-        // End the stream when the server stops or its disk stalls. Most streams have no end of
-        // their own, and would block the shutdown.
-        let stopped = this.context.dismissal();
         let whole = |frames: Frames| frames.map_ok(Answer::from).boxed();
         if rpc == Rpc::HealthWatch {
-            let frames = this.health(only(&mut requests).await?);
-            return Ok(unless(whole(frames), stopped));
+            let frames = Arc::clone(&this).health(only(&mut requests).await?);
+            return Ok(unless(whole(frames), this.context.stopped()));
         }
         this.client.call(terms).await_start().await?;
         if rpc == Rpc::Snapshot {
@@ -68,9 +65,12 @@ impl Streamed {
             let named = metadata
                 .get(FORMAT_METADATA)
                 .and_then(|it| it.to_str().ok());
+            let stopped = this.context.stopped();
             let frames = this.snapshot(named.and_then(Format::of_name)).await?;
             return Ok(unless(whole(frames), stopped));
         }
+        // Most streams have no end of their own, so their clients would never move.
+        let stopped = this.context.dismissal();
         let leader_lost = this.client.call(terms).open_stream()?;
         let answers = match rpc {
             Rpc::Watch => this.watch(requests)?,

@@ -11,6 +11,7 @@ pub async fn versions(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {
     encode(&pb::VersionsResponse {
         clock_warning: standing.clock_warning().unwrap_or_default(),
         disk_warning: standing.disk_warning().unwrap_or_default(),
+        serving: standing.member.serving.as_str().to_owned(),
         ..response(&standing.member)
     })
 }

@@ -88,7 +88,14 @@ async fn unary(
     let metrics = &connection.context.metrics.server;
     method.counters.received.inc();
     (metrics.client_received_bytes).inc_by(message.bytes.len() as u64);
-    let answer = grpc::call(connection, method.rpc, metadata(&head.headers), message).await?;
+    let answer = grpc::call(
+        connection,
+        method.rpc,
+        metadata(&head.headers),
+        message,
+        None,
+    )
+    .await?;
     let (output, bytes) = (described.output(), answer.frames.len());
     method.counters.sent.inc();
     metrics.client_sent_bytes.inc_by(bytes as u64);

@@ -40,6 +40,8 @@ struct StatusJson<'a> {
     /// The time until the feature level rises. Absent unless all members support a higher one.
     feature_level_rises_in_seconds: Option<u64>,
     phase: &'static str,
+    /// The serving state. If it is not `serving`, `errors` gives the reason.
+    serving: &'static str,
     role: &'static str,
     cluster_id: String,
     cluster_uuid: Option<String>,
@@ -103,6 +105,7 @@ pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
         feature_level: member.versions.feature_level.0,
         feature_level_rises_in_seconds: member.versions.rises_in_s,
         phase: member.phase.as_str(),
+        serving: member.serving.as_str(),
         role: member.role.as_str(),
         cluster_id: format!("{:x}", member.cluster_id),
         cluster_uuid: member

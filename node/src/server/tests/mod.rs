@@ -6,6 +6,7 @@ mod http;
 mod limits;
 mod pieces;
 mod resources;
+mod serving;
 mod settings;
 mod tls;
 

@@ -2,10 +2,12 @@
 
 use super::grpc::{channel, put};
 use super::limits::metric;
+use super::serving::{GO, reset_of};
 use super::{Served, http, service};
 use crate::service::{Check, Probe};
 use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
+use quorate_member::Serving;
 use quorate_member::testing::solo::Solo;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -105,17 +107,22 @@ async fn f16_member_with_a_stalled_disk_ends_watches_and_fails_readiness() {
     let mut kv = client::kv(channel(served.address()).await);
     kv.put(put(b"a", "1")).await.unwrap();
 
-    served.solo.change(|it| it.resources.sheds_clients = true);
+    served.solo.change(|it| {
+        it.resources.sheds_clients = true;
+        it.serving = Serving::Out;
+    });
     let mut rest = String::new();
     watch.read_to_string(&mut rest).await.unwrap();
     assert!(rest.contains("disk is stalled"), "{rest}");
     let ready = service.check(Probe::Ready, Check::LinearizableRead).await;
     assert!(ready.unwrap_err().contains("disk is stalled"));
-    while kv.put(put(b"a", "2")).await.is_ok() {
-        tokio::time::sleep(Duration::from_millis(5)).await; // poll interval
-    }
+    let reset = reset_of(&served, GO, "KV/Put", put(b"a", "2")).await;
+    assert_eq!(reset, Some(h2::Reason::REFUSED_STREAM));
 
-    served.solo.change(|it| it.resources.sheds_clients = false);
+    served.solo.change(|it| {
+        it.resources.sheds_clients = false;
+        it.serving = Serving::Serving;
+    });
     while kv.put(put(b"a", "3")).await.is_err() {
         tokio::time::sleep(Duration::from_millis(5)).await; // poll interval
     }

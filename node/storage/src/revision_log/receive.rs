@@ -20,13 +20,17 @@ use super::segment;
 use super::snapshot::{self, ChunkPlace, Contents, SnapshotFile, SnapshotId, unpack};
 use super::{Installed, Options};
 use crate::error::Error;
-use crate::space::{UNSYNCED_BYTES_MAX, is_short};
+use crate::space::is_short;
 use quorate_base::checksum::crc32c;
 use quorate_base::env::{Disk, File, OpenMode, read_full};
 use quorate_raft::{LogIndex, mark};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+
+/// A snapshot from a peer is synced in pieces of this size. The receiver acknowledges no entries in
+/// the meantime, and with small pieces a slow disk would fall further behind during the transfer.
+pub(super) const SYNC_EVERY_BYTES: u64 = 8 * CHUNK_BYTES as u64;
 
 /// The maximum size of a snapshot manifest (F14), which is enough for 16 TiB.
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
@@ -198,22 +202,14 @@ impl SnapshotReceiver {
         let path = &self.parts[place.file].path;
         let failed = |error| aborted(Error::write("write", path)(error));
         let file = self.disk.open(path, OpenMode::Existing).map_err(failed)?;
-        let mut offset = place.offset;
-        if self.is_restore {
-            file.write_all_at(bytes, offset).map_err(failed)?;
-            // Dropping the cache starts writeback without blocking. `verify_part` syncs later.
-            return file.drop_cache(offset, bytes.len() as u64).map_err(failed);
+        file.write_all_at(bytes, place.offset).map_err(failed)?;
+        let end = place.offset + bytes.len() as u64;
+        if !self.is_restore && end.is_multiple_of(SYNC_EVERY_BYTES) {
+            return file.sync().map_err(|it| self.distrust(place.file, it));
         }
-        for piece in bytes.chunks(UNSYNCED_BYTES_MAX as usize) {
-            file.write_all_at(piece, offset).map_err(failed)?;
-            offset += piece.len() as u64;
-            // Do not sync a small file now. It is synced once, when it is verified.
-            if offset >= UNSYNCED_BYTES_MAX {
-                file.sync()
-                    .map_err(|error| self.distrust(place.file, error))?;
-            }
-        }
-        Ok(())
+        // Dropping the cache starts writeback without blocking. `verify_part` syncs later.
+        file.drop_cache(place.offset, bytes.len() as u64)
+            .map_err(failed)
     }
 
     /// Deletes all received files after a failed sync, because their content is unknown (W6).

@@ -3,12 +3,18 @@
 //! A spare file is fully allocated. It contains zeros, or records from its previous use, which
 //! never validate again. Its header is written before it is renamed, so a visible segment is always
 //! valid.
+//!
+//! A released segment becomes a spare file at once, so a restart never has to read it. It can be
+//! *kept* from reuse for a while, so that a follower that lags can still be sent its entries.
 
 use super::WalOptions;
+use super::fold::SegmentState;
 use super::segment::{self, SegmentHeader};
 use crate::error::{Error, IoContext, is_full};
 use crate::space::{UNSYNCED_BYTES_MAX, has_room};
 use quorate_base::env::{Disk, File, OpenMode};
+use quorate_raft::LogIndex;
+use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -34,6 +40,8 @@ pub(crate) struct Files {
     disk: Arc<dyn Disk>,
     dir: String,
     spares: Vec<Spare>,
+    /// The released segments whose files are not reused yet, oldest first.
+    kept: VecDeque<(SegmentState, Spare)>,
     next_spare: u32,
     next_id: u32,
     standard_bytes: u64,
@@ -54,6 +62,7 @@ impl Files {
             disk,
             dir: dir.to_owned(),
             spares: Vec::new(),
+            kept: VecDeque::new(),
             next_spare: 1,
             next_id,
             standard_bytes: u64::from(standard_bytes),
@@ -70,8 +79,8 @@ impl Files {
                 .and_then(|file| file.len())
                 .context("open", || files.disk.display(&path))?;
             files.next_spare = files.next_spare.max(number.saturating_add(1));
-            if bytes < files.standard_bytes {
-                // Remove a spare file that is too short, left from when the volume was smaller.
+            if bytes < files.standard_bytes || files.spares.len() >= SPARES_MAX {
+                // The file is left from when the volume was smaller, or was kept for a follower.
                 let removed = files.disk.remove(&path);
                 removed.context("remove", || files.disk.display(&path))?;
                 continue;
@@ -227,25 +236,65 @@ impl Files {
     /// Keeps a segment's file as a spare, or removes it. This need not be durable: a segment that
     /// reappears after a crash precedes the log's oldest segment, and is recycled again.
     pub(crate) fn recycle(&mut self, id: u32) -> Result<(), Error> {
+        match self.retire(id)? {
+            Some(spare) => self.reuse(spare),
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`Files::recycle`], but the file stays readable until [`Files::forget`].
+    pub(crate) fn keep(&mut self, segment: SegmentState) -> Result<(), Error> {
+        let retired = self.retire(segment.id)?;
+        self.kept.extend(retired.map(|spare| (segment, spare)));
+        Ok(())
+    }
+
+    /// Recycles the kept segments that hold no entry above `up_to`.
+    pub(crate) fn forget(&mut self, up_to: LogIndex) -> Result<(), Error> {
+        while let Some((_, spare)) = self.kept.pop_front_if(|(it, _)| it.highest <= up_to) {
+            self.reuse(spare)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the kept segments with their paths, oldest first.
+    pub(crate) fn kept(&self) -> impl Iterator<Item = (SegmentState, String)> {
+        let kept = self.kept.iter();
+        kept.map(|(segment, spare)| (*segment, self.path(&spare_name(spare.number))))
+    }
+
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.disk
+    }
+
+    /// Gives a segment's file the name of a spare file, unless it is missing.
+    fn retire(&mut self, id: u32) -> Result<Option<Spare>, Error> {
         let name = segment::file_name(id);
         let path = self.path(&name);
         let shown = || self.disk.display(&path);
         if !self.disk.exists(&path).context("look for", shown)? {
-            return Ok(());
+            return Ok(None);
         }
         let bytes = self
             .disk
             .open(&path, OpenMode::Existing)
             .and_then(|file| file.len())
             .context("open", shown)?;
-        if self.spares.len() >= SPARES_MAX || bytes != self.standard_bytes {
-            return self.disk.remove(&path).context("remove", shown);
-        }
         let number = self.next_spare;
         self.rename(&name, &spare_name(number))?;
         self.next_spare += 1;
-        self.spares.push(Spare { number, bytes });
-        Ok(())
+        Ok(Some(Spare { number, bytes }))
+    }
+
+    /// Makes a spare file available for the next segment, or removes it if there are enough.
+    fn reuse(&mut self, spare: Spare) -> Result<(), Error> {
+        if self.spares.len() < SPARES_MAX && spare.bytes == self.standard_bytes {
+            self.spares.push(spare);
+            return Ok(());
+        }
+        let path = self.path(&spare_name(spare.number));
+        let removed = self.disk.remove(&path);
+        removed.context("remove", || self.disk.display(&path))
     }
 
     pub(crate) fn path(&self, name: &str) -> String {

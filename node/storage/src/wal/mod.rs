@@ -29,6 +29,7 @@
 mod files;
 mod fold;
 mod open;
+mod read;
 pub(crate) mod record;
 pub(crate) mod scan;
 pub(crate) mod segment;
@@ -134,6 +135,10 @@ pub struct Wal {
     /// A pending release: segments below this number are recycled once the log is synced up to this
     /// position, which is the end of the `Release` record.
     release: Option<(u32, Position)>,
+    /// Released segments are kept if they hold an entry above this index.
+    forgotten: LogIndex,
+    /// Where recent calls of [`Wal::read`] have found entries, oldest first.
+    bookmarks: VecDeque<(LogIndex, Position)>,
     shape: LogShape,
     /// An entry known to be committed, which the next `Mark` record will store.
     commit: EntryId,
@@ -266,7 +271,7 @@ impl Wal {
             for segment in &mut wal.segments {
                 segment.highest = LogIndex(0);
             }
-            Ok(())
+            wal.files.forget(LogIndex(u64::MAX))
         })
     }
 
@@ -289,6 +294,13 @@ impl Wal {
             wal.release = Some((oldest, wal.end));
             Ok(())
         })
+    }
+
+    /// Keeps the entries above `index` available to [`Wal::read`], also after their release, until
+    /// the log is closed. Recycles the released segments that were kept for lower entries.
+    pub fn keep_above(&mut self, index: LogIndex) -> Result<(), Error> {
+        self.forgotten = index;
+        self.guarded(|wal| wal.files.forget(index))
     }
 
     /// Ends a repair. The leader must have resent or overwritten every entry in doubt, so that the

@@ -19,7 +19,7 @@ use crate::space::segment_bytes_max;
 use crate::twin::{self, Claim, Twin};
 use crate::unreadable::read_around;
 use quorate_base::env::{Disk, OpenMode, resize_zeroed};
-use quorate_raft::{Entry, EntryId, HardState, SnapshotMeta, mark};
+use quorate_raft::{Entry, EntryId, HardState, LogIndex, SnapshotMeta, mark};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -387,6 +387,8 @@ fn continue_log(
         syncs_since_copy: 0,
         segments,
         release: None,
+        forgotten: LogIndex(u64::MAX),
+        bookmarks: VecDeque::new(),
         shape,
         commit: recovered.commit,
         commit_written: recovered.commit,

@@ -19,6 +19,7 @@ const PREFIX_BYTES: usize = 13;
 const FIELDS_BYTES_MAX: usize = 100;
 /// The maximum number of blocks in a segment header, which is enough for the largest membership.
 const BLOCKS_MAX: usize = 12;
+pub(crate) const HEADER_BYTES_MAX: usize = BLOCKS_MAX * BLOCK_BYTES;
 
 /// Returns the header size for a membership of at most `membership_bytes`. Records start there.
 pub(crate) const fn header_bytes(membership_bytes: usize) -> usize {
@@ -94,10 +95,7 @@ impl SegmentHeader {
     /// Returns the encoded header and its checksum, which starts the segment's checksum chain.
     pub(crate) fn encode(&self) -> (Vec<u8>, u32) {
         let bytes = self.bytes();
-        assert!(
-            bytes <= BLOCKS_MAX * BLOCK_BYTES,
-            "memberships are bounded to fit"
-        );
+        assert!(bytes <= HEADER_BYTES_MAX, "memberships are bounded to fit");
         let mut block = Vec::with_capacity(bytes);
         block.extend_from_slice(&MAGIC);
         block.extend_from_slice(&[0; 4]);

@@ -420,3 +420,58 @@ const GOLDEN_VOTE: [&str; 2] = [
     "5152542d564f540112118a0e1400000030313233343536373839616263646566",
     "0303010100000000000000000000000000000000000000000000000000000000",
 ];
+
+fn read_back(wal: &mut Wal, first: EntryId, last: u64) -> std::io::Result<Vec<Entry>> {
+    let mut found = Vec::new();
+    let mut next = first.index.0;
+    while next <= last {
+        found.extend(wal.read(&quorate_raft::LoadWanted {
+            to: MemberId(2),
+            first: id(first.term.0, next),
+            last: LogIndex(last),
+            bytes_max: 1000,
+        })?);
+        next = first.index.0 + found.len() as u64;
+    }
+    Ok(found)
+}
+
+#[test]
+fn released_entries_are_read_back_while_they_are_kept() {
+    let mut home = Home::new();
+    let (mut wal, _) = home.open();
+    wal.keep_above(LogIndex(0)).unwrap();
+    wal.append(&[persist(1, entries(1, 1..=150, 100))]).unwrap();
+    wal.append(&[persist(2, entries(2, 101..=300, 90))])
+        .unwrap();
+    wal.sync().unwrap();
+    let segments = wal.segment_count();
+    wal.release(LogIndex(280)).unwrap();
+    wal.sync().unwrap();
+    assert!(wal.segment_count() < segments);
+    let old = read_back(&mut wal, id(1, 1), 100);
+    assert_eq!(old.unwrap(), entries(1, 1..=100, 100));
+    let rewritten = read_back(&mut wal, id(2, 101), 300);
+    assert_eq!(rewritten.unwrap(), entries(2, 101..=300, 90));
+
+    wal.keep_above(LogIndex(250)).unwrap();
+    assert!(read_back(&mut wal, id(1, 1), 1).is_err());
+    let kept = read_back(&mut wal, id(2, 251), 300);
+    assert_eq!(kept.unwrap(), entries(2, 251..=300, 90));
+}
+
+#[test]
+fn damaged_entry_is_not_read_back() {
+    let mut home = Home::new();
+    let (mut wal, _) = home.open();
+    wal.append(&[persist(1, entries(1, 1..=5, 100))]).unwrap();
+    wal.sync().unwrap();
+    let name = segment::file_name(1);
+    let bytes = std::fs::read(home.file(&name)).unwrap();
+    home.corrupt(
+        &name,
+        bytes.windows(100).position(|it| it == [3; 100]).unwrap(),
+    );
+    assert_eq!(read_back(&mut wal, id(1, 1), 2).unwrap().len(), 2);
+    assert!(read_back(&mut wal, id(1, 1), 5).is_err());
+}

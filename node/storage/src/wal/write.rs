@@ -223,9 +223,10 @@ impl Wal {
         while let Some(front) = self.segments.front()
             && front.id < oldest
         {
-            self.files.recycle(front.id)?;
+            self.files.keep(*front)?;
             self.segments.pop_front();
         }
+        self.files.forget(self.forgotten)?;
         if let Some(front) = self.segments.front() {
             self.shape.trim(front.base);
         }

@@ -139,6 +139,8 @@ pub struct World {
     pub short: BTreeMap<Slot, Shortage>,
     /// The ordinal of the member whose disk does not complete writes.
     pub stalled_disk: Option<Slot>,
+    /// The members that report that they do not serve clients.
+    pub not_serving: BTreeMap<Slot, crate::observed::NotServing>,
     /// The names of the steps that the platform rejects. `failed` records those failures.
     pub refused: BTreeSet<String>,
     pub failed: Vec<Failed>,
@@ -189,6 +191,7 @@ impl World {
             deaf: BTreeMap::new(),
             short: BTreeMap::new(),
             stalled_disk: None,
+            not_serving: BTreeMap::new(),
             refused: BTreeSet::new(),
             failed: Vec::new(),
             objects_due: Vec::new(),
@@ -531,6 +534,7 @@ impl World {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             feature_level: 1,
             ready: true,
+            not_serving: self.not_serving.get(&slot).cloned(),
             settings: life.map(|life| life.settings.clone()).unwrap_or_default(),
             certificates: BTreeMap::new(),
             shortage: self.short.get(&slot).copied(),

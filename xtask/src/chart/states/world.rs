@@ -52,7 +52,7 @@ impl<'a> Setup<'a> {
         let started = unix_seconds();
         let layout = Layout {
             members: self.members,
-            certificates: None,
+            ..Layout::default()
         };
         let cluster = Cluster::start_as(&self.server, &self.dir, BASE_PORT, &self.flags, layout)?;
         wait::try_until("m0 to lead", PATIENCE, || {

@@ -105,9 +105,11 @@ impl Socket for TcpStream {
 
     fn set_silence_max(&self, silence: Duration) -> io::Result<()> {
         let socket = socket2::SockRef::from(self);
+        // The kernel takes these two times in whole seconds, and rejects 0.
+        let second = Duration::from_secs(1);
         let keepalive = socket2::TcpKeepalive::new()
-            .with_time(silence)
-            .with_interval(silence / 4);
+            .with_time(silence.max(second))
+            .with_interval((silence / 4).max(second));
         socket.set_tcp_keepalive(&keepalive)?;
         super::set_user_timeout(&socket, silence)
     }

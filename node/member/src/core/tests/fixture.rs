@@ -240,5 +240,6 @@ pub fn core_config(new: &genesis::NewMember) -> CoreConfig {
         recorded_level: crate::FeatureLevel::FIRST,
         is_new_cluster: false,
         rollback_window_ms: 3_600_000,
+        serving: crate::Serving::Starting,
     }
 }

@@ -210,6 +210,7 @@ pub fn running<T>(
     let shared = Arc::new(Shared {
         turns: Arc::default(),
         status: ArcSwap::from_pointee(core.status()),
+        serving: tokio::sync::watch::Sender::new(core.status().serving),
         reader: ArcSwapOption::empty(),
         boot_nonce: 1,
         applied: Notify::new(),
@@ -264,6 +265,8 @@ pub fn running<T>(
             life: OwnIncarnation::new([1; 16], 2, 1),
             peer_urls: Vec::new(),
             seeds: Vec::new(),
+            addresses: Default::default(),
+            election_ms: 1000,
             dialer: Dialer::real(None),
         },
         log_found: LogIndex(0),

@@ -56,7 +56,9 @@ impl Leader {
     }
 
     fn try_connect(&self) -> Result<PeerStream, ConnectError> {
-        connect_snapshot(&self.local, self.to, std::slice::from_ref(&self.url))
+        let route =
+            crate::transport::Route::new(&self.local.dialer, std::slice::from_ref(&self.url));
+        connect_snapshot(&self.local, self.to, &route)
     }
 
     /// Connects as soon as the receiver has released the previous connection.

@@ -145,6 +145,25 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
             call: 5,
             outcome: Err(CallRefusal::ConfigChanged(8)),
         },
+        PeerMessage::ForwardRefused {
+            term: Term(4),
+            why: ForwardRefusal::Lost,
+            counters: vec![3],
+        },
+        PeerMessage::CheckForwards {
+            term: Term(4),
+            first: 3,
+            last: 5,
+        },
+        PeerMessage::Serving {
+            report: crate::peer::ServingReport {
+                has_quorum: true,
+                is_lagging: false,
+                is_leaving: true,
+                is_drained: false,
+                removes: 7,
+            },
+        },
         PeerMessage::Ping { sent_ns: 1 },
         PeerMessage::Pong { sent_ns: 1 },
         PeerMessage::HistoryWanted {

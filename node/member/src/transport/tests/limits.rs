@@ -91,7 +91,7 @@ fn traffic_and_connections_are_counted_per_peer() {
     PeerMessage::Ping { sent_ns: 1 }.put(&mut frame);
     let bytes = frame.len() as u64;
     assert_eq!(
-        a.transport.send(2, frame.clone(), false),
+        a.transport.send(2, Lane::Control, frame.clone(), false),
         Sent::Disconnected
     );
     a.dial(&b, 2);

@@ -3,20 +3,29 @@
 
 use super::harness::{DIR, Machine, filled, small};
 use crate::revision_log::receive::Received;
+use crate::revision_log::receive::SYNC_EVERY_BYTES;
 use crate::revision_log::snapshot::{Contents, id_of};
 use crate::revision_log::{Error, Options, Snapshot, SnapshotId, SnapshotReceiver};
-use crate::space::UNSYNCED_BYTES_MAX;
 use quorate_base::checksum::crc32c;
 use quorate_base::env::sim::{Fault, Loss, SimDisk};
 
 /// A log of several chunks, and a snapshot of it.
 fn large(disk: &SimDisk) -> (Machine, Snapshot) {
+    with_segments(disk, 3 << 20, 12)
+}
+
+/// Like [`large`], with one segment that the receiver syncs before it is complete.
+fn huge(disk: &SimDisk) -> (Machine, Snapshot) {
+    with_segments(disk, 2 * SYNC_EVERY_BYTES, 15)
+}
+
+fn with_segments(disk: &SimDisk, segment_bytes: u64, puts: u8) -> (Machine, Snapshot) {
     let options = Options {
-        segment_bytes: 3 << 20,
+        segment_bytes: segment_bytes as _,
         ..small()
     };
     let mut machine = Machine::open_with(disk, options).unwrap();
-    for round in 0..12u8 {
+    for round in 0..puts {
         machine.put(&format!("key-{round}"), &vec![round; 700_000]);
         machine.mark();
     }
@@ -169,10 +178,8 @@ fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
     let missing: Vec<u32> = receiver.missing().collect();
     assert_eq!(missing.len(), snapshot.chunk_count() as usize - 3);
     assert!(![0, 3, 5].iter().any(|number| missing.contains(number)));
-    // Simulate a power loss after only part of a chunk has been synced.
-    target.stop_after(2);
-    let written = receiver.write_chunk(snapshot.id(), 4, &snapshot.chunk(4, false).unwrap());
-    assert!(matches!(written, Err(Error::Aborted { .. })), "{written:?}");
+    // Only part of this chunk reaches the disk before the power loss.
+    send(&mut receiver, &snapshot, &[4]);
     drop(receiver);
     target.lose_power(Loss::Torn);
     let mut receiver = begin(&target, &snapshot);
@@ -192,7 +199,7 @@ fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
 #[test]
 fn snapshot_receiver_syncs_chunks_as_they_arrive() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
-    let (_machine, snapshot) = large(&source);
+    let (_machine, snapshot) = huge(&source);
     let mut receiver = begin(&target, &snapshot);
     for number in 0..snapshot.chunk_count() {
         send(&mut receiver, &snapshot, &[number]);
@@ -200,19 +207,25 @@ fn snapshot_receiver_syncs_chunks_as_they_arrive() {
             target.bytes(path).len() - target.durable(path).map_or(0, |bytes| bytes.len())
         };
         let bytes: usize = target.files().iter().map(unsynced).sum();
-        assert!(bytes as u64 <= UNSYNCED_BYTES_MAX, "{bytes} after {number}");
+        assert!(bytes as u64 <= SYNC_EVERY_BYTES, "{bytes} after {number}");
     }
 }
 
 #[test]
 fn failed_sync_discards_all_received_snapshot_chunks() {
     let (source, target) = (SimDisk::new(0), SimDisk::new(0));
-    let (_machine, snapshot) = large(&source);
+    let (_machine, snapshot) = huge(&source);
     let mut receiver = begin(&target, &snapshot);
     send(&mut receiver, &snapshot, &[0]);
     target.inject(Fault::SyncFails);
-    let written = receiver.write_chunk(snapshot.id(), 1, &snapshot.chunk(1, false).unwrap());
-    assert!(matches!(written, Err(Error::Aborted { .. })), "{written:?}");
+    let failure = (1..snapshot.chunk_count()).find_map(|number| {
+        let chunk = snapshot.chunk(number, false).unwrap();
+        receiver.write_chunk(snapshot.id(), number, &chunk).err()
+    });
+    assert!(
+        matches!(failure, Some(Error::Aborted { .. })),
+        "{failure:?}"
+    );
     let missing = begin(&target, &snapshot).missing().count();
     assert_eq!(missing, snapshot.chunk_count() as usize);
 }

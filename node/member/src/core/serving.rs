@@ -1,0 +1,346 @@
+//! Decides the serving state of a running member, in one pure function.
+//!
+//! The member measures itself with read rounds, which it starts with each ping even if no client
+//! reads. A round is confirmed only if a quorum is reachable, and it completes only once the member
+//! has applied what that quorum has committed. The peers' reports tell whether they do any better.
+//! `docs/internals/serving.md` gives the reasons for the rules.
+
+use crate::core::Core;
+use crate::peer::{PeerMessage, ServingReport};
+use crate::serving::{Clients, Serving};
+use crate::types::{CatchUp, Phase};
+use quorate_raft::{LogIndex, MemberId, mark, quorum};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A member has lost its quorum after this many election timeouts. An ordinary election is shorter.
+const UNCONFIRMED_ELECTIONS: u64 = 2;
+/// A member is behind, or its cluster is stalled, after this many election timeouts.
+const LAG_ELECTIONS: u64 = 3;
+/// How long a member expects its removal after the leader has announced it, in election timeouts.
+const REMOVAL_ELECTIONS: u64 = 3;
+
+/// Everything that the serving state depends on.
+#[derive(Clone, Copy, Debug, Default)]
+struct Facts {
+    /// The member is removed, doubted or under repair, or its disk has been stalled for too long.
+    is_out: bool,
+    is_leaving: bool,
+    has_leader: bool,
+    /// How long the member has been waiting for a quorum to confirm a read round.
+    unconfirmed_ms: u64,
+    /// How long a quorum of the other voters has been possible, or `None` if it is ruled out.
+    others_viable_ms: Option<u64>,
+    is_installing_snapshot: bool,
+    /// The age of the oldest confirmed round whose entries are not applied yet.
+    lag_ms: Option<u64>,
+    /// Whether so many voters lag that the rest are no quorum.
+    most_lag: bool,
+    /// How long the log has had uncommitted entries while the commit index stood still.
+    uncommitted_ms: u64,
+    /// Whether a round has just completed in less than an election timeout.
+    is_current: bool,
+}
+
+/// Returns the next serving state. The first matching rule wins.
+fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
+    let limit_ms = LAG_ELECTIONS * election_ms;
+    let is_lagging = facts.lag_ms.is_some_and(|ms| ms >= limit_ms);
+    let catching_up = match before {
+        Serving::Starting => Serving::Starting,
+        _ => Serving::Behind,
+    };
+    if facts.is_out {
+        Serving::Out
+    } else if facts.is_leaving {
+        Serving::Leaving
+    } else if facts.unconfirmed_ms >= UNCONFIRMED_ELECTIONS * election_ms {
+        // After an election, the others report their quorum just before this member notices it.
+        match facts.others_viable_ms {
+            Some(ms) if ms >= election_ms / 2 => Serving::CutOff,
+            Some(_) | None => Serving::NoQuorum,
+        }
+    } else if before == Serving::Starting && !facts.has_leader && facts.others_viable_ms.is_none() {
+        Serving::NoQuorum
+    } else if facts.is_installing_snapshot || is_lagging && !facts.most_lag {
+        catching_up
+    } else if is_lagging && before.clients() == Clients::Stay {
+        // Load alone must not send the clients of a quorum away.
+        Serving::Stalled
+    } else if facts.lag_ms.is_none() && facts.uncommitted_ms >= limit_ms {
+        Serving::Stalled
+    } else if facts.is_current {
+        Serving::Serving
+    } else if before.clients() == Clients::Stay {
+        before
+    } else {
+        catching_up
+    }
+}
+
+pub struct ServingWatch {
+    state: Serving,
+    /// Since when clients have had to use another member.
+    without_clients_since_ms: Option<u64>,
+    /// The peers whose hosts respond, but on which no member runs.
+    refusing: BTreeSet<u64>,
+    /// The last report of each peer, and when it arrived.
+    reports: BTreeMap<u64, (u64, ServingReport)>,
+    own_report: ServingReport,
+    others_viable_since_ms: Option<u64>,
+    /// The commit index, and since when later entries have been waiting.
+    commit: (LogIndex, u64),
+}
+
+impl ServingWatch {
+    pub fn new(state: Serving) -> Self {
+        Self {
+            state,
+            without_clients_since_ms: None,
+            refusing: BTreeSet::new(),
+            reports: BTreeMap::new(),
+            own_report: ServingReport::default(),
+            others_viable_since_ms: None,
+            commit: (LogIndex(0), 0),
+        }
+    }
+
+    pub const fn state(&self) -> Serving {
+        self.state
+    }
+}
+
+impl Core {
+    /// Sets the peers whose hosts respond, but on which no member runs.
+    pub fn set_refusing(&mut self, refusing: BTreeSet<u64>) {
+        self.serving.refusing = refusing;
+    }
+
+    pub(super) fn hear_serving(&mut self, from: u64, report: ServingReport) {
+        let now_ms = self.time.ms();
+        let kept_ms = REMOVAL_ELECTIONS * self.config.election_ms;
+        let reports = &mut self.serving.reports;
+        reports.retain(|_, (at_ms, _)| now_ms < *at_ms + kept_ms);
+        reports.insert(from, (now_ms, report));
+    }
+
+    /// Returns the report of a peer, unless two of its pings were missed.
+    pub(super) fn serving_report_of(&self, id: u64) -> Option<ServingReport> {
+        let (at_ms, report) = *self.serving.reports.get(&id)?;
+        let config = &self.config;
+        (self.time.ms() < at_ms + config.election_ms + 2 * config.tick_ms).then_some(report)
+    }
+
+    pub(super) fn share_serving(&mut self) {
+        let report = self.serving.own_report;
+        for peer in Vec::from_iter(self.connected.keys().copied()) {
+            if self.speaks(peer, 7) {
+                self.send(peer, PeerMessage::Serving { report });
+            }
+        }
+    }
+
+    /// Starts a read round that measures this member, unless it takes no requests.
+    pub(super) fn probe(&mut self) {
+        match self.check_serves(false) {
+            Ok(()) => self.reads.probe(self.time.ms()),
+            Err(_) => self.reads.stop_probing(),
+        }
+    }
+
+    /// Returns whether the next probe should not wait for the next ping.
+    pub(super) fn is_probe_urgent(&self) -> bool {
+        let now_ms = self.time.ms();
+        let is_recovering = self.serving.state != Serving::Serving;
+        self.reads.unconfirmed_ms(now_ms).is_some()
+            || is_recovering && self.reads.lag_ms(now_ms).is_none()
+    }
+
+    /// Returns how long the log has had uncommitted entries while the commit index stood still.
+    pub(super) fn uncommitted_ms(&self) -> u64 {
+        self.time.ms() - self.serving.commit.1
+    }
+
+    /// Returns whether the other voters may be a quorum, without those that are down or `unfit`.
+    pub(super) fn others_may_be_quorum(&self, is_unfit: impl Fn(u64) -> bool) -> bool {
+        let membership = self.raft.membership();
+        let may_count =
+            |MemberId(id)| id != self.id() && !self.serving.refusing.contains(&id) && !is_unfit(id);
+        // A member that has just joined knows no voter yet.
+        membership.voters.is_empty() || quorum::agrees(membership, may_count)
+    }
+
+    /// Computes the serving state, and tells the peers about a change. It runs once per turn.
+    pub fn update_serving(&mut self) {
+        let now_ms = self.time.ms();
+        let election_ms = self.config.election_ms;
+        let commit = self.raft.commit();
+        if commit != self.serving.commit.0 || commit == self.raft.last().index {
+            self.serving.commit = (commit, now_ms);
+        }
+        let lacks_quorum = |id| self.serving_report_of(id).is_some_and(|it| !it.has_quorum);
+        let is_viable = self.others_may_be_quorum(lacks_quorum);
+        hold(&mut self.serving.others_viable_since_ms, is_viable, now_ms);
+
+        let quickest_ms = self.reads.take_quickest_ms();
+        let facts = self.facts(quickest_ms);
+        let state = serving(&facts, self.serving.state, election_ms);
+        mark!("serving: behind", state == Serving::Behind);
+        mark!("serving: cut off", state == Serving::CutOff);
+        mark!("serving: stalled", state == Serving::Stalled);
+        self.serving.state = state;
+
+        let since_ms = &mut self.serving.without_clients_since_ms;
+        hold(since_ms, state.clients() != Clients::Stay, now_ms);
+        // Requests can arrive until the clients have learned that they must leave.
+        let have_left = since_ms.is_some_and(|ms| now_ms >= ms + election_ms / 4);
+        let report = ServingReport {
+            has_quorum: self.reads.has_been_confirmed() && facts.unconfirmed_ms < election_ms,
+            is_lagging: facts.lag_ms.is_some_and(|ms| ms >= election_ms),
+            is_leaving: facts.is_leaving,
+            is_drained: have_left && self.proposals.len() == 0 && self.reads.len() == 0,
+            removes: self.calls.draining.map_or(0, |(id, _)| id),
+        };
+        if std::mem::replace(&mut self.serving.own_report, report) != report {
+            self.share_serving();
+        }
+    }
+
+    fn facts(&self, quickest_ms: Option<u64>) -> Facts {
+        let now_ms = self.time.ms();
+        let is_quick = quickest_ms.is_some_and(|ms| ms < self.config.election_ms);
+        let keeps_up = |MemberId(id)| {
+            id != self.id() && self.serving_report_of(id).is_none_or(|it| !it.is_lagging)
+        };
+        let lag_ms = self.reads.lag_ms(now_ms);
+        let membership = self.raft.membership();
+        let is_member = matches!(self.phase(), Phase::Joined | Phase::Stopping);
+        Facts {
+            is_out: !is_member || self.resources.published.sheds_clients,
+            is_leaving: self.is_leaving() || self.expects_removal(),
+            has_leader: self.raft.leader().is_some(),
+            unconfirmed_ms: self.reads.unconfirmed_ms(now_ms).unwrap_or(0),
+            others_viable_ms: self.serving.others_viable_since_ms.map(|ms| now_ms - ms),
+            is_installing_snapshot: self.exchanging,
+            lag_ms,
+            most_lag: lag_ms.is_some() && !quorum::agrees(membership, keeps_up),
+            uncommitted_ms: self.uncommitted_ms(),
+            is_current: is_quick && self.catch_up() == CatchUp::Complete,
+        }
+    }
+
+    /// Returns whether a leader has recently announced that it will remove this member.
+    fn expects_removal(&self) -> bool {
+        let valid_ms = REMOVAL_ELECTIONS * self.config.election_ms;
+        let mut reports = self.serving.reports.values();
+        self.calls.draining.is_some_and(|(id, _)| id == self.id())
+            || reports
+                .any(|(at_ms, it)| it.removes == self.id() && self.time.ms() < at_ms + valid_ms)
+    }
+
+    /// Returns whether a member has sent its clients away and has finished their requests.
+    pub(super) fn is_drained(&self, id: u64) -> bool {
+        match id == self.id() {
+            true => self.serving.own_report.is_drained,
+            false => self.serving_report_of(id).is_some_and(|it| it.is_drained),
+        }
+    }
+}
+
+/// Tracks since when a condition has held.
+fn hold(since_ms: &mut Option<u64>, holds: bool, now_ms: u64) {
+    *since_ms = holds.then(|| since_ms.unwrap_or(now_ms));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Serving::{Behind, CutOff, Leaving, NoQuorum, Out, Stalled, Starting};
+    use super::*;
+
+    const OK: Serving = Serving::Serving;
+
+    /// Returns the next state after each of [`Serving::ALL`], for a healthy member after `change`.
+    fn next(change: impl Fn(&mut Facts)) -> [Serving; 8] {
+        let mut facts = Facts {
+            has_leader: true,
+            others_viable_ms: Some(60_000),
+            ..Facts::default()
+        };
+        change(&mut facts);
+        Serving::ALL.map(|before| serving(&facts, before, 1000))
+    }
+
+    const UNCHANGED: [Serving; 8] = [
+        OK, Starting, Behind, NoQuorum, Stalled, Behind, Behind, Behind,
+    ];
+    const CATCHING_UP: [Serving; 8] = [
+        Behind, Starting, Behind, Behind, Behind, Behind, Behind, Behind,
+    ];
+
+    #[test]
+    fn member_serves_again_only_after_a_quick_read_round() {
+        assert_eq!(next(|_| {}), UNCHANGED);
+        assert_eq!(next(|it| it.is_current = true), [OK; 8]);
+    }
+
+    #[test]
+    fn being_out_or_leaving_overrides_everything_else() {
+        let leaves = |it: &mut Facts| {
+            it.is_leaving = true;
+            it.is_current = true;
+            it.unconfirmed_ms = 9000;
+        };
+        assert_eq!(next(leaves), [Leaving; 8]);
+        let is_out = |it: &mut Facts| {
+            leaves(it);
+            it.is_out = true;
+        };
+        assert_eq!(next(is_out), [Out; 8]);
+    }
+
+    #[test]
+    fn member_without_a_quorum_keeps_its_clients_unless_others_may_have_one() {
+        let alone = |unconfirmed_ms, others_viable_ms| {
+            next(|it| {
+                it.has_leader = false;
+                it.unconfirmed_ms = unconfirmed_ms;
+                it.others_viable_ms = others_viable_ms;
+            })
+        };
+        assert_eq!(alone(1999, Some(60_000)), UNCHANGED);
+        assert_eq!(alone(2000, Some(500)), [CutOff; 8]);
+        assert_eq!(alone(2000, Some(499)), [NoQuorum; 8]);
+        assert_eq!(alone(2000, None), [NoQuorum; 8]);
+        // A new cluster, or a sole voter, makes no connection wait for its first election.
+        assert_eq!(alone(0, None)[..2], [OK, NoQuorum]);
+    }
+
+    #[test]
+    fn lagging_member_loses_its_clients_unless_most_voters_lag() {
+        assert_eq!(next(|it| it.lag_ms = Some(2999)), UNCHANGED);
+        assert_eq!(next(|it| it.lag_ms = Some(3000)), CATCHING_UP);
+        assert_eq!(next(|it| it.is_installing_snapshot = true), CATCHING_UP);
+        let overloaded = next(|it| {
+            it.lag_ms = Some(3000);
+            it.most_lag = true;
+        });
+        let expected = [
+            Stalled, Starting, Behind, Stalled, Stalled, Behind, Behind, Behind,
+        ];
+        assert_eq!(overloaded, expected);
+    }
+
+    #[test]
+    fn cluster_that_cannot_commit_is_stalled_although_reads_work() {
+        let waits = |uncommitted_ms, lag_ms| {
+            next(|it| {
+                it.is_current = lag_ms == 0;
+                it.lag_ms = (lag_ms > 0).then_some(lag_ms);
+                it.uncommitted_ms = uncommitted_ms;
+            })
+        };
+        assert_eq!(waits(2999, 0), [OK; 8]);
+        assert_eq!(waits(3000, 0), [Stalled; 8]);
+        // The others do commit, and this member only lacks their entries.
+        assert_eq!(waits(3000, 1), UNCHANGED);
+    }
+}

@@ -1,0 +1,79 @@
+//! Tests that peers find each other while DNS is down or out of date.
+
+use super::*;
+use quorate_base::env::{Listener, Socket};
+
+/// The real network, with a DNS server that knows one address for every name, or none.
+struct Dns(Mutex<Option<SocketAddr>>);
+
+impl Network for Dns {
+    fn listen(&self, at: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        RealNetwork.listen(at)
+    }
+
+    fn resolve(&self, _: &str) -> io::Result<Vec<SocketAddr>> {
+        let address = self.0.lock().ok_or(io::ErrorKind::TimedOut)?;
+        Ok(vec![address])
+    }
+
+    fn connect(&self, to: SocketAddr, timeout: Duration) -> io::Result<Arc<dyn Socket>> {
+        RealNetwork.connect(to, timeout)
+    }
+}
+
+fn named(peer: &Peer) -> String {
+    format!("http://m2.example:{}", peer.address.port())
+}
+
+/// Starts member 1 with the saved `addresses`, and lets it dial `other` by name.
+fn caller(dns: &Arc<Dns>, addresses: Vec<(u64, PeerAddress)>, other: &Peer) -> Peer {
+    let mut peer = Peer::start();
+    peer.dialer.network = dns.clone();
+    let mut local = peer.local(1, 1, 7, 1);
+    local.addresses.by_member.extend(addresses);
+    peer.transport.identify(Some(local));
+    let peers = BTreeMap::from([(2, vec![named(other)])]);
+    peer.transport.set_peers(&peers).unwrap();
+    peer
+}
+
+fn wait_for_ping(from: &Peer, to: &Peer, sent_ns: u64) {
+    let ping = (1, PeerMessage::Ping { sent_ns });
+    wait::until("a ping to arrive", Duration::from_secs(10), || {
+        from.send(2, &ping.1);
+        to.recorder.state.lock().delivered.contains(&ping)
+    })
+    .unwrap();
+}
+
+#[test]
+fn peer_is_reached_without_dns_after_a_reset_and_after_a_restart() {
+    let mut b = Peer::start();
+    b.identify(2, 7);
+    let dns = Arc::new(Dns(Mutex::new(Some(b.address))));
+    let a = caller(&dns, Vec::new(), &b);
+    wait_for_ping(&a, &b, 1);
+
+    *dns.0.lock() = None;
+    b.transport.disconnect(1);
+    wait_for_ping(&a, &b, 2);
+
+    let saved = a.transport.addresses();
+    drop(a);
+    let a = caller(&dns, saved, &b);
+    wait_for_ping(&a, &b, 3);
+}
+
+#[test]
+fn saved_address_of_a_peer_that_has_moved_is_replaced_from_dns() {
+    let mut b = Peer::start();
+    b.identify(2, 7);
+    let address = |ip: &str| PeerAddress {
+        url: named(&b),
+        ip: ip.to_owned(),
+    };
+    let dns = Arc::new(Dns(Mutex::new(Some(b.address))));
+    let a = caller(&dns, vec![(2, address("::1"))], &b);
+    wait_for_ping(&a, &b, 1);
+    assert_eq!(a.transport.addresses(), [(2, address("127.0.0.1"))]);
+}

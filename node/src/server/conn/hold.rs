@@ -1,0 +1,75 @@
+//! Delays the HTTP/2 handshake while this member should have no clients.
+//!
+//! A gRPC library sends no call before the server's half of the handshake, and uses its other
+//! endpoints in the meantime. The port stays open, because after a refused connection the library
+//! would stay away for up to two minutes. A client that sends a request anyway, as `quorate status`
+//! does, is served at once.
+
+use crate::server::context::Context;
+use crate::service::Clients;
+use bytes::BytesMut;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::time::{Instant, sleep_until};
+
+/// The delay on a member that still serves its status and local reads. It is long enough for a
+/// client to prefer another endpoint, and shorter than etcdctl's dial timeout.
+pub const HANDSHAKE_DELAY: Duration = Duration::from_millis(500);
+const FRAME_HEADER_BYTES: usize = 9;
+const HEADERS_FRAME: u8 = 1;
+/// The most bytes that a waiting client may send. Its settings take a few dozen.
+const BYTES_MAX: usize = 4096;
+
+/// Waits until the handshake may continue. `read` has the client preface, and gains what follows.
+pub async fn hold(
+    context: &Context,
+    io: &mut (impl AsyncRead + Unpin),
+    read: &mut BytesMut,
+) -> io::Result<()> {
+    let preface_bytes = read.len();
+    let delayed = Instant::now() + HANDSHAKE_DELAY;
+    let mut states = context.service.watch_serving();
+    loop {
+        let clients = context.clients(*states.borrow_and_update());
+        if clients == Clients::Stay || has_request(&read[preface_bytes..]) {
+            return Ok(());
+        }
+        tokio::select! {
+            _ = states.changed() => {}
+            () = sleep_until(delayed), if clients == Clients::Leave => return Ok(()),
+            count = io.read_buf(read) => if count? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            },
+        }
+    }
+}
+
+/// Returns whether these frames show that the client does not wait for the handshake.
+fn has_request(mut frames: &[u8]) -> bool {
+    let is_too_much = frames.len() > BYTES_MAX;
+    while let Some(&[high, middle, low, kind, ..]) = frames.first_chunk::<FRAME_HEADER_BYTES>() {
+        if kind == HEADERS_FRAME {
+            return true;
+        }
+        let bytes = FRAME_HEADER_BYTES + u32::from_be_bytes([0, high, middle, low]) as usize;
+        frames = frames.get(bytes..).unwrap_or_default();
+    }
+    is_too_much
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_headers_frame_or_a_flood_ends_the_wait() {
+        let settings = [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 1];
+        let headers = [0, 0, 200, HEADERS_FRAME, 4, 0, 0, 0, 1];
+        for bytes in 0..=settings.len() {
+            assert!(!has_request(&settings[..bytes]));
+        }
+        assert!(has_request(&[&settings[..], &headers].concat()));
+        assert!(has_request(&settings.repeat(BYTES_MAX)));
+    }
+}
