@@ -7,6 +7,7 @@
 use super::history::Request;
 use super::machine::Machine;
 use super::network::Dns;
+use super::upgrades::Binary;
 use super::world::{World, sleep_ms};
 use super::{clients, failover};
 use crate::mixture::one_of;
@@ -24,8 +25,8 @@ const RESUME_MS: u64 = 5 * ELECTION_MS;
 /// How long the drill waits for links and followers to recover from earlier faults.
 const SETTLE_MS: u64 = 3000;
 const LEASE_TTL_S: i64 = 40;
-/// A sync of a stalled disk outlasts the checks.
-const STALLED_SYNC_US: u64 = 40_000_000;
+/// The mean time of a sync on a stalled disk. Even half of it outlasts the checks.
+const STALLED_SYNC_US: u64 = 30_000_000;
 /// The rate of a slow link. The bulk writers keep four seconds of data in flight.
 const SLOW_BYTES_PER_S: u64 = 50_000;
 const BULK_WRITERS: usize = 8;
@@ -91,6 +92,8 @@ struct Drill {
     /// A voter other than the victim.
     other: Arc<Machine>,
     lease: LeaseId,
+    /// Whether no voter runs an older version.
+    is_upgraded: bool,
     has_ended: AtomicBool,
 }
 
@@ -118,7 +121,14 @@ pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
     drill.has_ended.store(true, Ordering::Relaxed);
     world.network.heal();
     drill.victim.restore_device(&world.options);
-    checked
+    checked?;
+    match drill.fault {
+        // A sync that has started stays stalled, and would disturb the next drill.
+        Fault::StalledDisk | Fault::StalledDiskAndOtherRestarts => {
+            world.run_for(STALLED_SYNC_US * 3 / 2000)
+        }
+        _ => Ok(()),
+    }
 }
 
 impl Drill {
@@ -130,6 +140,11 @@ impl Drill {
         }
         let leader = failover::leader(world)?;
         let fault = one_of(tape, &Fault::ALL);
+        let is_upgraded = voters.iter().all(|it| *it.binary.lock() == Binary::New);
+        // An older version has only one connection to each peer.
+        if fault == Fault::FullLinks && !is_upgraded {
+            return None;
+        }
         let mut pick_except = |excluded: &Machine| {
             let others = Vec::from_iter(voters.iter().filter(|it| it.number != excluded.number));
             Arc::clone(one_of(tape, &others))
@@ -139,9 +154,11 @@ impl Drill {
             false => pick_except(&leader),
         };
         let other = pick_except(&victim);
-        let (_, lease, _) = leader.ask(|client| async move {
+        let lease = leader.ask(|client| async move {
             let call = client.call(Terms::default());
-            call.grant(LeaseId(0), LEASE_TTL_S).await.ok()
+            let (_, lease, _) = call.grant(LeaseId(0), LEASE_TTL_S).await.ok()?;
+            // The first keep-alive of a lease is a write.
+            call.keep_alive(lease).await.ok().map(|_| lease)
         })??;
         Some(Self {
             fault,
@@ -150,6 +167,7 @@ impl Drill {
             victim,
             other,
             lease,
+            is_upgraded,
             has_ended: AtomicBool::new(false),
         })
     }
@@ -171,7 +189,7 @@ impl Drill {
                 while !drill.has_ended.load(Ordering::Relaxed) {
                     let began_ms = world.now_ms();
                     let answer = clients::call(world, through, put(world, value_bytes));
-                    let is_excused = drill.fault != Fault::ResetConnections;
+                    let is_excused = drill.fault != Fault::ResetConnections || !drill.is_upgraded;
                     let what = || format!("a reset made {} respond {answer:?}", through.name);
                     (world.observer).ensure(is_excused || answer.is_success(), "resends", what);
                     let due_ms = began_ms + tape.between(pause_ms / 2, pause_ms);

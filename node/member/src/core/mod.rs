@@ -254,6 +254,7 @@ impl Core {
         core.was_voter = core.votes();
         core.follow_feature_level();
         core.set_capabilities(std::iter::empty());
+        core.probe();
         core
     }
 

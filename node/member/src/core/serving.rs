@@ -163,8 +163,10 @@ impl Core {
     /// Returns whether the other voters may be a quorum, without those that are down or `unfit`.
     pub(super) fn others_may_be_quorum(&self, is_unfit: impl Fn(u64) -> bool) -> bool {
         let membership = self.raft.membership();
-        let may_count =
-            |MemberId(id)| id != self.id() && !self.serving.refusing.contains(&id) && !is_unfit(id);
+        // A firewall can refuse the connections to a peer whose own connection works.
+        let is_down =
+            |id| self.serving.refusing.contains(&id) && self.serving_report_of(id).is_none();
+        let may_count = |MemberId(id)| id != self.id() && !is_down(id) && !is_unfit(id);
         // A member that has just joined knows no voter yet.
         membership.voters.is_empty() || quorum::agrees(membership, may_count)
     }

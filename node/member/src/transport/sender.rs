@@ -430,7 +430,7 @@ impl Link {
 #[cfg(test)]
 impl Link {
     pub(super) fn is_writing(&self) -> bool {
-        self.control.is_writing()
+        self.control.is_writing() || self.entries.is_writing()
     }
 
     pub(super) fn has_entries_connection(&self) -> bool {

@@ -198,7 +198,7 @@ fn f14_forwarded_proposals_over_the_limit_are_rejected() {
     let refused = loop {
         let messages = vec![PeerMessage::Forward {
             term,
-            commands: vec![(taken, Arc::clone(&large))],
+            commands: vec![(taken + 1, Arc::clone(&large))],
         }];
         lone.core.input(Input::Messages { from: 7, messages });
         let refused = lone.core.effects.send.pop();
@@ -209,7 +209,7 @@ fn f14_forwarded_proposals_over_the_limit_are_rejected() {
         assert!(taken < 1000, "nothing is refused");
     };
     let refused = refusal(&[refused]);
-    assert_eq!(refused, Some((7, ForwardRefusal::Busy, vec![taken])));
+    assert_eq!(refused, Some((7, ForwardRefusal::Busy, vec![taken + 1])));
     // Raft accepts only part of the queue at first. The rest is proposed after that part commits.
     lone.turn();
     lone.turn();

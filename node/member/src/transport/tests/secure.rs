@@ -64,16 +64,22 @@ fn messages_over_tls_arrive_intact_and_in_order() {
         term: Term(1),
         commands: vec![(1, vec![9; 20 << 20].into())],
     };
+    let small = |number| PeerMessage::CheckForwards {
+        term: Term(1),
+        first: number,
+        last: number,
+    };
+    a.wait_for_entries_connection(2);
     a.send(2, &large);
-    for sent_ns in 2..1000 {
-        a.send(2, &PeerMessage::Ping { sent_ns });
+    for number in 2..1000 {
+        a.send(2, &small(number));
     }
     b.recorder
         .wait_for("delivery", |seen| seen.delivered.len() == 1000);
     let seen = b.recorder.state.lock();
     assert_eq!(seen.delivered[1].1, large);
     for (at, (_, message)) in seen.delivered.iter().enumerate().skip(2) {
-        assert_eq!(message, &PeerMessage::Ping { sent_ns: at as u64 });
+        assert_eq!(message, &small(at as u64));
     }
 }
 
@@ -87,6 +93,7 @@ fn message_that_fills_the_socket_arrives_when_the_tls_peer_resumes() {
     a.send(2, &PeerMessage::Ping { sent_ns: 1 });
     b.recorder
         .wait_for("connection", |seen| !seen.delivered.is_empty());
+    a.wait_for_entries_connection(2);
     let is_writing = || a.transport.links.lock()[&2].is_writing();
     wait::until("an idle link", Duration::from_secs(10), || !is_writing()).unwrap();
     // The peer stops reading, because it cannot deliver.
