@@ -255,6 +255,11 @@ impl Uploader {
             self.shared
                 .change_record(&self.shared.record(), |it| it.behind_ms = None)?;
         }
+        // A leader that was paused may have started its timeline after its successor did. Its base
+        // would then precede the successor's logs, so the base waits for the next listing.
+        if self.survey_ms == 0 {
+            return Ok(());
+        }
         self.start_base(archive, self.frontier, signals, now_ms)
     }
 
