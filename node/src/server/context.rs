@@ -16,6 +16,7 @@ use quorate_member::tls;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -93,6 +94,8 @@ pub struct Context {
     pub spans: Option<Spans>,
     pub shutdown: CancellationToken,
     pub refused: Refused,
+    /// Counts the connections.
+    pub connections: AtomicU64,
 }
 
 impl Context {
@@ -113,6 +116,7 @@ impl Context {
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             shutdown,
             refused: Refused::new(),
+            connections: AtomicU64::new(0),
             service,
         }
     }

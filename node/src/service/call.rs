@@ -8,7 +8,7 @@ use super::keyspace::{Tenant, Tenants};
 use super::overload::Admission;
 use super::response::Lists;
 use super::samples::Points;
-use super::serving::Movable;
+use super::serving::{Movable, Usage};
 use super::space::growth_bytes_max;
 use super::timers::Timers;
 use super::watch::hub::Hub;
@@ -238,6 +238,7 @@ impl Service {
             tenant: Arc::default(),
             dismissal: Arc::default(),
             is_metered: true,
+            usage: None,
         }
     }
 
@@ -355,6 +356,8 @@ pub struct Client {
     pub(super) dismissal: Arc<CancellationToken>,
     /// False for the internal steps of a request that has already passed the rate limit.
     pub(super) is_metered: bool,
+    /// The calls of a connection to the client port. Other clients cannot move to another member.
+    pub(super) usage: Option<Arc<Usage>>,
 }
 
 impl Client {
@@ -380,6 +383,7 @@ impl Client {
             unsent: Arc::clone(&unlimited),
             watching: unlimited,
             is_metered: false,
+            usage: None,
             ..self.clone()
         }
     }

@@ -50,11 +50,7 @@ struct Contender {
 }
 
 impl Contender {
-    async fn run(
-        mut self,
-        dismissed: impl Future<Output = Status>,
-        mut caller: oneshot::Sender<Turn>,
-    ) {
+    async fn run(mut self, mut caller: oneshot::Sender<Turn>) {
         let waiter = self.client.unbudgeted().outliving_token();
         let call = waiter.call(self.terms);
         let error = match self.join().await {
@@ -71,7 +67,9 @@ impl Contender {
                     }
                     Err(error) => error,
                 },
-                why = dismissed => why,
+                // On a member that is cut off, the call stays, because its key could not be
+                // withdrawn.
+                why = waiter.service.departs() => why,
                 () = caller.closed() => Status::new(Code::Cancelled, ""),
             },
         };
@@ -158,18 +156,6 @@ impl Call<'_> {
         lease: LeaseId,
         value: Bytes,
     ) -> Result<(Revision, Claim), Status> {
-        let never = std::future::pending();
-        self.campaign_until(name, lease, value, never).await
-    }
-
-    /// Like [`Call::campaign`], but leaves the queue and fails once `dismissed` completes.
-    pub(crate) async fn campaign_until(
-        self,
-        name: &[u8],
-        lease: LeaseId,
-        value: Bytes,
-        dismissed: impl Future<Output = Status> + Send + 'static,
-    ) -> Turn {
         self.check_stays(ServedBy::Voters, false)?;
         let lease = if lease == LeaseId(0) {
             self.grant(lease, DEFAULT_TTL).await?.1
@@ -191,7 +177,7 @@ impl Call<'_> {
         };
         let (caller, turn) = oneshot::channel();
         let contenders = &self.client.service.contenders;
-        contenders.spawn(contender.run(dismissed, caller));
+        contenders.spawn(contender.run(caller));
         turn.await.unwrap_or(Err(errors::STOPPED))
     }
 

@@ -2,10 +2,11 @@
 //!
 //! A client repeats a call that is *sent away*, so only a call that had no effect may be.
 
-use super::call::{Call, Service};
+use super::call::{Call, Client, Service};
 use super::errors::{self, Status};
 use super::permissions::ServedBy;
 use quorate_member::{Clients, MemberStatus, Phase, Serving};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use tokio::sync::watch;
 
@@ -40,6 +41,49 @@ impl Service {
             Phase::Joined => obstacle(member.serving),
             _ => Some(self.phase_error(member)),
         }
+    }
+
+    /// Waits until this member is leaving or out, and returns the reason.
+    pub(super) async fn departs(&self) -> Status {
+        let mut states = self.watch_serving();
+        let departs = |state: &Serving| matches!(state, Serving::Leaving | Serving::Out);
+        drop(states.wait_for(departs).await);
+        self.why_not_serving(&self.member())
+            .unwrap_or(errors::STOPPED)
+    }
+}
+
+/// The kinds of calls that a connection to the client port has made.
+#[derive(Default)]
+pub(crate) struct Usage(AtomicU8);
+
+impl Usage {
+    const LOCAL_READS: u8 = 1;
+    const QUORUM: u8 = 2;
+
+    fn note(&self, served_by: ServedBy) {
+        let kind = match served_by {
+            ServedBy::Nodes => return,
+            ServedBy::Members => Self::LOCAL_READS,
+            ServedBy::Voters => Self::QUORUM,
+        };
+        self.0.fetch_max(kind, Ordering::Relaxed);
+    }
+}
+
+impl Client {
+    /// Returns this client as one of the client port, which could use another member.
+    pub(crate) fn remote(self) -> Self {
+        Self {
+            usage: Some(Arc::default()),
+            ..self
+        }
+    }
+
+    /// Returns whether this client has made local reads, and no call that needs a quorum.
+    pub(crate) fn only_reads_locally(&self) -> bool {
+        let usage = self.usage.as_ref();
+        usage.is_some_and(|it| it.0.load(Ordering::Relaxed) == Usage::LOCAL_READS)
     }
 }
 
@@ -90,14 +134,25 @@ impl<'a> Call<'a> {
     /// Sends a movable call away if it belongs on another member. Every step of a call passes here,
     /// and only the first one can be sent away. `is_one_step` marks a single read or write.
     pub(super) fn check_stays(self, served_by: ServedBy, is_one_step: bool) -> Result<(), Status> {
+        let service = &self.client.service;
+        let usage = self.client.usage.as_ref();
+        usage.inspect(|usage| usage.note(served_by));
         let Some(Movable(progress)) = self.movable else {
-            return Ok(());
+            // With this error, a load balancer can repeat the request on another member.
+            let needs_disk = usage.is_some() && is_one_step && served_by == ServedBy::Voters;
+            let is_stalled = needs_disk
+                && service.serving() == Serving::Out
+                && service.member().phase == Phase::Joined;
+            return if is_stalled {
+                Err(errors::DISK_STALLED)
+            } else {
+                Ok(())
+            };
         };
         let is_first = progress.swap(Movable::BOUND, Ordering::Relaxed) == Movable::NEW;
         if !is_first {
             return Ok(());
         }
-        let service = &self.client.service;
         let serving = service.serving();
         let stays = match served_by {
             ServedBy::Nodes => true,

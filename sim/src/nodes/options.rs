@@ -199,6 +199,16 @@ impl Options {
         self.changes_ms = maybe(tape, 700, &[500, 3000]);
         self.disaster = self.voters >= 3 && tape.chance(250);
     }
+    /// Draws the options that depend on the basic ones.
+    fn draw_rest(&mut self, tape: &mut Tape) {
+        if self.operator {
+            self.draw_operator(tape);
+        }
+        if self.disaster {
+            (self.changes_ms, self.damage, self.data_loss) = (0, 0, 0);
+        }
+        self.draw_additions(tape);
+    }
 
     /// Chooses the options of newer features. It runs last, so that recorded seeds keep theirs.
     fn draw_additions(&mut self, tape: &mut Tape) {
@@ -325,13 +335,7 @@ impl Mixture for Options {
             kept_entries: one_of(tape, &[1, 1, 20, 5000]),
             disk_mib: one_of(tape, &[16, 16, 32]),
         };
-        if options.operator {
-            options.draw_operator(tape);
-        }
-        if options.disaster {
-            (options.changes_ms, options.damage, options.data_loss) = (0, 0, 0);
-        }
-        options.draw_additions(tape);
+        options.draw_rest(tape);
         options
     }
 

@@ -37,6 +37,15 @@ pub struct Running {
     was_removed_before: bool,
 }
 
+fn run_to_the_end(life: &mut Lifecycle) -> Result<(), LifecycleError> {
+    let result = life.run();
+    if let Err(error) = &result {
+        tracing::error!(%error, "the member has stopped");
+    }
+    life.end();
+    result
+}
+
 impl Running {
     /// Opens the data directory, listens for peers, and runs the member once it has an identity.
     pub fn start(
@@ -104,15 +113,8 @@ impl Running {
             log_in_use: LogInUse::default(),
             has_created_cluster: false,
         };
-        let thread = spawn("member", move || {
-            let result = life.run();
-            if let Err(error) = &result {
-                tracing::error!(%error, "the member has stopped");
-            }
-            life.end();
-            // The receiver may have been dropped.
-            let _ = tell.send(result);
-        });
+        // The receiver may have been dropped.
+        let thread = spawn("member", move || drop(tell.send(run_to_the_end(&mut life))));
         Ok(Self {
             handle: Handle { shared },
             ended,

@@ -21,6 +21,7 @@ use crate::server::grpc::streams::{Answers, Requests, Streamed};
 use crate::server::http::reply::Payload;
 use crate::server::http::routes::{self, BodyError};
 use crate::server::http::{console, gateway};
+use crate::service::Serving;
 use crate::service::budget::{Held, SMALL_BYTES, Share, Transfer};
 use crate::service::{Client, Open, Status};
 use bytes::{Bytes, BytesMut};
@@ -59,6 +60,9 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that an evicted connection gets to send its GOAWAY frame.
 const GOAWAY_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// How often a member that is behind checks whether a client still makes only local reads.
+const USAGE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The HTTP/2 receive windows of one stream and of one connection. Further data waits at the
 /// client.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -83,6 +87,8 @@ pub enum Surface {
 
 pub struct Connection {
     pub context: Arc<Context>,
+    /// No other connection of this server has this number.
+    pub number: u64,
     pub client: Client,
     /// Whether the transport protects the traffic from eavesdropping and tampering.
     pub is_secure: bool,
@@ -99,7 +105,8 @@ pub struct Connection {
 impl Connection {
     pub fn new(context: Arc<Context>, caller: Caller, is_secure: bool, surface: Surface) -> Self {
         Self {
-            client: context.service.client(caller),
+            number: context.connections.fetch_add(1, Ordering::Relaxed),
+            client: context.service.client(caller).remote(),
             is_secure,
             surface,
             upgrade: OnceLock::new(),
@@ -210,7 +217,7 @@ where
         let dismissed = async {
             tokio::select! {
                 _ = connection.client.dismissed() => {}
-                _ = dismissal => {}
+                () = must_move(&connection, dismissal) => {}
             }
             permit.closing().cancel();
             std::future::pending().await
@@ -220,6 +227,15 @@ where
             () = served => {}
             () = dismissed => {}
         }
+    }
+}
+
+/// Waits for `dismissal`, and then for as long as the client does not mind that the member lags.
+async fn must_move(connection: &Connection, dismissal: impl Future) {
+    let context = &connection.context;
+    dismissal.await;
+    while context.service.serving() == Serving::Behind && connection.client.only_reads_locally() {
+        tokio::time::sleep(USAGE_INTERVAL).await;
     }
 }
 

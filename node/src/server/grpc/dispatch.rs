@@ -66,13 +66,8 @@ pub async fn answer(
             Box::pin(lease(service, call, rpc, message)).await
         }
         Rpc::Lock | Rpc::Unlock | Rpc::Campaign | Rpc::Proclaim | Rpc::Leader | Rpc::Resign => {
-            let answer = Box::pin(election(context, call, rpc, message)).await;
-            // As in etcd, the code is `Unknown`, unless the client should try another member.
-            let should_move = service.serving().clients() != Clients::Stay;
-            answer.map_err(|status| match status.code {
-                Code::Unavailable if should_move => status,
-                _ => Status::new(Code::Unknown, status.message),
-            })
+            let answer = Box::pin(election(service, call, rpc, message)).await;
+            answer.map_err(|error| election_error(service, error))
         }
         Rpc::Alarm
         | Rpc::Hash
@@ -328,19 +323,26 @@ async fn lease(
     }
 }
 
+/// As in etcd, the code is `Unknown`, unless the client should try another member.
+fn election_error(service: &Service, error: Status) -> Status {
+    match error.code {
+        Code::Unavailable if service.serving().clients() != Clients::Stay => error,
+        _ => Status::new(Code::Unknown, error.message),
+    }
+}
+
 /// Serves etcd's Lock and Election services.
 async fn election(
-    context: &Context,
+    service: &Service,
     call: Call<'_>,
     rpc: Rpc,
     message: Bytes,
 ) -> Result<Bytes, Status> {
-    let header = |revision| Some(convert::header(&context.service.member(), revision));
+    let header = |revision| Some(convert::header(&service.member(), revision));
     match rpc {
         Rpc::Lock => {
             let v3lockpb::LockRequest { name, lease } = decode(message)?;
-            let turn =
-                call.campaign_until(&name, LeaseId(lease), Bytes::new(), context.dismissal());
+            let turn = call.campaign(&name, LeaseId(lease), Bytes::new());
             let (revision, claim) = turn.await?;
             let (header, key) = (header(revision), claim.key);
             encode(&v3lockpb::LockResponse { header, key })
@@ -352,7 +354,7 @@ async fn election(
         }
         Rpc::Campaign => {
             let v3electionpb::CampaignRequest { name, lease, value } = decode(message)?;
-            let turn = call.campaign_until(&name, LeaseId(lease), value, context.dismissal());
+            let turn = call.campaign(&name, LeaseId(lease), value);
             let (revision, claim) = turn.await?;
             let leader = Some(v3electionpb::LeaderKey {
                 name,

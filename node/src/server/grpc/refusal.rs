@@ -8,12 +8,13 @@ use super::methods::Rpc;
 use super::{GRPC_TIMEOUT, parse_timeout};
 use crate::server::conn::connection::Connection;
 use crate::server::conn::hold::HANDSHAKE_DELAY;
-use crate::service::{Clients, Movable, Status};
+use crate::service::{Clients, Movable, Serving, Status};
 use bytes::Bytes;
 use h2::Reason;
 use h2::server::SendResponse;
 use http::{HeaderMap, header};
 use parking_lot::Mutex;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::Ordering;
@@ -22,8 +23,6 @@ use tokio::time::Instant;
 
 /// How long a refused call is remembered. It comes back on the client's next connection.
 const MEMORY: Duration = HANDSHAKE_DELAY.saturating_mul(4);
-/// An identical call that arrives sooner than this after another one is a separate call.
-const RETURN_MIN: Duration = Duration::from_millis(250);
 /// How much the deadline of a call can seem to move when it is repeated.
 const DEADLINE_TOLERANCE: Duration = Duration::from_millis(100);
 /// The most calls that are remembered. While there are this many, no further call is refused.
@@ -40,8 +39,8 @@ pub struct Refused {
 
 #[derive(Default)]
 struct Calls {
-    /// When each call first arrived.
-    arrivals: BTreeMap<Fingerprint, Instant>,
+    /// The number of the connection on which each call first arrived.
+    arrivals: BTreeMap<Fingerprint, u64>,
     /// When each call is forgotten, in that order.
     expiries: VecDeque<(Instant, Fingerprint)>,
 }
@@ -57,19 +56,25 @@ impl Refused {
 
 impl Calls {
     /// Returns whether a call is not a repetition, and can be remembered.
-    fn may_refuse(&mut self, (digest, deadline): Fingerprint, now: Instant) -> bool {
+    fn may_refuse(
+        &mut self,
+        (digest, deadline): Fingerprint,
+        connection: u64,
+        now: Instant,
+    ) -> bool {
         while let Some((_, call)) = self.expiries.pop_front_if(|(at, _)| *at <= now) {
             self.arrivals.remove(&call);
         }
         let earliest = deadline.map(|at| at.checked_sub(DEADLINE_TOLERANCE).unwrap_or(at));
         let latest = deadline.map(|at| at + DEADLINE_TOLERANCE);
         let mut alike = self.arrivals.range((digest, earliest)..=(digest, latest));
-        self.arrivals.len() < REFUSED_MAX && !alike.any(|(_, at)| *at + RETURN_MIN <= now)
+        // A refusal closes its connection, so an identical call on that one is a separate call.
+        self.arrivals.len() < REFUSED_MAX && alike.all(|(_, first)| *first == connection)
     }
 
-    fn remember(&mut self, call: Fingerprint, arrived: Instant, now: Instant) {
-        if !self.arrivals.contains_key(&call) {
-            self.arrivals.insert(call, arrived);
+    fn remember(&mut self, call: Fingerprint, connection: u64, now: Instant) {
+        if let Entry::Vacant(unknown) = self.arrivals.entry(call) {
+            unknown.insert(connection);
             self.expiries.push_back((now + MEMORY, call));
         }
     }
@@ -98,7 +103,10 @@ impl Attempt {
             agent.is_some_and(|it| it.to_str().is_ok_and(|agent| agent.contains("grpc-")))
         };
         let repeats = *connection.repeats_calls.get_or_init(is_known);
-        (repeats && connection.context.config.redirects_clients).then(|| Self {
+        let context = &connection.context;
+        let may_move =
+            || context.config.redirects_clients || context.service.serving() == Serving::Out;
+        (repeats && may_move()).then(|| Self {
             movable: Movable::default(),
             rpc,
             message,
@@ -114,7 +122,11 @@ impl Attempt {
             return true;
         }
         let call = self.fingerprint(connection);
-        context.refused.calls.lock().may_refuse(call, self.arrived)
+        context
+            .refused
+            .calls
+            .lock()
+            .may_refuse(call, connection.number, self.arrived)
     }
 
     /// Refuses the call if its `error` allows that. Returns whether it did.
@@ -131,8 +143,8 @@ impl Attempt {
         let call = self.fingerprint(connection);
         let mut calls = context.refused.calls.lock();
         let now = Instant::now();
-        if calls.may_refuse(call, now) {
-            calls.remember(call, self.arrived, now);
+        if calls.may_refuse(call, connection.number, now) {
+            calls.remember(call, connection.number, now);
         }
         connection.must_leave.store(true, Ordering::Relaxed);
         respond.send_reset(Reason::REFUSED_STREAM);
@@ -156,22 +168,22 @@ mod tests {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut calls = Calls::default();
-        calls.remember((7, Some(at(5000))), at(0), at(0));
-        calls.remember((8, None), at(0), at(0));
-        assert!(calls.may_refuse((7, Some(at(5010))), at(10)), "a twin");
-        assert!(!calls.may_refuse((7, Some(at(5010))), at(510)));
-        assert!(calls.may_refuse((7, Some(at(5510))), at(510)), "a poll");
-        assert!(calls.may_refuse((9, Some(at(5000))), at(510)));
-        assert!(!calls.may_refuse((8, None), at(510)));
-        assert!(calls.may_refuse((8, None), at(2000)), "it is forgotten");
+        calls.remember((7, Some(at(5000))), 1, at(0));
+        calls.remember((8, None), 1, at(0));
+        assert!(calls.may_refuse((7, Some(at(5010))), 1, at(10)), "a twin");
+        assert!(!calls.may_refuse((7, Some(at(5010))), 2, at(10)));
+        assert!(calls.may_refuse((7, Some(at(5510))), 2, at(510)), "a poll");
+        assert!(calls.may_refuse((9, Some(at(5000))), 2, at(510)));
+        assert!(!calls.may_refuse((8, None), 2, at(510)));
+        assert!(calls.may_refuse((8, None), 2, at(2000)), "it is forgotten");
     }
 
     #[test]
     fn no_call_is_refused_that_could_not_be_remembered() {
         let now = Instant::now();
         let mut calls = Calls::default();
-        (0..REFUSED_MAX as u64).for_each(|digest| calls.remember((digest, None), now, now));
-        assert!(!calls.may_refuse((u64::MAX, None), now));
-        assert!(calls.may_refuse((u64::MAX, None), now + MEMORY));
+        (0..REFUSED_MAX as u64).for_each(|digest| calls.remember((digest, None), 1, now));
+        assert!(!calls.may_refuse((u64::MAX, None), 1, now));
+        assert!(calls.may_refuse((u64::MAX, None), 1, now + MEMORY));
     }
 }

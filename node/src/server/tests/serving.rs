@@ -31,10 +31,19 @@ pub(super) async fn reset_of(
     let stream = TcpStream::connect(served.address()).await.unwrap();
     let (client, connection) = h2::client::handshake(stream).await.unwrap();
     tokio::spawn(connection);
+    send(&client, agent, method, request).await
+}
+
+async fn send(
+    client: &h2::client::SendRequest<Bytes>,
+    agent: &str,
+    method: &str,
+    request: impl Message,
+) -> Option<Reason> {
     let head = ::http::Request::post(format!("http://x/etcdserverpb.{method}"))
         .header("content-type", "application/grpc")
         .header("user-agent", agent);
-    let mut client = client.ready().await.unwrap();
+    let mut client = client.clone().ready().await.unwrap();
     let (response, mut send) = client.send_request(head.body(()).unwrap(), false).unwrap();
     let mut frame = vec![0];
     frame.put_u32(request.encoded_len() as u32);
@@ -121,6 +130,57 @@ async fn member_keeps_its_clients_if_redirecting_is_turned_off() {
         assert_eq!(reset_of(&served, GO, "KV/Put", put(b"a", "1")).await, None);
         assert_eq!(http::get(&served, "/readyz").await.status, 503);
     }
+    enter(&served, Serving::Out);
+    let reset = reset_of(&served, GO, "KV/Put", put(b"a", "2")).await;
+    assert_eq!(reset, Some(Reason::REFUSED_STREAM));
+    let mut kv = client::kv(channel(served.address()).await);
+    let error = kv.put(put(b"a", "2")).await.unwrap_err();
+    assert_eq!(error.code(), tonic::Code::Unavailable);
+    let found = kv.range(read(true)).await.unwrap().into_inner();
+    assert_eq!(found.kvs[0].value, "1");
+}
+
+#[tokio::test]
+async fn member_that_is_behind_keeps_a_connection_until_it_needs_a_quorum() {
+    let served = Served::joined();
+    let stream = TcpStream::connect(served.address()).await.unwrap();
+    let (client, connection) = h2::client::handshake(stream).await.unwrap();
+    let mut closed = tokio::spawn(connection);
+    assert_eq!(send(&client, GO, "KV/Range", read(true)).await, None);
+    enter(&served, Serving::Behind);
+    assert!(
+        timeout(Duration::from_millis(500), &mut closed)
+            .await
+            .is_err()
+    );
+    assert_eq!(send(&client, GO, "KV/Range", read(false)).await, None);
+    closed.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn waiting_lock_call_outlasts_a_partition_and_leaves_before_a_removal() {
+    let served = Served::joined();
+    let service = service(&served.solo, None, |_| {});
+    let client = service.client(quorate_kv::Caller::NODE);
+    let lock = || {
+        let call = client.call(Default::default());
+        call.campaign(b"lock", quorate_kv::LeaseId(0), Bytes::new())
+    };
+    lock().await.unwrap();
+    let mut waiter = std::pin::pin!(lock());
+    for state in [Serving::Serving, Serving::CutOff, Serving::Behind] {
+        enter(&served, state);
+        assert!(
+            timeout(Duration::from_millis(200), &mut waiter)
+                .await
+                .is_err()
+        );
+    }
+    enter(&served, Serving::Leaving);
+    assert_eq!(
+        waiter.await.err(),
+        Some(crate::service::errors::BEING_REMOVED)
+    );
 }
 
 #[tokio::test]

@@ -289,8 +289,8 @@ fn rejected_request_is_resent_after_a_tick_or_on_a_leader_change() {
     lone.turn();
     let sent = lone.take_sent();
     assert_eq!(sent.len(), 2, "a proposal and a call: {sent:?}");
-    let refuse = |lone: &mut TestCore| {
-        for (_, message) in &sent {
+    let refuse = |lone: &mut TestCore, sent: &[(u64, PeerMessage)]| {
+        for (_, message) in sent {
             let refusal = match message {
                 PeerMessage::Forward { term, commands } => PeerMessage::ForwardRefused {
                     term: *term,
@@ -306,11 +306,12 @@ fn rejected_request_is_resent_after_a_tick_or_on_a_leader_change() {
             lone.hear(leader, refusal);
         }
     };
-    refuse(&mut lone);
+    refuse(&mut lone, &sent);
     assert_eq!(asked(&mut lone, leader), 0, "not as fast as it refuses");
     lone.tick();
-    assert_eq!(asked(&mut lone, leader), 2);
-    refuse(&mut lone);
+    let sent = lone.take_sent();
+    assert_eq!(sent.len(), 2, "{sent:?}");
+    refuse(&mut lone, &sent);
     let heartbeat = Message::Heartbeat {
         commit: LogIndex(1),
         round: 1,

@@ -145,6 +145,18 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
             call: 5,
             outcome: Err(CallRefusal::ConfigChanged(8)),
         },
+        PeerMessage::Ping { sent_ns: 1 },
+        PeerMessage::Pong { sent_ns: 1 },
+        PeerMessage::HistoryWanted {
+            at_least: LogIndex(3),
+        },
+    ]);
+    all.extend(messages_of_protocol_7());
+    all
+}
+
+fn messages_of_protocol_7() -> [PeerMessage; 3] {
+    [
         PeerMessage::ForwardRefused {
             term: Term(4),
             why: ForwardRefusal::Lost,
@@ -164,13 +176,7 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
                 removes: 7,
             },
         },
-        PeerMessage::Ping { sent_ns: 1 },
-        PeerMessage::Pong { sent_ns: 1 },
-        PeerMessage::HistoryWanted {
-            at_least: LogIndex(3),
-        },
-    ]);
-    all
+    ]
 }
 
 /// Returns a message's encoding, without the frame header.
