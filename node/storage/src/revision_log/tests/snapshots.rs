@@ -2,11 +2,11 @@
 //! and are installed atomically.
 
 use super::harness::{DIR, Machine, filled, small};
-use crate::revision_log::receive::Received;
-use crate::revision_log::receive::SYNC_EVERY_BYTES;
+use crate::revision_log::receive::{Received, SYNC_EVERY_BYTES};
 use crate::revision_log::snapshot::{Contents, id_of};
 use crate::revision_log::{Error, Options, Snapshot, SnapshotId, SnapshotReceiver};
 use quorate_base::checksum::crc32c;
+use quorate_base::env::OpenMode;
 use quorate_base::env::sim::{Fault, Loss, SimDisk};
 
 /// A log of several chunks, and a snapshot of it.
@@ -178,6 +178,10 @@ fn d09_transfer_resumes_after_a_restart_with_surviving_chunks() {
     let missing: Vec<u32> = receiver.missing().collect();
     assert_eq!(missing.len(), snapshot.chunk_count() as usize - 3);
     assert!(![0, 3, 5].iter().any(|number| missing.contains(number)));
+    for path in target.files() {
+        let file = target.door().open(&path, OpenMode::Existing);
+        file.unwrap().sync().unwrap();
+    }
     // Only part of this chunk reaches the disk before the power loss.
     send(&mut receiver, &snapshot, &[4]);
     drop(receiver);
