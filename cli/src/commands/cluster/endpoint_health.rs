@@ -86,22 +86,26 @@ async fn probe(client: &Client, endpoint: &Endpoint) -> Health {
 
 /// Returns why an endpoint is not healthy.
 async fn obstacle(client: &Client, endpoint: &Endpoint) -> Option<String> {
-    let call = rpc!(kv.range(KeyRange::one(PROBE).request()));
-    // A read that gets as far as the permission check has been confirmed by a quorum.
-    let is_denied = |status: &tonic::Status| status.code() == tonic::Code::PermissionDenied;
-    if let Some(status) = client
-        .ask(endpoint, call)
-        .await
-        .err()
-        .filter(|it| !is_denied(it))
-    {
-        return Some(status.message().to_owned());
+    let read = client.ask(endpoint, rpc!(kv.range(KeyRange::one(PROBE).request())));
+    let (read, reported) = tokio::join!(read, reported_errors(client, endpoint));
+    match read {
+        // A read that gets as far as the permission check has been confirmed by a quorum.
+        Err(failure) if failure.code() != tonic::Code::PermissionDenied => {
+            reported.or_else(|| Some(failure.message().to_owned()))
+        }
+        // The read may have waited for an election, which has ended these errors.
+        _ if reported.is_some() => reported_errors(client, endpoint).await,
+        _ => None,
     }
+}
+
+/// Returns the errors and alarms in the status of an endpoint.
+async fn reported_errors(client: &Client, endpoint: &Endpoint) -> Option<String> {
     match status::of_member(client, endpoint).await {
         Ok(status) => Some(status.errors.join("; ")).filter(|errors| !errors.is_empty()),
         // Some versions of etcd show their status only to root.
-        Err(status) if is_denied(&status) => None,
-        Err(status) => Some(status.message().to_owned()),
+        Err(failure) if failure.code() == tonic::Code::PermissionDenied => None,
+        Err(failure) => Some(failure.message().to_owned()),
     }
 }
 

@@ -21,6 +21,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The libraries that repeat a refused call. Others, such as gRPC's C core and tonic, report an
+/// error.
+const REPEATING_AGENTS: [&str; 2] = ["grpc-go/", "grpc-java"];
 /// How long a refused call is remembered. It comes back on the client's next connection.
 const MEMORY: Duration = HANDSHAKE_DELAY.saturating_mul(4);
 /// How much the deadline of a call can seem to move when it is repeated.
@@ -97,10 +100,10 @@ impl Attempt {
         headers: &HeaderMap,
         message: Bytes,
     ) -> Option<Self> {
-        // The libraries of the gRPC project repeat calls. Others, such as tonic, report an error.
         let is_known = || {
             let agent = headers.get(header::USER_AGENT);
-            agent.is_some_and(|it| it.to_str().is_ok_and(|agent| agent.contains("grpc-")))
+            let agent = agent.and_then(|it| it.to_str().ok()).unwrap_or_default();
+            REPEATING_AGENTS.iter().any(|name| agent.contains(name))
         };
         let repeats = *connection.repeats_calls.get_or_init(is_known);
         let context = &connection.context;

@@ -87,7 +87,12 @@ async fn cut_off_member_refuses_quorum_calls_without_effect_and_serves_local_one
         reset_of(&served, GO, "Maintenance/Status", status).await,
         None
     );
-    // This client would not repeat the call.
+    // These clients would not repeat the call.
+    let python = "grpc-python/1.86.1 grpc-c/55.0.0 (linux; chttp2)";
+    assert_eq!(
+        reset_of(&served, python, "KV/Range", read(false)).await,
+        None
+    );
     assert_eq!(
         reset_of(&served, "tonic", "KV/Range", read(false)).await,
         None
