@@ -410,7 +410,7 @@ async fn health_and_reflection_answer_on_the_same_port() {
     );
     served
         .solo
-        .change(|status| status.phase = quorate_member::Phase::Stopping);
+        .change(|status| status.serving = quorate_member::Serving::NoQuorum);
     assert_eq!(
         watch.message().await.unwrap().unwrap().status(),
         ServingStatus::NotServing
