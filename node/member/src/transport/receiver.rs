@@ -167,8 +167,7 @@ impl Acceptor {
 
     pub(super) fn disconnect(&self, peer: u64) {
         for open in self.shared.open.lock().values() {
-            let is_messages = |purpose| open.member == Some((peer, purpose));
-            if is_messages(Purpose::Messages) || is_messages(Purpose::Entries) {
+            if open.has_messages_of(peer) {
                 open.stream.shutdown(Shutdown::Both);
             }
         }
@@ -319,21 +318,18 @@ fn serve(
             }
             Ok(())
         }
-        Purpose::Entries => {
-            socket.set_read_timeout(FRAME_CHECK_INTERVAL)?;
-            receive(shared, &local, hello.from, &mut reader)
-        }
-        Purpose::Messages => {
-            shared.restarts.check(&*shared.sink, &hello);
-            shared.sink.connected(hello.from, &hello.peer_urls);
-            let link = shared.links.lock().get(&hello.from).cloned();
-            if let Some(link) = link {
-                link.called(address.ip(), &hello);
+        Purpose::Messages | Purpose::Entries => {
+            if hello.purpose == Purpose::Messages {
+                shared.restarts.check(&*shared.sink, &hello);
+                shared.sink.connected(hello.from, &hello.peer_urls);
+                let link = shared.links.lock().get(&hello.from).cloned();
+                link.inspect(|link| link.called(address.ip(), &hello));
             }
             socket.set_read_timeout(FRAME_CHECK_INTERVAL)?;
             let ended = receive(shared, &local, hello.from, &mut reader);
             socket.shutdown(Shutdown::Both);
-            if !shared.stopping.load(Ordering::Acquire) {
+            // A late message on the other connection would make this member follow the peer again.
+            if was_last(shared, number, hello.from) && !shared.stopping.load(Ordering::Acquire) {
                 probe::check_port(&*shared.sink, &shared.links, hello.from);
             }
             ended
@@ -430,6 +426,19 @@ fn register(shared: &Shared, number: u64, member: (u64, Purpose)) {
         } else if open.member == Some(member) && member.1 != Purpose::Snapshot {
             open.stream.shutdown(Shutdown::Both);
         }
+    }
+}
+
+/// Records that a connection has delivered its last message. Returns whether `peer` has no other.
+fn was_last(shared: &Shared, number: u64, peer: u64) -> bool {
+    let mut open = shared.open.lock();
+    open.entry(number).and_modify(|ended| ended.member = None);
+    !open.values().any(|other| other.has_messages_of(peer))
+}
+
+impl Open {
+    fn has_messages_of(&self, peer: u64) -> bool {
+        matches!(self.member, Some((from, Purpose::Messages | Purpose::Entries)) if from == peer)
     }
 }
 

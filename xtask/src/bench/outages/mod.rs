@@ -110,7 +110,12 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
             .iter()
             .zip(theirs)
             .map(|(ours, theirs)| pair(*ours, theirs, 0));
-        report.add(Table::Outages, title, cells.collect(), None);
+        let mut cells = Vec::from_iter(cells);
+        if goal == Goal::Nothing {
+            // These events have no single moment from which a failure would count as late.
+            "n/a".clone_into(&mut cells[1]);
+        }
+        report.add(Table::Outages, title, cells, None);
         report.failures.push((title, [ours[0], theirs[0]]));
     }
     Ok(())

@@ -19,6 +19,8 @@ const RESTARTS: usize = 20;
 /// The data that a member misses before a slow catch-up, as a number of values and their size.
 const MISSED_VALUES: usize = 150;
 const MISSED_VALUE_BYTES: usize = 100_000;
+/// Quorate needs about this long to receive that data on the slow link.
+const CATCH_UP_S: u64 = 25;
 /// How long the client continues after an event. A lease that is no longer renewed expires by then.
 const AFTERMATH_S: u64 = 12;
 const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
@@ -200,6 +202,8 @@ impl<'a> Scene<'a> {
         }
         self.network.throttle(victim)?;
         self.cluster.spawn(victim, &[])?;
-        self.cluster.wait_for(victim, RETURN_TIMEOUT)
+        // etcd may never catch up on this link, so the client does not wait for that.
+        pause(CATCH_UP_S);
+        Ok(())
     }
 }

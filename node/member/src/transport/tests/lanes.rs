@@ -51,3 +51,31 @@ fn older_peer_gets_everything_in_order_on_one_connection() {
     let delivered = &b.recorder.state.lock().delivered;
     assert_eq!(delivered[1..], [(1, forward(1)), (1, ping)]);
 }
+
+#[test]
+fn leader_is_reported_down_only_after_its_last_entries() {
+    let (leader, mut follower) = connected_pair(Capabilities::latest());
+    follower.dial(&leader, 1);
+    leader.wait_for_entries_connection(2);
+    let recorder = &follower.recorder;
+    recorder.state.lock().leader = Some(1);
+    recorder.state.lock().blocks_entries = true;
+    let last = PeerMessage::CheckForwards {
+        term: Term(1),
+        first: 1,
+        last: 1,
+    };
+    leader.send(2, &last);
+    drop(leader);
+    let is_refused = || follower.transport.is_refused(1);
+    wait::until("a refused dial", Duration::from_secs(10), || {
+        follower.send(1, &PeerMessage::Ping { sent_ns: 1 });
+        is_refused()
+    })
+    .unwrap();
+    assert!(recorder.state.lock().down.is_empty());
+    recorder.state.lock().blocks_entries = false;
+    recorder.changed.notify_all();
+    recorder.wait_for("the report", |seen| seen.down == [1]);
+    assert_eq!(recorder.state.lock().delivered[1].1, last);
+}
