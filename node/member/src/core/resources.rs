@@ -161,9 +161,9 @@ impl Core {
         }
     }
 
-    /// Gives up leadership if this member's stalled disk may be what stops all commits. A peer that
-    /// sends no report counts as healthy: the stalled disk cannot even record that it has
-    /// restarted.
+    /// Gives up leadership if this member's stalled disk may stop all commits, or keep a voter out.
+    /// A peer that sends no report counts as healthy: the stalled disk cannot even record that it
+    /// has restarted.
     fn resign_if_stuck(&mut self) {
         let now_ms = self.time.ms();
         let election_ms = self.config.election_ms;
@@ -171,8 +171,12 @@ impl Core {
             let report = self.report_of(id);
             report.is_some_and(|it| it.disk_wait_ms >= election_ms)
         };
+        let lacks_voter = || {
+            let mut voters = self.raft.membership().all_voters();
+            voters.any(|id| id.0 != self.id() && !self.connected.contains_key(&id.0))
+        };
         let is_stuck = self.leads()
-            && is_stalled(self.uncommitted_ms(), election_ms)
+            && (is_stalled(self.uncommitted_ms(), election_ms) || lacks_voter())
             && self.has_stalled_disk(self.id())
             && self.others_may_be_quorum(is_slow);
         match self.resources.resigning_since_ms {
@@ -180,7 +184,7 @@ impl Core {
             None => {
                 mark!("driver: a stalled leader resigns");
                 tracing::error!(
-                    "this leader cannot commit, and its disk is stalled; stepping down"
+                    "this leader's disk is stalled, and the cluster needs it; stepping down"
                 );
                 self.resources.resigning_since_ms = Some(now_ms);
                 if !self.hand_over() {
