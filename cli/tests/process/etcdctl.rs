@@ -28,7 +28,7 @@ fn etcdctl_command_names_and_flags_are_accepted() {
 }
 
 #[test]
-fn endpoint_health_fails_for_an_alarm_and_for_a_voter_that_has_never_started() {
+fn endpoint_health_fails_for_an_alarm_or_an_unstarted_voter() {
     let cluster = Cluster::start_with("--strict-reconfig-check=false");
     let health = |flags: &str| {
         let script = format!("quorate endpoint health {flags} 2>&1 || echo failed");

@@ -69,7 +69,7 @@ fn read(serializable: bool) -> pb::RangeRequest {
 }
 
 #[tokio::test]
-async fn cut_off_member_refuses_quorum_calls_without_effect_and_serves_local_ones() {
+async fn cut_off_member_refuses_only_quorum_calls() {
     let served = Served::joined();
     enter(&served, Serving::CutOff);
     let refused = Some(Reason::REFUSED_STREAM);
