@@ -255,13 +255,13 @@ fn report(shared: &Shared, from: SocketAddr, reason: &Closed) {
 /// Closes the oldest connection of an unidentified caller, and returns whether there was one. This
 /// keeps idle connections from locking out a peer.
 fn make_room(open: &mut BTreeMap<u64, Open>) -> bool {
-    let stranger = open.iter().find(|(_, open)| open.member.is_none());
-    let Some(number) = stranger.map(|(number, _)| *number) else {
+    let unidentified = open.iter().find(|(_, open)| open.member.is_none());
+    let Some(number) = unidentified.map(|(number, _)| *number) else {
         return false;
     };
-    if let Some(stranger) = open.remove(&number) {
+    if let Some(unidentified) = open.remove(&number) {
         // The connection's thread then reads the end of the stream and exits.
-        stranger.stream.shutdown(Shutdown::Both);
+        unidentified.stream.shutdown(Shutdown::Both);
     }
     true
 }
