@@ -159,11 +159,16 @@ impl Handle {
         self.shared.ticks.load(Ordering::Relaxed)
     }
 
-    /// Returns the monotonic time at which this member lost its leader, unless it has a new one.
-    pub fn leader_lost_ms(&self) -> Option<u64> {
+    /// Returns for how many milliseconds this member has had no leader, or `None` if it has one.
+    /// The result is `u64::MAX` if it has had none since its start.
+    pub fn leaderless_ms(&self) -> Option<u64> {
         let is_leaderless = self.shared.status.load().leader == 0;
-        let lost_ms = self.shared.leader_lost_ms.load(Ordering::Relaxed);
-        (is_leaderless && lost_ms > 0).then_some(lost_ms)
+        is_leaderless.then(
+            || match self.shared.leader_lost_ms.load(Ordering::Relaxed) {
+                0 => u64::MAX,
+                lost_ms => self.shared.now_ms().saturating_sub(lost_ms),
+            },
+        )
     }
 
     /// Returns the tracker of free space on the volume that holds the data directory.

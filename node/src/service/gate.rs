@@ -108,11 +108,17 @@ impl Service {
         (!is_behind()).then_some(()).ok_or(errors::NOT_CAUGHT_UP)
     }
 
+    /// Returns whether a call that requires a leader must fail. An etcd member takes an election
+    /// timeout to notice that its leader is gone, so its clients expect no error before then.
+    pub(super) fn lacks_leader(&self) -> bool {
+        let leaderless_ms = self.handle.leaderless_ms();
+        leaderless_ms.is_some_and(|ms| ms >= self.config.election_ms)
+    }
+
     /// Waits for the next leader, until `elections` election timeouts after the last one was lost.
-    /// An etcd member takes one to notice the loss, so its clients expect no error before then.
     pub(super) async fn failed_over(&self, elections: u64) {
-        let is_recent = |lost_ms| self.now_ms() < lost_ms + elections * self.config.election_ms;
-        while self.handle.leader_lost_ms().is_some_and(is_recent) {
+        let is_recent = |ms| ms < elections * self.config.election_ms;
+        while self.handle.leaderless_ms().is_some_and(is_recent) {
             self.clock.timer(Duration::from_millis(POLL_MS_MIN)).await;
         }
     }

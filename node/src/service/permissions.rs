@@ -338,8 +338,12 @@ impl<'a> Call<'a> {
             && !service.handle.catch_up().may_serve()
             && service.member().is_standby;
         if served_by != ServedBy::Nodes && !is_futile {
-            let needs_quorum = served_by == ServedBy::Voters && !matches!(asked, Request::Watch(_));
-            self.await_member(needs_quorum, 1).await?;
+            let is_watch = matches!(asked, Request::Watch(_));
+            let needs_quorum = served_by == ServedBy::Voters && !is_watch;
+            self.await_member(needs_quorum).await?;
+            if self.terms.needs_leader && !is_watch {
+                service.failed_over(1).await;
+            }
         }
         let _room = self.admit(served_by)?;
         if self.client.is_read_only && asked.may_change_something() {
@@ -353,31 +357,27 @@ impl<'a> Call<'a> {
         Ok(Entered { _room, scope })
     }
 
-    /// Waits until a stream can be opened.
+    /// Waits until a stream can be opened. It need not wait for an election, which it outlasts.
     pub(crate) async fn await_start(self) -> Result<(), Status> {
-        self.await_member(false, LEADERLESS_STREAM_ELECTIONS).await
-    }
-
-    /// Waits while the member starts. A call that requires a leader also waits for an election,
-    /// both after the start and briefly after the leader was lost. On a member that is cut off, it
-    /// may replace a stream that would have lasted until `cut_off_elections` after the loss.
-    async fn await_member(self, needs_quorum: bool, cut_off_elections: u64) -> Result<(), Status> {
+        self.await_member(false).await?;
         let service = &self.client.service;
-        match service.started().await {
-            // Clients know etcd's error for a call that fails for lack of a leader.
-            Err(error)
-                if error == errors::NOT_CAUGHT_UP && (needs_quorum || self.terms.needs_leader) =>
-            {
-                return Err(errors::NO_LEADER);
-            }
-            started => started?,
-        }
-        if self.terms.needs_leader {
-            let is_cut_off = service.serving() == Serving::CutOff;
-            let elections = if is_cut_off { cut_off_elections } else { 1 };
-            service.failed_over(elections).await;
+        if self.terms.needs_leader && service.serving() == Serving::CutOff {
+            // It may replace a stream that was sent away, and that would have lasted this long.
+            service.failed_over(LEADERLESS_STREAM_ELECTIONS).await;
         }
         Ok(())
+    }
+
+    /// Waits while the member starts.
+    async fn await_member(self, needs_quorum: bool) -> Result<(), Status> {
+        let expects_leader = needs_quorum || self.terms.needs_leader;
+        match self.client.service.started().await {
+            // Clients know etcd's error for a call that fails for lack of a leader.
+            Err(error) if error == errors::NOT_CAUGHT_UP && expects_leader => {
+                Err(errors::NO_LEADER)
+            }
+            started => started,
+        }
     }
 
     /// Admits a stream. Each request on it is authorized separately.
@@ -402,7 +402,7 @@ impl<'a> Call<'a> {
             ApiVersion::Labelled(at) => service.api_versions[at].inc(),
             ApiVersion::Malformed => return Err(errors::INVALID_CLIENT_API_VERSION),
         }
-        if member.leader == 0 && self.terms.needs_leader {
+        if self.terms.needs_leader && service.lacks_leader() {
             return Err(errors::NO_LEADER);
         }
         service

@@ -264,6 +264,10 @@ fn failover(admin: &Admin<'_>) -> Result<()> {
             drop(admin.ctl(cluster, next, &format!("put a {value}")));
             (logs.iter()).all(|log| shell::read(log).is_ok_and(|it| it.contains(value)))
         })
+        .with_context(|| {
+            let printed = logs.iter().filter_map(|log| shell::read(log).ok());
+            format!("the watchers printed {:?}", Vec::from_iter(printed))
+        })
     };
     let result = all_see(&cluster, "before").and_then(|()| {
         shell::signal(paused, "STOP")?;

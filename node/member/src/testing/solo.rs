@@ -62,6 +62,14 @@ impl Solo {
         self.handle.shared.publish(status);
     }
 
+    /// Makes the member report that it has just lost its leader.
+    pub fn lose_leader(&self) {
+        let shared = &self.handle.shared;
+        let now_ms = shared.now_ms().max(1);
+        shared.leader_lost_ms.store(now_ms, Ordering::Relaxed);
+        self.change(|status| status.leader = 0);
+    }
+
     /// Removes the state machine, as during a snapshot installation or after the member has exited.
     pub fn lose_state(&self) {
         self.handle.shared.reader.store(None);

@@ -3,7 +3,7 @@
 use super::grpc::{channel, put};
 use super::{Served, http, service};
 use bytes::{BufMut, Bytes};
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream::{self, Stream, StreamExt};
 use h2::Reason;
 use prost::Message;
 use quorate_api::client;
@@ -66,6 +66,17 @@ fn read(serializable: bool) -> pb::RangeRequest {
         serializable,
         ..Default::default()
     }
+}
+
+fn watch() -> impl Stream<Item = pb::WatchRequest> {
+    let create = pb::WatchCreateRequest {
+        key: Bytes::from_static(b"a"),
+        ..Default::default()
+    };
+    let request = pb::WatchRequest {
+        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+    };
+    stream::iter([request]).chain(stream::pending())
 }
 
 #[tokio::test]
@@ -192,22 +203,29 @@ async fn waiting_lock_call_outlasts_a_partition_and_leaves_before_a_removal() {
 async fn watch_ends_with_a_resumable_error_when_clients_must_move() {
     for state in [Serving::Behind, Serving::CutOff, Serving::Leaving] {
         let served = Served::joined();
-        let create = pb::WatchCreateRequest {
-            key: Bytes::from_static(b"a"),
-            ..Default::default()
-        };
-        let request = pb::WatchRequest {
-            request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
-        };
-        let requests = stream::iter([request]).chain(stream::pending());
         let mut watches = client::watch(channel(served.address()).await);
-        let mut responses = watches.watch(requests).await.unwrap().into_inner();
+        let mut responses = watches.watch(watch()).await.unwrap().into_inner();
         assert!(responses.message().await.unwrap().unwrap().created);
         enter(&served, state);
         let error = responses.message().await.unwrap_err();
         assert_eq!(error.code(), tonic::Code::Unavailable, "{state:?}");
         assert!(error.message().contains("use another endpoint"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn watch_that_requires_a_leader_opens_during_an_election() {
+    let solo = Solo::joined();
+    let service = service(&solo, None, |it| it.election_ms = 3_600_000);
+    let served = Served::with_service(solo, service, |_| {});
+    served.solo.lose_leader();
+    let mut request = tonic::Request::new(watch());
+    let required = "true".parse().unwrap();
+    request.metadata_mut().insert("hasleader", required);
+    let mut watches = client::watch(channel(served.address()).await);
+    let opened = timeout(Duration::from_secs(30), watches.watch(request)).await;
+    let mut responses = opened.unwrap().unwrap().into_inner();
+    assert!(responses.message().await.unwrap().unwrap().created);
 }
 
 #[tokio::test]
