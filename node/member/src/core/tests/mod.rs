@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod comparison;
+mod drain;
 pub mod fixture;
 mod history;
 mod limits;

@@ -1,0 +1,74 @@
+//! Tests that a leader lets a voter send its clients away before it removes that voter.
+
+use super::fixture::TestCore;
+use crate::core::input::{AdminCall, Input};
+use crate::peer::{Capabilities, MemberChange, MemberRequest, PeerMessage, ServingReport};
+use crate::reply::Reply;
+use quorate_kv::Caller;
+use quorate_raft::{AppendOutcome, LogIndex, MemberId, Message};
+
+/// Lets both followers respond to the leader, and advances the time by one tick.
+fn tick(lone: &mut TestCore) {
+    for peer in lone.peers.clone() {
+        let outcome = AppendOutcome::Matched { last: LogIndex(2) };
+        lone.hear_raft(peer, 2, Message::AppendResponse { outcome });
+    }
+    lone.tick();
+    lone.core.update_serving();
+}
+
+fn is_voter(lone: &TestCore, id: u64) -> bool {
+    lone.core.raft.membership().voters.contains(&MemberId(id))
+}
+
+/// Runs `check` on a leader that has been asked to remove a follower, and has told that follower.
+fn during_a_removal(check: impl FnOnce(&mut TestCore, u64)) {
+    let mut lone = TestCore::elected();
+    let peers = lone.peers.clone();
+    let id = peers[0];
+    let capabilities = peers.iter().map(|peer| (*peer, Capabilities::latest()));
+    lone.core.set_capabilities(capabilities);
+    lone.core.connected = peers.iter().map(|peer| (*peer, 0)).collect();
+    tick(&mut lone);
+    let request = MemberRequest {
+        caller: Caller::UNKNOWN,
+        change: MemberChange::Remove {
+            id,
+            expected: Some(1),
+        },
+    };
+    let (reply, _answer) = Reply::channel();
+    lone.core
+        .input(Input::Admin(AdminCall::Change { request, reply }));
+    (0..3).for_each(|_| tick(&mut lone));
+    let is_told = lone.take_sent().into_iter().any(|(to, message)| {
+        to == id && matches!(message, PeerMessage::Serving { report } if report.removes == id)
+    });
+    assert!(is_told);
+    assert!(is_voter(&lone, id));
+    check(&mut lone, id);
+}
+
+#[test]
+fn voter_is_removed_once_its_clients_have_left() {
+    during_a_removal(|lone, id| {
+        let report = ServingReport {
+            is_leaving: true,
+            is_drained: true,
+            ..ServingReport::default()
+        };
+        lone.hear(id, PeerMessage::Serving { report });
+        tick(lone);
+        assert!(!is_voter(lone, id));
+    });
+}
+
+#[test]
+fn voter_that_does_not_respond_delays_its_removal_by_an_election_timeout() {
+    during_a_removal(|lone, id| {
+        (0..6).for_each(|_| tick(lone));
+        assert!(is_voter(lone, id));
+        (0..3).for_each(|_| tick(lone));
+        assert!(!is_voter(lone, id));
+    });
+}
