@@ -33,6 +33,7 @@ mod error;
 pub mod flags;
 mod jwt;
 pub mod logging;
+mod memory_watch;
 mod options;
 mod peer_port;
 mod server;
@@ -106,6 +107,7 @@ pub struct Node {
     backups: Backups,
     shutdown: CancellationToken,
     peer_addrs: Vec<SocketAddr>,
+    _memory_watch: Option<quorate_member::BackgroundThread>,
 }
 
 impl Node {
@@ -162,6 +164,9 @@ impl Node {
         let (shutdown, settings) = (CancellationToken::new(), Arc::new(settings));
         let rng = Box::new(SystemRng::open().map_err(RunError::Random)?);
         let handle = member.handle();
+        let follows_limit = options.memory_limit.is_none();
+        let memory_watch = follows_limit.then(|| memory_watch::start(handle.clone(), limits));
+        let memory_watch = memory_watch.transpose().map_err(RunError::Thread)?;
         let backups = Backups::start(&config, &handle, disk, &clock, &metrics, &settings)?;
         service_config.backups = backups.clone();
         let service = Service::new(
@@ -192,6 +197,7 @@ impl Node {
             backups,
             shutdown,
             peer_addrs,
+            _memory_watch: memory_watch,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use crate::config::NodeConfig;
 use crate::snapshot::Format;
-use quorate_base::env::real::memory_limit;
+use quorate_base::env::real::{machine_memory, memory_limit};
 use quorate_member::Limits;
 use quorate_member::tls::PortTls;
 use std::net::SocketAddr;
@@ -55,7 +55,18 @@ impl From<NodeConfig> for NodeOptions {
 impl NodeOptions {
     pub(crate) fn limits(&self) -> Limits {
         let memory_bytes = self.memory_limit.or_else(memory_limit).unwrap_or(u64::MAX);
-        tracing::info!(memory_bytes, "deriving the budgets from this memory limit");
+        let source = match self.memory_limit {
+            Some(_) => "--memory-limit",
+            None if Some(memory_bytes) != machine_memory() => "the cgroup",
+            None => {
+                "the machine's memory; if a hidden cgroup sets a lower limit, use --memory-limit"
+            }
+        };
+        tracing::info!(
+            memory_bytes,
+            source,
+            "deriving the budgets from this memory limit"
+        );
         if memory_bytes < Limits::MEMORY_BYTES_MIN {
             tracing::warn!(
                 memory_bytes,

@@ -93,6 +93,14 @@ pub struct Room {
     /// Whether writes to its disk have stopped completing. It may still serve clients.
     #[prost(bool, tag = "7")]
     pub disk_stalled: bool,
+    /// The node's memory limit, and the one that it started with. Versions before 0.3.0 send 0.
+    #[prost(uint64, tag = "8")]
+    pub memory_limit: u64,
+    #[prost(uint64, tag = "9")]
+    pub memory_limit_at_start: u64,
+    /// The smallest memory limit with which the node would accept writes. It is 0 if unknown.
+    #[prost(uint64, tag = "10")]
+    pub memory_needed: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortCertificate {

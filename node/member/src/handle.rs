@@ -171,6 +171,16 @@ impl Handle {
         )
     }
 
+    /// Tells the member, and through it the peers, that the process has a new memory limit.
+    pub fn resize_memory(&self, bytes: u64) {
+        self.shared.resized_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the budgets for the present memory limit, if that has changed since the start.
+    pub fn resized(&self) -> Option<crate::Limits> {
+        self.shared.resized()
+    }
+
     /// Returns the tracker of free space on the volume that holds the data directory.
     pub fn volume(&self) -> &Volume {
         &self.shared.volume

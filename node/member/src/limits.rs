@@ -73,6 +73,21 @@ impl Limits {
             state_bytes,
         }
     }
+
+    /// Returns the smallest memory limit, in whole mebibytes, that has room for a state of this
+    /// size.
+    pub fn memory_for(state_bytes: u64) -> u64 {
+        let mut too_small_mib = (Self::MEMORY_BYTES_MIN >> 20) - 1;
+        let mut enough_mib = u64::MAX >> 20;
+        while too_small_mib + 1 < enough_mib {
+            let mib = too_small_mib.midpoint(enough_mib);
+            match Self::of_memory(mib << 20).state_bytes > state_bytes {
+                true => enough_mib = mib,
+                false => too_small_mib = mib,
+            }
+        }
+        enough_mib << 20
+    }
 }
 
 impl Default for Limits {
@@ -85,6 +100,16 @@ impl Default for Limits {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn needed_memory_is_the_smallest_limit_whose_budget_exceeds_the_state() {
+        assert_eq!(Limits::memory_for(0), Limits::MEMORY_BYTES_MIN);
+        for state_bytes in [42 << 20, 51 << 20, 1 << 30, 20 << 30] {
+            let needed = Limits::memory_for(state_bytes);
+            assert!(Limits::of_memory(needed).state_bytes > state_bytes);
+            assert!(Limits::of_memory(needed - (1 << 20)).state_bytes <= state_bytes);
+        }
+    }
 
     #[test]
     fn state_machine_budget_is_the_memory_limit_minus_the_buffers() {

@@ -15,18 +15,20 @@ pub enum Serving {
     NoQuorum,
     /// The cluster has a leader, but does not commit or apply writes.
     Stalled,
+    /// The member still serves, but its disk is stalled and the others do not need it for a quorum.
+    DiskStalled,
     /// No quorum confirms the member's reads, and the others may have one.
     CutOff,
     /// The member is stopping, or is about to be removed.
     Leaving,
-    /// The node is not a working member, or its disk is stalled.
+    /// The node is not a working member, or its disk has been stalled for too long.
     Out,
 }
 
 /// What the clients of a member should do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clients {
-    /// No other member would serve them better.
+    /// They would gain nothing from a move.
     Stay,
     /// They should use another member. A new connection waits, because the state is temporary.
     Wait,
@@ -36,12 +38,13 @@ pub enum Clients {
 
 impl Serving {
     /// Every state, in the order of the documentation.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Serving,
         Self::Starting,
         Self::Behind,
         Self::NoQuorum,
         Self::Stalled,
+        Self::DiskStalled,
         Self::CutOff,
         Self::Leaving,
         Self::Out,
@@ -56,6 +59,7 @@ impl Serving {
             Self::Behind => "behind",
             Self::NoQuorum => "no-quorum",
             Self::Stalled => "stalled",
+            Self::DiskStalled => "disk-stalled",
             Self::CutOff => "cut-off",
             Self::Leaving => "leaving",
             Self::Out => "out",
@@ -66,7 +70,7 @@ impl Serving {
     #[must_use]
     pub const fn clients(self) -> Clients {
         match self {
-            Self::Serving | Self::NoQuorum | Self::Stalled => Clients::Stay,
+            Self::Serving | Self::NoQuorum | Self::Stalled | Self::DiskStalled => Clients::Stay,
             Self::Starting | Self::Behind | Self::Leaving => Clients::Wait,
             Self::CutOff | Self::Out => Clients::Leave,
         }

@@ -5,6 +5,7 @@ use super::errors::{self, Code, Status};
 use super::kv::propose;
 use super::permissions::Request;
 use super::serving;
+use super::space::MemoryUse;
 use super::space::Shortage;
 use crate::config::QUOTA_BYTES_DEFAULT;
 use quorate_base::env::Space;
@@ -20,6 +21,7 @@ pub struct Standing {
     pub quota_bytes: Option<u64>,
     pub disk: Space,
     pub shortage: Option<Shortage>,
+    pub memory: MemoryUse,
     pub alarms: Vec<Alarm>,
     pub inflight_requests: usize,
     /// How far this machine's clock is ahead of the time that the member uses.
@@ -53,7 +55,7 @@ impl Standing {
         }
     }
 
-    /// Names the members whose disks are stalled. They still serve, so this is not an error.
+    /// Names the members whose disks are stalled. The others still serve, so this is not an error.
     pub fn disk_warning(&self) -> Option<String> {
         let stalled = &self.member.resources.stalled;
         let members = self
@@ -139,6 +141,7 @@ impl Service {
             quota_bytes: self.settings.quota_backend_bytes(),
             disk: self.handle.volume().space(),
             shortage: self.shortage(),
+            memory: self.memory_use(),
             alarms: self.alarms(),
             inflight_requests: self.admission.inflight().0,
         }

@@ -49,7 +49,7 @@ impl Service {
         }
         of.disk_stalled.set(standing.has_stalled_disk().into());
         of.memory_limit_bytes
-            .set(signed(self.config.limits.memory_bytes));
+            .set(signed(standing.memory.limit_bytes));
         of.memory_state_limit_bytes
             .set(signed(self.memory_limit().state_bytes));
         let comparison = self.config.comparison;

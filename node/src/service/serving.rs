@@ -20,7 +20,7 @@ pub(super) fn obstacle(serving: Serving) -> Option<Status> {
         Serving::Stalled => Some(errors::STALLED),
         Serving::CutOff => Some(errors::CUT_OFF),
         Serving::Leaving => Some(errors::BEING_REMOVED),
-        Serving::Out => Some(errors::DISK_STALLED),
+        Serving::DiskStalled | Serving::Out => Some(errors::DISK_STALLED),
     }
 }
 

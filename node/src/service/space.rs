@@ -8,6 +8,7 @@ use super::call::Service;
 use super::errors::{self, Status};
 use quorate_base::env::within;
 use quorate_kv::{Alarm, AlarmKind, Op, memory, quota};
+use quorate_member::Limits;
 use std::sync::atomic::Ordering;
 use tokio::sync::SemaphorePermit;
 
@@ -46,6 +47,16 @@ pub struct MemoryLimit {
     pub member_id: u64,
     pub memory_bytes: u64,
     pub state_bytes: u64,
+}
+
+/// The memory limit of this member, and the limit that its state needs.
+#[derive(Clone, Copy, Debug)]
+pub struct MemoryUse {
+    pub limit_bytes: u64,
+    /// It differs from the present limit after an in-place resize.
+    pub start_limit_bytes: u64,
+    /// `None` while the state is not open.
+    pub needed_bytes: Option<u64>,
 }
 
 /// Returns the number of bytes by which the writes in flight may grow the state.
@@ -179,8 +190,22 @@ impl Service {
         is_full.then_some(Shortage::Memory(limit))
     }
 
+    /// Returns the budgets for the present memory limit. Only that of the state follows a change.
+    fn own_limits(&self) -> Limits {
+        self.handle.resized().unwrap_or(self.config.limits)
+    }
+
+    pub(super) fn memory_use(&self) -> MemoryUse {
+        let reader = self.handle.reader_for_status();
+        MemoryUse {
+            limit_bytes: self.own_limits().memory_bytes,
+            start_limit_bytes: self.config.limits.memory_bytes,
+            needed_bytes: reader.map(|reader| Limits::memory_for(reader.memory().bytes)),
+        }
+    }
+
     pub(super) fn memory_limit(&self) -> MemoryLimit {
-        let (member, own) = (self.member(), &self.config.limits);
+        let (member, own) = (self.member(), self.own_limits());
         let (member_id, memory_bytes, state_bytes) = match member.resources.smallest {
             Some((id, it)) if it.state_bytes < own.state_bytes => {
                 (id, it.memory_bytes, it.state_bytes)
@@ -202,7 +227,7 @@ impl Service {
             .handle
             .reader_for_status()
             .map_or(0, |reader| reader.memory().bytes);
-        let unused_bytes = limits.state_bytes.saturating_sub(used_bytes);
+        let unused_bytes = self.own_limits().state_bytes.saturating_sub(used_bytes);
         RESPONSE_BYTES_MIN
             .max(limits.unsent_bytes as u64)
             .saturating_add(unused_bytes)

@@ -113,6 +113,8 @@ pub struct Observation {
 /// What a member must do about its slow disk, given an [`Observation`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
+    /// The disk is stalled, and the other voters are a quorum with healthy disks.
+    pub is_dispensable: bool,
     pub hands_over: bool,
     pub sheds_clients: bool,
     pub exits: bool,
@@ -142,11 +144,12 @@ impl Policy {
         let has_hung = |part: u64| timeout_ms > 0 && seen.hung_ms >= timeout_ms / part;
         // The peers' disk reports lag, so the disk must stay slow for an election timeout.
         let is_slow = slow_ms >= election_ms;
-        self.sheds_clients = is_slow
-            && is_stalled(seen.wait_ms, election_ms)
-            && (self.sheds_clients || seen.percent_full >= 75 || has_hung(2));
+        let is_dispensable = is_slow && is_stalled(seen.wait_ms, election_ms);
+        self.sheds_clients =
+            is_dispensable && (self.sheds_clients || seen.percent_full >= 75 || has_hung(2));
         let is_due = seen.percent_full >= 50 || slow_ms >= SLOW_LEADER_ELECTIONS * election_ms;
         Decision {
+            is_dispensable,
             hands_over: is_slow && is_due || self.sheds_clients,
             sheds_clients: self.sheds_clients,
             exits: has_hung(1),

@@ -1,6 +1,7 @@
 //! Exchanges disk health and memory limits with the peers, and acts on them. The leader also lets
 //! one member at a time rewrite its revision log segments.
 
+use crate::Limits;
 use crate::core::Core;
 use crate::core::disk_health::{Observation, Policy, Waits, is_stalled};
 use crate::peer::{PeerMessage, ResourceReport};
@@ -30,6 +31,8 @@ pub struct ResourceWatch {
     /// The member that this leader has allowed to rewrite its segments, and until when.
     turn: Option<(u64, u64)>,
     wants_turn: bool,
+    /// Whether this member's disk is stalled, while the others are a quorum with healthy disks.
+    pub is_dispensable: bool,
     pub published: Resources,
 }
 
@@ -82,6 +85,12 @@ impl Core {
         let turn_ms = TURN_ELECTIONS * self.config.election_ms;
         self.resources.turn = next_turn(self.resources.turn, &waiting, turn_ms, self.time.ms());
         self.resources.wants_turn = wants_turn;
+    }
+
+    /// Adopts a new memory limit for the keys and leases. The buffers keep their sizes.
+    pub fn resize_memory(&mut self, resized: Limits) {
+        self.config.limits.memory_bytes = resized.memory_bytes;
+        self.config.limits.state_bytes = resized.state_bytes;
     }
 
     /// Runs once per tick. Returns how long the disk has hung, if the member must exit for that.
@@ -141,6 +150,7 @@ impl Core {
         if self.leads() && (decision.hands_over || is_short) {
             self.hand_over_for_disk(report);
         }
+        self.resources.is_dispensable = decision.is_dispensable;
         self.resign_if_stuck();
         self.publish_resources(decision.sheds_clients);
         decision.exits.then_some(hung_ms)

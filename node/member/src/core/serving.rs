@@ -24,6 +24,8 @@ const REMOVAL_ELECTIONS: u64 = 3;
 struct Facts {
     /// The member is removed, doubted or under repair, or its disk has been stalled for too long.
     is_out: bool,
+    /// The disk is stalled, and the other voters are a quorum with healthy disks.
+    has_lone_stalled_disk: bool,
     is_leaving: bool,
     has_leader: bool,
     /// How long the member has been waiting for a quorum to confirm a read round.
@@ -68,8 +70,11 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
         Serving::Stalled
     } else if facts.lag_ms.is_none() && facts.uncommitted_ms >= limit_ms {
         Serving::Stalled
-    } else if facts.is_current {
-        Serving::Serving
+    } else if facts.is_current || before == Serving::Serving {
+        match facts.has_lone_stalled_disk {
+            true => Serving::DiskStalled,
+            false => Serving::Serving,
+        }
     } else if before.clients() == Clients::Stay {
         before
     } else {
@@ -218,6 +223,7 @@ impl Core {
         let is_member = matches!(self.phase(), Phase::Joined | Phase::Stopping);
         Facts {
             is_out: !is_member || self.resources.published.sheds_clients,
+            has_lone_stalled_disk: self.resources.is_dispensable,
             is_leaving: self.is_leaving() || self.expects_removal(),
             has_leader: self.raft.leader().is_some(),
             unconfirmed_ms: self.reads.unconfirmed_ms(now_ms).unwrap_or(0),
@@ -255,13 +261,13 @@ fn hold(since_ms: &mut Option<u64>, holds: bool, now_ms: u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::Serving::{Behind, CutOff, Leaving, NoQuorum, Out, Stalled, Starting};
+    use super::Serving::{Behind, CutOff, DiskStalled, Leaving, NoQuorum, Out, Stalled, Starting};
     use super::*;
 
     const OK: Serving = Serving::Serving;
 
     /// Returns the next state after each of [`Serving::ALL`], for a healthy member after `change`.
-    fn next(change: impl Fn(&mut Facts)) -> [Serving; 8] {
+    fn next(change: impl Fn(&mut Facts)) -> [Serving; 9] {
         let mut facts = Facts {
             has_leader: true,
             others_viable_ms: Some(60_000),
@@ -271,17 +277,36 @@ mod tests {
         Serving::ALL.map(|before| serving(&facts, before, 1000))
     }
 
-    const UNCHANGED: [Serving; 8] = [
-        OK, Starting, Behind, NoQuorum, Stalled, Behind, Behind, Behind,
+    const UNCHANGED: [Serving; 9] = [
+        OK,
+        Starting,
+        Behind,
+        NoQuorum,
+        Stalled,
+        DiskStalled,
+        Behind,
+        Behind,
+        Behind,
     ];
-    const CATCHING_UP: [Serving; 8] = [
-        Behind, Starting, Behind, Behind, Behind, Behind, Behind, Behind,
+    const CATCHING_UP: [Serving; 9] = [
+        Behind, Starting, Behind, Behind, Behind, Behind, Behind, Behind, Behind,
     ];
 
     #[test]
     fn member_serves_again_only_after_a_quick_read_round() {
         assert_eq!(next(|_| {}), UNCHANGED);
-        assert_eq!(next(|it| it.is_current = true), [OK; 8]);
+        assert_eq!(next(|it| it.is_current = true), [OK; 9]);
+    }
+
+    #[test]
+    fn member_whose_disk_alone_is_stalled_keeps_its_clients_but_does_not_count() {
+        assert_eq!(next(|it| it.has_lone_stalled_disk = true)[0], DiskStalled);
+        let is_current = |it: &mut Facts| {
+            it.has_lone_stalled_disk = true;
+            it.is_current = true;
+        };
+        assert_eq!(next(is_current), [DiskStalled; 9]);
+        assert_eq!(DiskStalled.clients(), Clients::Stay);
     }
 
     #[test]
@@ -291,12 +316,12 @@ mod tests {
             it.is_current = true;
             it.unconfirmed_ms = 9000;
         };
-        assert_eq!(next(leaves), [Leaving; 8]);
+        assert_eq!(next(leaves), [Leaving; 9]);
         let is_out = |it: &mut Facts| {
             leaves(it);
             it.is_out = true;
         };
-        assert_eq!(next(is_out), [Out; 8]);
+        assert_eq!(next(is_out), [Out; 9]);
     }
 
     #[test]
@@ -309,9 +334,9 @@ mod tests {
             })
         };
         assert_eq!(alone(1999, Some(60_000)), UNCHANGED);
-        assert_eq!(alone(2000, Some(500)), [CutOff; 8]);
-        assert_eq!(alone(2000, Some(499)), [NoQuorum; 8]);
-        assert_eq!(alone(2000, None), [NoQuorum; 8]);
+        assert_eq!(alone(2000, Some(500)), [CutOff; 9]);
+        assert_eq!(alone(2000, Some(499)), [NoQuorum; 9]);
+        assert_eq!(alone(2000, None), [NoQuorum; 9]);
         // A new cluster, or a sole voter, makes no connection wait for its first election.
         assert_eq!(alone(0, None)[..2], [OK, NoQuorum]);
     }
@@ -326,7 +351,7 @@ mod tests {
             it.most_lag = true;
         });
         let expected = [
-            Stalled, Starting, Behind, Stalled, Stalled, Behind, Behind, Behind,
+            Stalled, Starting, Behind, Stalled, Stalled, Stalled, Behind, Behind, Behind,
         ];
         assert_eq!(overloaded, expected);
     }
@@ -340,8 +365,8 @@ mod tests {
                 it.uncommitted_ms = uncommitted_ms;
             })
         };
-        assert_eq!(waits(2999, 0), [OK; 8]);
-        assert_eq!(waits(3000, 0), [Stalled; 8]);
+        assert_eq!(waits(2999, 0), [OK; 9]);
+        assert_eq!(waits(3000, 0), [Stalled; 9]);
         // The others do commit, and this member only lacks their entries.
         assert_eq!(waits(3000, 1), UNCHANGED);
     }

@@ -328,6 +328,9 @@ impl Driver {
         self.shared.observe_syncs(&self.metrics);
         self.core
             .take_turns(self.shared.wants_turn.load(Ordering::Relaxed));
+        if let Some(resized) = self.shared.resized() {
+            self.core.resize_memory(resized);
+        }
         let (is_short, lacks_space) = (self.shared.volume.is_short(), self.disk.lacks_room());
         let Some(hung_ms) = self.core.watch_resources(is_short, lacks_space) else {
             return Ok(());

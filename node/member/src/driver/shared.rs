@@ -1,5 +1,6 @@
 //! The state that a member's driver shares with other threads.
 
+use crate::Limits;
 use crate::cluster_clock::{ClusterClock, Reading};
 use crate::driver::history::{HISTORY_DIR, REPLACEMENT_DIR};
 use crate::driver::pace::{Pace, Syncs};
@@ -34,6 +35,8 @@ pub struct Shared {
     pub ticks: AtomicU64,
     /// The monotonic time at which this member last lost its leader, or 0.
     pub leader_lost_ms: AtomicU64,
+    /// The memory limit of the process if it has changed since the start, or 0.
+    pub resized_bytes: AtomicU64,
     /// The feature level that peers must support.
     pub feature_level: AtomicU32,
     /// A random value for each start. It distinguishes our requests from an earlier incarnation's.
@@ -75,6 +78,12 @@ impl Shared {
         self.status.store(Arc::new(status));
         self.serving
             .send_if_modified(|before| std::mem::replace(before, serving) != serving);
+    }
+
+    /// Returns the budgets for the present memory limit, if that has changed since the start.
+    pub fn resized(&self) -> Option<Limits> {
+        let bytes = self.resized_bytes.load(Ordering::Relaxed);
+        (bytes > 0).then(|| Limits::of_memory(bytes))
     }
 
     pub fn now_ms(&self) -> u64 {

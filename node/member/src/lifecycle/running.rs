@@ -74,6 +74,7 @@ impl Running {
             is_watched: false.into(),
             ticks: AtomicU64::new(0),
             leader_lost_ms: AtomicU64::new(0),
+            resized_bytes: AtomicU64::new(0),
             feature_level: FeatureLevel::FIRST.0.into(),
             next_request: AtomicU64::new(ids::first_counter(dir.incarnation()) + 1),
             inbox_refused: metrics.server.inbox_refused.clone(),

@@ -123,6 +123,7 @@ impl Solo {
                 is_watched: false.into(),
                 ticks: AtomicU64::new(0),
                 leader_lost_ms: 0.into(),
+                resized_bytes: 0.into(),
                 feature_level: 1.into(),
                 next_request: AtomicU64::new(1),
                 request_bytes_max: REQUEST_BYTES_MAX,

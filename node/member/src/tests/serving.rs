@@ -33,6 +33,34 @@ fn cluster_whose_disks_all_stall_does_not_report_that_it_serves() {
 }
 
 #[test]
+fn follower_with_a_stalled_disk_stops_counting_long_before_it_loses_its_clients() {
+    let cluster = with_limits(Limits {
+        disk_timeout_ms: 0,
+        ..Limits::default()
+    });
+    let follower = (cluster.await_leader() + 1) % 3;
+    cluster.gate(follower).close("wal/");
+    cluster.put(follower, "during", "x");
+    await_state(&cluster, follower, Serving::DiskStalled);
+    cluster.put(follower, "still", "x");
+    cluster.gate(follower).open();
+    await_state(&cluster, follower, Serving::Serving);
+}
+
+#[test]
+fn peers_learn_of_a_changed_memory_limit() {
+    let cluster = with_limits(Limits::of_memory(1 << 30));
+    for bytes in [256 << 20, 512 << 20] {
+        cluster.handle(0).resize_memory(bytes);
+        let expected = Limits::of_memory(bytes).state_bytes;
+        cluster.wait_for("the new budget", || {
+            let smallest = cluster.handle(1).status().resources.smallest;
+            smallest.is_some_and(|(_, report)| report.state_bytes == expected)
+        });
+    }
+}
+
+#[test]
 fn writes_resume_after_a_follower_restarts_under_a_stalled_leader() {
     let mut cluster = with_limits(Limits {
         disk_timeout_ms: 0,

@@ -429,6 +429,9 @@ fn room(standing: &Standing) -> pb::Room {
             _ => 0,
         },
         disk_stalled: standing.has_stalled_disk(),
+        memory_limit: standing.memory.limit_bytes,
+        memory_limit_at_start: standing.memory.start_limit_bytes,
+        memory_needed: standing.memory.needed_bytes.unwrap_or(0),
     }
 }
 

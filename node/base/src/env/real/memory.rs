@@ -8,27 +8,48 @@ pub fn memory_limit() -> Option<u64> {
     limit_below(Path::new("/"))
 }
 
-fn limit_below(root: &Path) -> Option<u64> {
-    let read = |path: &Path| std::fs::read_to_string(root.join(path)).unwrap_or_default();
-    let machine = read(Path::new("proc/meminfo")).lines().find_map(|line| {
+/// Returns the memory of the machine, or `None` on a system that does not report it.
+pub fn machine_memory() -> Option<u64> {
+    machine_below(Path::new("/"))
+}
+
+fn read(path: &Path) -> String {
+    std::fs::read_to_string(path).unwrap_or_default()
+}
+
+fn machine_below(root: &Path) -> Option<u64> {
+    read(&root.join("proc/meminfo")).lines().find_map(|line| {
         let kib = line.strip_prefix("MemTotal:")?.strip_suffix("kB")?;
         Some(kib.trim().parse::<u64>().ok()? << 10)
-    });
-    let mut limits = Vec::from_iter(machine);
-    for line in read(Path::new("proc/self/cgroup")).lines() {
-        let (mount, file, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
-            [_, "", group] => ("sys/fs/cgroup", "memory.max", group),
+    })
+}
+
+fn limit_below(root: &Path) -> Option<u64> {
+    let mut limits = Vec::from_iter(machine_below(root));
+    for line in read(&root.join("proc/self/cgroup")).lines() {
+        let (mount, files, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
+            [_, "", group] => ("sys/fs/cgroup", ["memory.max", "memory.high"], group),
             [_, names, group] if names.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes", group)
+                let files = ["memory.limit_in_bytes", "memory.stat"];
+                ("sys/fs/cgroup/memory", files, group)
             }
             _ => continue,
         };
         // Check ancestors too: a container may see its host cgroup path, but mount it as root.
-        let groups = Path::new(group.trim_start_matches('/')).ancestors();
-        let texts = groups.map(|group| read(&Path::new(mount).join(group).join(file)));
-        limits.extend(texts.filter_map(|text| text.trim().parse::<u64>().ok()));
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            for file in files {
+                let text = read(&root.join(mount).join(group).join(file));
+                limits.extend(text.lines().filter_map(limit_in));
+            }
+        }
     }
     limits.into_iter().min()
+}
+
+/// Parses a line that is a limit. In `memory.stat`, that includes parents that are not mounted.
+fn limit_in(line: &str) -> Option<u64> {
+    let number = line.strip_prefix("hierarchical_memory_limit");
+    number.unwrap_or(line).trim().parse().ok()
 }
 
 #[cfg(test)]
@@ -66,6 +87,11 @@ mod tests {
             limit("5:cpu:/\n4:memory:/docker/abc\n0::/\n", &version_1),
             Some(600)
         );
+        let throttled = [("sys/fs/cgroup/memory.high", "400\n")];
+        assert_eq!(limit("0::/\n", &throttled), Some(400));
+        let stat = "cache 1\nhierarchical_memory_limit 300\nhierarchical_memsw_limit 2\n";
+        let hidden_parent = [("sys/fs/cgroup/memory/memory.stat", stat)];
+        assert_eq!(limit("4:memory:/\n", &hidden_parent), Some(300));
         assert_eq!(limit_below(Path::new("/nonexistent")), None);
     }
 }

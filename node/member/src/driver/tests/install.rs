@@ -222,6 +222,7 @@ pub fn running<T>(
         pace: Mutex::default(),
         wants_turn: false.into(),
         leader_lost_ms: 0.into(),
+        resized_bytes: 0.into(),
         is_watched: false.into(),
         ticks: AtomicU64::new(0),
         feature_level: 1.into(),

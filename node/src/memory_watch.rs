@@ -1,0 +1,26 @@
+//! Follows the memory limit of the process, which an in-place resize of its container changes.
+
+use quorate_base::env::real::memory_limit;
+use quorate_member::{BackgroundThread, Handle, Limits};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Starts the thread, which runs until it is dropped. `limits` are those of the start.
+pub fn start(handle: Handle, limits: Limits) -> std::io::Result<BackgroundThread> {
+    let mut last_bytes = limits.memory_bytes;
+    BackgroundThread::start("memory", move || {
+        let memory_bytes = memory_limit().map(|bytes| Limits::of_memory(bytes).memory_bytes);
+        if let Some(memory_bytes) = memory_bytes.filter(|bytes| *bytes != last_bytes) {
+            tracing::warn!(
+                memory_bytes,
+                before = last_bytes,
+                "the memory limit has changed. The budget for keys and leases follows it now, and \
+                 the buffers at the next start"
+            );
+            handle.resize_memory(memory_bytes);
+            last_bytes = memory_bytes;
+        }
+        Some(INTERVAL)
+    })
+}
