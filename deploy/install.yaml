@@ -3250,7 +3250,9 @@ spec:
                 description: Scheduling of the members' pods.
                 properties:
                   affinity:
-                    description: "Affinity of the pods. Default: members prefer different nodes."
+                    description: >-
+                      Affinity of the pods. Without a `podAntiAffinity`, members prefer different
+                      nodes.
                     nullable: true
                     properties:
                       nodeAffinity:
@@ -3768,6 +3770,13 @@ spec:
                   priorityClassName:
                     description: Priority class of the pods.
                     maxLength: 253
+                    nullable: true
+                    type: string
+                  requireSpread:
+                    description: The failure that the placement of the members must tolerate.
+                    enum:
+                    - Node
+                    - Zone
                     nullable: true
                     type: string
                   schedulerName:
@@ -5565,6 +5574,13 @@ spec:
                       maxLength: 16
                       nullable: true
                       type: string
+                    memoryLimit:
+                      description: >-
+                        Memory limit that the member has now. It differs from the spec after an
+                        in-place resize.
+                      maxLength: 32
+                      nullable: true
+                      type: string
                     node:
                       description: Node on which the pod runs.
                       maxLength: 253
@@ -6525,6 +6541,9 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, create, patch, delete]

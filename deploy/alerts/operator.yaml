@@ -42,6 +42,16 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has members that are not ready.'
           description: The number of ready members is {{ $value }}, which is below spec.replicas. The cluster may still serve, but it tolerates fewer failures.
           runbook_url: docs/runbook.md#quoratemembersnotready
+      - alert: QuorateMembersNotSpread
+        expr: |
+          max by (namespace, cluster, reason) (quorate_operator_cluster_condition{type="Degraded", reason=~"SharedNode|SharedZone"}) == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The loss of one node or zone would end the quorum of {{ $labels.namespace }}/{{ $labels.cluster }}.
+          description: Too many members run in one place. The condition Degraded names it, and the pods.
+          runbook_url: docs/runbook.md#quoratemembersnotspread
       - alert: QuorateLearnerStuck
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_learners) > 0

@@ -80,10 +80,16 @@ named! {
         ScalingUp,
         ScalingDown,
         Repairing,
+        /// A pod is leaving the Services, so that its member can be removed.
+        Draining,
         /// Members are being restarted with the latest template.
         Updating,
         /// A restarted member is not serving, so no other member is stopped.
         UpdateStalled,
+        /// An update made the cluster reject writes, so the pods have their previous template.
+        UpdateRolledBack,
+        /// A lower memory limit or quota is held back, because the data would exceed it.
+        DataDoesNotFit,
         /// The cluster is entering or leaving hibernation.
         Hibernating,
         Hibernated,
@@ -179,6 +185,8 @@ named! {
         RollingOut,
         Scaling,
         Serving,
+        SharedNode,
+        SharedZone,
         SidecarFailed,
         Unschedulable,
         UpToDate,
@@ -229,6 +237,8 @@ impl Reason {
                 | Reason::CertificatesMissing
                 | Reason::CertificatesRefused
                 | Reason::UpdateStalled
+                | Reason::UpdateRolledBack
+                | Reason::DataDoesNotFit
                 | Reason::ResizeFailed
                 | Reason::NotExpandable
                 | Reason::ExpansionUnknown

@@ -35,8 +35,7 @@ pub struct Desired {
     pub recover_request: Option<Result<RecoverRequest, String>>,
     /// How long the quorum must have been lost before a recovery starts, in milliseconds.
     pub min_outage_ms: i64,
-    /// Digest of the settings that members must load at runtime.
-    pub settings: String,
+    pub sizes: Sizes,
     pub tls_peer: bool,
     pub tls_client: bool,
     /// Warnings about a valid spec. Each names its field.
@@ -58,6 +57,16 @@ impl Desired {
         let mut all = self.once.iter();
         all.any(|request| request.asks == Asks::Abort && request.text == id)
     }
+}
+
+/// The sizes that a spec asks for, in bytes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Sizes {
+    /// The members' memory limit, and the field that sets it.
+    pub memory: Option<(u64, &'static str)>,
+    /// `spec.quotaBackendBytes`. Without it, the quota follows the volumes.
+    pub quota: Option<u64>,
+    pub volume: u64,
 }
 
 /// A one-time request that a user makes by annotation. It is executed, recorded and removed.

@@ -24,11 +24,13 @@
 //!
 //! Must not know: the consensus core or the node. Members are reached only through the API.
 
+mod arguments;
 mod certificates;
 mod check;
 pub mod condition;
 mod crd;
 mod desired;
+mod fit;
 mod ids;
 mod keyspace;
 mod manifest;

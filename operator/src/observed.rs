@@ -38,6 +38,10 @@ pub struct Observed {
     pub objects_due: Seen<Vec<String>>,
     /// Whether the PodDisruptionBudget must be updated for the cluster's size.
     pub budget_due: bool,
+    /// The quota that the members should have now.
+    pub quota: Quota,
+    /// The digest of the settings that members must load at runtime, which include that quota.
+    pub settings: String,
     pub encryption: Encryption,
     pub auth: AuthView,
     pub restore: RestoreSource,
@@ -104,6 +108,14 @@ pub enum Verification {
     Running(VerificationStatus),
 }
 
+/// The quota that the members should have now.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Quota {
+    pub bytes: u64,
+    /// Why the members keep a higher quota than the spec asks for.
+    pub refusal: Option<String>,
+}
+
 /// Random values for one pass. The platform supplies them, so that the planner stays pure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Entropy {
@@ -132,6 +144,10 @@ pub struct SlotsView {
     pub volume_bytes: Option<u64>,
     /// Whether the StatefulSet's PVC template names a different StorageClass than the spec.
     pub other_class: bool,
+    /// Whether the template from before the last change is known.
+    pub can_roll_back: bool,
+    /// Whether the template of the spec was rolled back, so that new pods get the previous one.
+    pub is_rolled_back: bool,
 }
 
 /// One instance of a member's pod or local process.
@@ -153,14 +169,18 @@ pub struct InstanceView {
     pub endpoint: Option<String>,
     /// The pod's role label. `None` if the label is unset or the platform has no labels.
     pub role_label: Option<Role>,
-    /// Whether this platform has a role label, which must then match the membership.
-    pub wants_role_label: bool,
+    /// Whether this platform has labels, and Services that select by them.
+    pub has_labels: bool,
+    /// Since when the Services and the disruption budget no longer select the pod.
+    pub withdrawn: Option<UnixMs>,
     /// Whether the pod has the cluster's selector labels. Always `true` for a local process.
     pub labelled: bool,
     /// Why the pod is not running, as the platform reports it. Used in messages.
     pub trouble: Option<String>,
     /// The Kubernetes node that runs the pod. `None` for a local process.
     pub host: Option<String>,
+    /// The zone of that node, if the Kubernetes cluster is known to have several.
+    pub zone: Option<String>,
     /// Whether no StatefulSet owns the pod, so that none would recreate or stop it.
     pub orphan: bool,
 }
@@ -312,12 +332,31 @@ pub struct NodeView {
     pub certificates: BTreeMap<String, PortCertificate>,
     /// Why the node rejects writes that add data, or `None` if it accepts them.
     pub shortage: Option<Shortage>,
+    /// `None` if the node has no open state, or is older than version 0.3.0.
+    pub memory: Option<MemoryView>,
+    /// `None` if the node has no quota.
+    pub storage: Option<StorageView>,
     /// Whether writes to the node's disk have stopped completing.
     pub is_disk_stalled: bool,
     /// The state of the archive. Only a leader that has read the archive reports it.
     pub backup: Option<BackupStatus>,
     /// `None` unless this process has received a restore request.
     pub restore: Option<RestoreView>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryView {
+    pub limit_bytes: u64,
+    /// It differs from the present limit after an in-place resize.
+    pub start_limit_bytes: u64,
+    /// The smallest limit with which the node would accept writes.
+    pub needed_bytes: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StorageView {
+    pub in_use_bytes: u64,
+    pub quota_bytes: u64,
 }
 
 /// A node's own report that it does not serve clients.

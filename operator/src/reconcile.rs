@@ -204,7 +204,9 @@ pub async fn reconcile<P: Platform>(
         Some(step) => act(platform, &mut observation, step).await?,
         None => (observation.observed.record.clone(), None),
     };
-    let trouble = failure.as_ref().filter(|error| !P::is_retryable(error));
+    let delay = failure.as_ref().filter(|error| P::is_retryable(error));
+    let delay = delay.map(ToString::to_string);
+    let trouble = failure.as_ref().filter(|_| delay.is_none());
     let trouble = trouble.map(ToString::to_string);
     if let Some(step) = &plan.step {
         memory.note(step, trouble.clone(), observation.observed.now);
@@ -218,6 +220,7 @@ pub async fn reconcile<P: Platform>(
         failed: &failed,
         invalid: invalid.as_deref(),
         failure: trouble.as_deref(),
+        delay: delay.as_deref(),
     });
     // Once the finalizer is off, the object may be gone and there is nothing to write to.
     if plan.step != Some(Step::DropFinalizer) {

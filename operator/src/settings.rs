@@ -5,32 +5,29 @@
 //! Must not know: files, objects, what a flag means.
 
 use crate::crd::{AutoCompactionMode, ConsoleMode, KvClusterSpec, Plaintext, TlsMode};
-use crate::quantity;
 use quorate_api::settings::{digest, known, write};
 use std::collections::BTreeMap;
-
-/// The maximum default quota, in bytes. As in etcd, it is limited because keys are held in memory.
-const QUOTA_BYTES_MAX: u64 = 2 << 30;
 
 pub type Settings = BTreeMap<String, String>;
 
 /// Returns the content of the settings file that members reload at runtime.
-pub fn file(spec: &KvClusterSpec) -> String {
-    write(&hot(spec))
+pub fn file(spec: &KvClusterSpec, quota_bytes: u64) -> String {
+    let mut settings = hot(spec);
+    settings.insert("quota-backend-bytes".to_owned(), quota_bytes.to_string());
+    write(&settings)
 }
 
 /// Returns the digest that a member reports once it has loaded [`file()`].
-pub fn file_digest(spec: &KvClusterSpec) -> String {
-    digest(file(spec).as_bytes())
+pub fn file_digest(spec: &KvClusterSpec, quota_bytes: u64) -> String {
+    digest(file(spec, quota_bytes).as_bytes())
 }
 
-/// Settings that change without a restart, by flag name.
+/// Settings that change without a restart, by flag name. The quota also depends on the members.
 pub fn hot(spec: &KvClusterSpec) -> Settings {
     let config = spec.config.iter();
     let config = config.filter(|(name, _)| known(name).is_some());
     let config = config.map(|(name, value)| (name.clone(), value.clone()));
     config
-        .chain(quota(spec))
         .chain(auto_compaction(spec))
         .chain(client_plaintext(spec))
         .chain(await_auth(spec))
@@ -49,17 +46,6 @@ pub fn cold(spec: &KvClusterSpec) -> Settings {
 /// compacted data that is not yet freed, a snapshot from the leader, the WAL and a reserve.
 pub const fn history_bytes(volume_bytes: u64) -> u64 {
     volume_bytes / 4
-}
-
-/// Returns the quota setting: `spec.quotaBackendBytes`, or a default derived from the volume size.
-pub fn quota(spec: &KvClusterSpec) -> Settings {
-    let given = spec.quota_backend_bytes.filter(|bytes| *bytes != 0);
-    let fits = || {
-        let volume_bytes = quantity::bytes(&spec.storage.size).unwrap_or(u64::MAX);
-        history_bytes(volume_bytes).min(QUOTA_BYTES_MAX)
-    };
-    let bytes = given.map_or_else(|| fits().to_string(), |bytes| bytes.to_string());
-    BTreeMap::from([("quota-backend-bytes".to_owned(), bytes)])
 }
 
 /// Returns the setting that lets a member with TLS also serve plaintext clients. If the spec
@@ -97,26 +83,4 @@ pub(crate) fn auto_compaction(spec: &KvClusterSpec) -> Settings {
         ("auto-compaction-mode".to_owned(), mode.to_owned()),
         ("auto-compaction-retention".to_owned(), retention),
     ])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn default_quota_follows_the_volume_size_up_to_the_limit_of_etcd() {
-        for (size, given, expected) in [
-            ("64Mi", None, 16 << 20),
-            ("1Gi", Some(0), 256 << 20),
-            ("8Gi", None, 2 << 30),
-            ("100Gi", None, 2_i64 << 30),
-            ("100Gi", Some(25 << 30), 25 << 30),
-        ] {
-            let mut spec: KvClusterSpec = serde_json::from_str("{}").unwrap();
-            size.clone_into(&mut spec.storage.size);
-            spec.quota_backend_bytes = given;
-            let quota = &hot(&spec)["quota-backend-bytes"];
-            assert_eq!(*quota, expected.to_string(), "{size} {given:?}");
-        }
-    }
 }

@@ -17,7 +17,7 @@ use crate::crd::{
     QUOTA_BYTES_MIN, REPLICAS_MAX, RepairAction, RetentionPolicy, STORAGE_BYTES_MIN, TlsMode,
     UpdateStrategy,
 };
-use crate::desired::{Bootstrap, Desired, Repair, RepairPolicy, VolumePolicy};
+use crate::desired::{Bootstrap, Desired, Repair, RepairPolicy, Sizes, VolumePolicy};
 use crate::ids::ClusterUuid;
 use crate::quantity::{bytes, duration_ms, show_bytes};
 use crate::record::{OperationKind, Record};
@@ -25,9 +25,9 @@ use crate::requests;
 use crate::settings;
 use std::collections::BTreeMap;
 
-/// Validates settings (flag name to value) with the node's own code, without starting a node.
+/// Validates a node's arguments and variables with its own code, without starting a node.
 /// Returns warnings, or why it would not start. It is injected, as the operator knows no flags.
-pub type SettingsCheck = fn(&BTreeMap<String, String>) -> Result<Vec<String>, String>;
+pub type SettingsCheck = fn(&[String], &BTreeMap<String, String>) -> Result<Vec<String>, String>;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{path}: {problem}")]
@@ -81,7 +81,6 @@ pub fn validate(
     pods::check_volumes(spec, &mut found);
     pods::check_containers(spec, &mut found);
     flags::check_env(spec, &mut found);
-    flags::check(spec, settings, &mut found);
     tls::check_security(spec, &mut found);
     tls::check_extra_names(spec, &mut found);
     tls::check_shared_authority(
@@ -93,7 +92,8 @@ pub fn validate(
     auth::check_client_secrets(&name, spec, &mut found);
     tls::check_certificates(resource, record, &mut found);
     network::check(spec, &mut found);
-    backup::check(spec, settings, &mut found);
+    backup::check(spec, &mut found);
+    flags::check(spec, settings, &mut found);
     check_deprecated(spec, &mut found);
     let repair = repair(spec, &mut found);
     let annotations = resource.metadata.annotations.clone().unwrap_or_default();
@@ -123,11 +123,25 @@ pub fn validate(
             .get(ANNOTATION_RECOVER_QUORUM)
             .map(|text| requests::recover(text)),
         min_outage_ms: duration_ms(&spec.recovery.min_outage).unwrap_or(0),
-        settings: settings::file_digest(spec),
+        sizes: Sizes::of(spec),
         tls_peer: spec.tls.peer.mode != TlsMode::Disabled,
         tls_client: spec.tls.client.mode != TlsMode::Disabled,
         warnings: found.warnings,
     })
+}
+
+/// Checks that a member would also start without certificates, as it does on the local platform.
+pub fn without_tls(spec: &KvClusterSpec, settings: SettingsCheck) -> Result<(), Invalid> {
+    let mut spec = spec.clone();
+    spec.tls.peer.mode = TlsMode::Disabled;
+    spec.tls.client.mode = TlsMode::Disabled;
+    spec.env.clear();
+    let mut found = Findings::default();
+    flags::check(&spec, settings, &mut found);
+    match found.errors.is_empty() {
+        true => Ok(()),
+        false => Err(Invalid(found.errors)),
+    }
 }
 
 /// Returns the desired state for deleting a resource with an invalid spec. It has the resource's
@@ -137,7 +151,7 @@ pub fn to_delete(resource: &KvCluster) -> Option<Desired> {
     // Use a placeholder, because the name itself may be invalid.
     let mut plain = KvCluster::new("any", defaults);
     plain.spec.storage.when_deleted = resource.spec.storage.when_deleted;
-    let desired = validate(&plain, &Record::default(), |_| Ok(Vec::new())).ok()?;
+    let desired = validate(&plain, &Record::default(), |_, _| Ok(Vec::new())).ok()?;
     let name = resource.metadata.name.clone()?;
     Some(Desired { name, ..desired })
 }

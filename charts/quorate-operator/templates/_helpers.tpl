@@ -61,7 +61,7 @@ app.kubernetes.io/component: operator
 {{- end -}}
 
 {{/* What the operator does in a namespace whose clusters it manages. No wildcard, no right to
-     run commands in pods, to evict, to impersonate or to extend its own rights. Secrets are read
+     run commands in pods, to impersonate or to extend its own rights. Secrets are read
      and written by name and never listed. */}}
 {{- define "quorate.rules" -}}
 - apiGroups: [quorate.dev]
@@ -79,6 +79,9 @@ app.kubernetes.io/component: operator
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch, delete]
+- apiGroups: [""]
+  resources: [pods/eviction]
+  verbs: [create]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]

@@ -152,7 +152,7 @@ spec:
       matchLabels: {app.kubernetes.io/managed-by: quorate-operator}
     parameterNotFoundAction: Allow
 {{- end }}
-{{- if .Values.policies.keyspaceProtection }}
+{{- if dig "keyspaceProtection" true .Values.policies }}
 ---
 # Kubernetes would remove the members at once, although the operator keeps them for their tenants.
 apiVersion: admissionregistration.k8s.io/v1

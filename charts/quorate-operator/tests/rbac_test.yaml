@@ -22,6 +22,7 @@ tests:
             - {apiGroups: [quorate.dev], resources: [kvclusters/finalizers, kvkeyspaces/finalizers], verbs: [update]}
             - {apiGroups: [apps], resources: [statefulsets], verbs: [get, list, watch, create, patch, delete]}
             - {apiGroups: [''], resources: [pods], verbs: [get, list, watch, patch, delete]}
+            - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
             - {apiGroups: [''], resources: [persistentvolumeclaims], verbs: [get, list, watch, create, patch, delete]}
             - {apiGroups: [''], resources: [services, configmaps, serviceaccounts], verbs: [get, list, watch, create, patch, delete]}
             - {apiGroups: [''], resources: [secrets], verbs: [get, create, patch, delete]}

@@ -14,6 +14,9 @@ pub mod transfer;
 pub mod version;
 
 /// Validates member settings with this binary's flag parser, so that the operator can check a spec.
-pub fn member_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
-    quorate_node::flags::check_settings(settings).map_err(|error| error.message)
+pub fn member_settings(
+    args: &[String],
+    env: &BTreeMap<String, String>,
+) -> Result<Vec<String>, String> {
+    quorate_node::flags::check_command(args, env).map_err(|error| error.message)
 }

@@ -143,6 +143,12 @@
         - *memory
         - text: Read the member's log, then correct or revert the spec. The update continues automatically.
           commands: ["kubectl quorate logs {pod} {-n}"]
+    - reasons: [DataDoesNotFit, UpdateRolledBack]
+      kind: Problem
+      meaning: The data exceeds a lower memory limit or quota in the spec, so the members keep their present one. See [Lower the memory limit or the quota](kubernetes/scale.md#lower-the-memory-limit-or-the-quota).
+      remedies:
+        - text: Raise the value that the message names, or delete keys and compact.
+          commands: ["kubectl edit kvc {name} {-n}"]
     - reasons: [ForeignChange]
       kind: Problem
       meaning: The cluster has a member that the operator did not add.
@@ -353,7 +359,7 @@
 
 - title: Operations in progress
   entries:
-    - reasons: [Bootstrapping, ScalingUp, ScalingDown, Repairing, Updating, Resizing, ChangingStorageClass, Hibernating, Deleting, Reconciling]
+    - reasons: [Bootstrapping, ScalingUp, ScalingDown, Draining, Repairing, Updating, Resizing, ChangingStorageClass, Hibernating, Deleting, Reconciling]
       kind: Progress
       meaning: The operator is applying the spec or replacing a lost member, and the message names the current step. It changes one member at a time. See [How the operator works](concepts/operator-on-kubernetes.md).
       remedies:

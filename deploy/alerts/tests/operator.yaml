@@ -152,6 +152,23 @@ tests:
         eval_time: 7m
         exp_samples:
           - {labels: '{alertname="QuorateForeignData", cluster="orders"}', value: 1}
+  - name: a majority shares a node
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-operator"}'
+        values: '1x600'
+      - series: 'quorate_operator_cluster_condition{namespace="data", cluster="orders", type="Degraded", status="True", reason="SharedNode"}'
+        values: '1x60'
+      - series: 'quorate_operator_cluster_condition{namespace="data", cluster="other", type="Degraded", status="False", reason="FullTolerance"}'
+        values: '1x60'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{alertname="QuorateMembersNotSpread", cluster="orders"}', value: 1}
   - name: storage is not ready
     interval: 1m
     input_series:

@@ -3248,7 +3248,9 @@ spec:
                 description: Scheduling of the members' pods.
                 properties:
                   affinity:
-                    description: "Affinity of the pods. Default: members prefer different nodes."
+                    description: >-
+                      Affinity of the pods. Without a `podAntiAffinity`, members prefer different
+                      nodes.
                     nullable: true
                     properties:
                       nodeAffinity:
@@ -3766,6 +3768,13 @@ spec:
                   priorityClassName:
                     description: Priority class of the pods.
                     maxLength: 253
+                    nullable: true
+                    type: string
+                  requireSpread:
+                    description: The failure that the placement of the members must tolerate.
+                    enum:
+                    - Node
+                    - Zone
                     nullable: true
                     type: string
                   schedulerName:
@@ -5561,6 +5570,13 @@ spec:
                     memberId:
                       description: ID of the member, if there is one.
                       maxLength: 16
+                      nullable: true
+                      type: string
+                    memoryLimit:
+                      description: >-
+                        Memory limit that the member has now. It differs from the spec after an
+                        in-place resize.
+                      maxLength: 32
                       nullable: true
                       type: string
                     node:

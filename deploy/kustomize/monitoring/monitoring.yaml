@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f579e3e96725e9be. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f8e2d410c3e23f38. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -643,6 +643,18 @@ spec:
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
             unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
+        labels:
+          severity: warning
+      - alert: QuorateMembersNotSpread
+        annotations:
+          description: Too many members run in one place. The condition Degraded names
+            it, and the pods.
+          runbook_url: docs/runbook.md#quoratemembersnotspread
+          summary: The loss of one node or zone would end the quorum of {{ $labels.namespace
+            }}/{{ $labels.cluster }}.
+        expr: |
+          max by (namespace, cluster, reason) (quorate_operator_cluster_condition{type="Degraded", reason=~"SharedNode|SharedZone"}) == 1
+        for: 30m
         labels:
           severity: warning
       - alert: QuorateLearnerStuck

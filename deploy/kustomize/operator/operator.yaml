@@ -1,5 +1,5 @@
 # The operator for all namespaces.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f579e3e96725e9be. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f8e2d410c3e23f38. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -103,6 +103,9 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, create, patch, delete]

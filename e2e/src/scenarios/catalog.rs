@@ -98,7 +98,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "scale",
         suite: Suite::Commit,
-        shows: "scaling 3, 5, 3, 1, 3 under writes loses nothing and disturbs one voter at a time",
+        shows: "scaling 3, 5, 3, 1, 3 fails no request of twenty etcd clients, and loses nothing",
         needs: Needs::Operator,
         run: life::scale,
     },
@@ -298,7 +298,8 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "nodes",
         suite: Suite::Platforms,
-        shows: "on three nodes, drains, a lost node, another fsGroup and another StorageClass lose nothing",
+        shows: "on three nodes, updates, replacements and drains fail no request, also without the \
+            operator, and a lost node loses nothing",
         needs: Needs::Image,
         run: nodes::three_nodes,
     },

@@ -67,10 +67,11 @@ pub fn take_over(kube: &Kube) -> Result<()> {
     with_chart(kube, "install", &flags, &[])
 }
 
-/// Runs `helm upgrade` with the defaults and these values, such as `logLevel=debug`.
+/// Runs `helm upgrade` as `docs/install.md` describes, with these values, such as `logLevel=debug`.
 pub fn upgrade(kube: &Kube, values: &[&str]) -> Result<()> {
     // `scale_operator` may have changed the replica count. The chart must override that.
-    with_chart(kube, "upgrade", &["--force-conflicts"], values)
+    let flags = ["--reset-then-reuse-values", "--force-conflicts"];
+    with_chart(kube, "upgrade", &flags, values)
 }
 
 /// Runs `helm uninstall`, which keeps the CRD and the clusters.

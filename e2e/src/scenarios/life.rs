@@ -26,7 +26,7 @@ pub fn scale(kube: &Kube) -> Result<()> {
 pub fn scale_all(load: &UnderLoad) -> Result<()> {
     for (from, to) in [(3, 5), (5, 3), (3, 1), (1, 3)] {
         let name = format!("scale {from} to {to}");
-        load.step(&name, to, Allowed::ONE_DOWN, |cluster| cluster.scale(to))?;
+        load.step(&name, to, Allowed::PLANNED, |cluster| cluster.scale(to))?;
     }
     Ok(())
 }
@@ -65,7 +65,7 @@ pub fn changes(kube: &Kube) -> Result<()> {
 
 /// Tests a rolling update, live settings, volume expansion, StatefulSet edits and hibernation.
 pub fn changes_all(load: &UnderLoad) -> Result<()> {
-    load.step("change a resource", 3, Allowed::ONE_DOWN, update)?;
+    load.step("change a resource", 3, Allowed::PLANNED, update)?;
     load.step("settings by file", 3, Allowed::NONE_DOWN, settings)?;
     load.step("grow the volumes", 3, Allowed::NONE_DOWN, |cluster| {
         grow(cluster, "2Gi")

@@ -1,10 +1,11 @@
 //! Applies one action to a cluster under a write load, waits for convergence, and checks the
 //! measurements.
 
+use super::clients::EtcdClients;
 use super::cluster::Cluster;
 use super::writer::Writer;
 use super::{Kube, now, seconds_since};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 
 /// The longest allowed write gap: one election timeout at etcd's default, plus one second.
@@ -27,6 +28,8 @@ pub struct Allowed {
     pub gap_max: Option<Duration>,
     /// The most voters that may be down at once.
     pub down_max: usize,
+    /// Whether a request of etcd's client may fail.
+    pub failures: bool,
 }
 
 impl Allowed {
@@ -34,15 +37,23 @@ impl Allowed {
     pub const ONE_DOWN: Self = Self {
         gap_max: Some(GAP_MAX),
         down_max: 1,
+        failures: true,
+    };
+    /// A planned change. One voter at a time may be down, and no request of etcd's client may fail.
+    pub const PLANNED: Self = Self {
+        failures: false,
+        ..Self::ONE_DOWN
     };
     pub const NONE_DOWN: Self = Self {
         gap_max: Some(GAP_MAX),
         down_max: 0,
+        failures: true,
     };
     /// The step removes the quorum on purpose. It must still lose no write.
     pub const OUTAGE: Self = Self {
         gap_max: None,
         down_max: usize::MAX,
+        failures: true,
     };
 }
 
@@ -87,6 +98,10 @@ impl UnderLoad {
         allowed: Allowed,
         work: impl FnOnce(&Cluster) -> Result<()>,
     ) -> Result<()> {
+        let clients = match allowed.failures {
+            true => None,
+            false => Some(self.start_clients()?),
+        };
         self.cluster.mark();
         self.writer.mark();
         let start = now();
@@ -121,8 +136,16 @@ impl UnderLoad {
             "{down} voters were down at once, in the order {order:?}\n{}",
             self.cluster.evidence()
         );
+        if let Some(clients) = clients {
+            let finished = clients.finish();
+            finished.with_context(|| self.cluster.evidence())?;
+        }
         self.cluster.check_promises()?;
         self.no_ghosts(replicas)
+    }
+
+    fn start_clients(&self) -> Result<EtcdClients> {
+        EtcdClients::start(self.cluster.kube(), self.cluster.client_address()?)
     }
 
     /// Checks that `member list` shows `replicas` members, and that the identity is unchanged.

@@ -12,6 +12,7 @@ mod cel_fields;
 mod chaos;
 mod chart;
 mod cleanup;
+mod clients;
 mod cluster;
 mod diagnostics;
 mod drain;

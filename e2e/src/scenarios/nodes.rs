@@ -1,14 +1,15 @@
 //! A cluster with local volumes on three nodes, under a writer: drains, a changed `fsGroup`, a
 //! changed StorageClass, and the loss of a node.
 
-use super::chart::SYSTEM;
+use super::chart::{SYSTEM, scale_operator};
 use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
 use super::follow::text;
-use super::life::QUICK;
+use super::life::{QUICK, delete_pod};
 use super::load::{Allowed, UnderLoad};
 use super::{Kube, on_topology, victims};
 use crate::topology::Topology;
 use anyhow::{Context, Result, ensure};
+use quorate_support::wait;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -22,10 +23,10 @@ pub fn three_nodes(outer: &Kube) -> Result<()> {
         let manifest = plain("spread", 3, &more).replace("1Gi", "1Gi, storageClassName: retained");
         let load = UnderLoad::create(kube, "nodes", &manifest, 3)?;
         is_spread(&load.cluster)?;
-        load.step("change fsGroup", 3, Allowed::ONE_DOWN, |cluster| {
+        load.step("change fsGroup", 3, Allowed::PLANNED, |cluster| {
             cluster.patch(r#"{"spec":{"podSecurityContext":{"fsGroup":1001}}}"#)
         })?;
-        load.step("change the StorageClass", 3, Allowed::ONE_DOWN, |cluster| {
+        load.step("change the StorageClass", 3, Allowed::PLANNED, |cluster| {
             cluster
                 .patch(r#"{"spec":{"storage":{"storageClassName":"standard-late","size":"2Gi"}}}"#)
         })?;
@@ -34,8 +35,9 @@ pub fn three_nodes(outer: &Kube) -> Result<()> {
         let members = column(&load.cluster.object(), "memberId");
         for node in kube.topology.nodes().map(|node| node.name()) {
             let name = format!("drain {node}");
-            load.step(&name, 3, Allowed::ONE_DOWN, |cluster| drain(cluster, &node))?;
+            load.step(&name, 3, Allowed::PLANNED, |cluster| drain(cluster, &node))?;
         }
+        load.step("without the operator", 3, Allowed::PLANNED, unattended)?;
         let after = column(&load.cluster.object(), "memberId");
         ensure!(
             after == members,
@@ -57,6 +59,8 @@ fn column(object: &Value, field: &str) -> BTreeSet<String> {
 fn is_spread(cluster: &Cluster) -> Result<()> {
     let nodes = column(&cluster.object(), "node");
     ensure!(nodes.len() == 3, "the members share nodes: {nodes:?}");
+    let degraded = condition(&cluster.object(), "Degraded").clone();
+    ensure!(degraded["reason"] == "FullTolerance", "{degraded}");
     Ok(())
 }
 
@@ -68,6 +72,37 @@ fn drain(cluster: &Cluster, node: &str) -> Result<()> {
         column(object, "state").contains("Unschedulable")
     })?;
     kube.kubectl(&["uncordon", node]).map(drop)
+}
+
+/// Recreates each pod and drains a node while no operator runs. The Service must keep every pod.
+fn unattended(cluster: &Cluster) -> Result<()> {
+    let kube = cluster.kube();
+    scale_operator(kube, 0)?;
+    let await_endpoints = || {
+        wait::try_until("three endpoints", CONVERGED_MAX, || {
+            let are_up = cluster.pods().values().filter(|pod| pod.up).count() == 3;
+            Ok(are_up && ready_endpoints(cluster)? == 3)
+        })
+    };
+    for slot in 0..3 {
+        delete_pod(cluster, &cluster.pod(slot))?;
+        await_endpoints()?;
+    }
+    let node = kube.topology.nodes().last().context("no node")?.name();
+    kube.kubectl(&["drain", &node, "--ignore-daemonsets", "--timeout=120s"])?;
+    kube.kubectl(&["uncordon", &node])?;
+    await_endpoints()?;
+    scale_operator(kube, 1)
+}
+
+fn ready_endpoints(cluster: &Cluster) -> Result<usize> {
+    let service = format!(
+        "--selector=kubernetes.io/service-name={}-client",
+        cluster.name()
+    );
+    let path = "--output=jsonpath={.items[*].endpoints[*].conditions.ready}";
+    let ready = cluster.kubectl(&["get", "endpointslices", &service, path])?;
+    Ok(ready.matches("true").count())
 }
 
 /// Powers off a node. Its member must be replaced only after the Node object is deleted.

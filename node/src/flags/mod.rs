@@ -52,7 +52,7 @@ use std::ops::ControlFlow;
 pub use build::initial_member;
 pub use error::UsageError;
 pub(crate) use hot::hot_over;
-pub use settings::check_settings;
+pub use settings::{check_command, check_settings};
 
 /// The etcd release whose behavior this server follows. Clients gate features on it.
 pub const ETCD_VERSION: &str = quorate_api::limits::ETCD_VERSION;

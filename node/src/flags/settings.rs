@@ -2,8 +2,9 @@
 //! starts.
 
 use super::error::UsageError;
-use super::{CalledAs, Request, parse};
+use super::{CalledAs, parse_options};
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 /// Flags that the operator sets or reserves, in addition to addresses, files and identity.
 const RESERVED_FLAGS: &[&str] = &[
@@ -33,10 +34,21 @@ pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>
         }
         args.push(format!("--{name}={value}"));
     }
-    match parse(CalledAs::QuorateNode, &args, &BTreeMap::new())? {
-        Request::Run(_, log) => Ok(log.warnings),
-        // Reached if a setting spells `--help` or `--version` in a way that is not reserved.
-        Request::Print(_) => Err(UsageError::invalid(
+    check_command(&args, &BTreeMap::new())
+}
+
+/// Checks whether `quorate node` would start with these arguments and environment variables.
+/// Returns the warnings that it would log.
+///
+/// # Errors
+/// The error with which the node would exit at startup.
+pub fn check_command(
+    args: &[String],
+    env: &BTreeMap<String, String>,
+) -> Result<Vec<String>, UsageError> {
+    match parse_options(CalledAs::QuorateNode, args, env)? {
+        ControlFlow::Continue((_, log)) => Ok(log.warnings),
+        ControlFlow::Break(_) => Err(UsageError::invalid(
             "a setting would print the help or the version instead of starting the node; remove it",
         )),
     }

@@ -261,6 +261,10 @@ pub struct MemberStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub node: Option<String>,
+    /// Memory limit that the member has now. It differs from the spec after an in-place resize.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32))]
+    pub memory_limit: Option<String>,
     /// Number of log entries that the member lacks, rounded up to a power of two.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag: Option<i64>,

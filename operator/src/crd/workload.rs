@@ -81,6 +81,15 @@ pub struct ExtraVolume {
     pub read_only: bool,
 }
 
+/// The failure that the placement of the members must tolerate.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spread {
+    /// Each member has its own node.
+    Node,
+    /// Each member has its own node, and the members are spread evenly over at least three zones.
+    Zone,
+}
+
 /// Scheduling of the members' pods.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
@@ -93,7 +102,11 @@ pub struct SchedulingSpec {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub tolerations: Vec<Toleration>,
-    /// Affinity of the pods. Default: members prefer different nodes.
+    /// Keep a pod pending rather than let the loss of one `Node` or `Zone` end the quorum. `Zone`
+    /// needs three zones. Default: members only prefer different nodes and zones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub require_spread: Option<Spread>,
+    /// Affinity of the pods. Without a `podAntiAffinity`, members prefer different nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
     /// Spread of the pods. Default: members prefer different zones. A constraint without

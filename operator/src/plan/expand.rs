@@ -5,12 +5,14 @@
 //! immutable, so the StatefulSet is deleted without its pods and recreated.
 //!
 //! The rule is level-triggered: it acts on any volume that is smaller than the spec, and on a
-//! template with a different size. A volume that cannot grow is reported and ends the operation, so
-//! it blocks nothing else. Volumes never shrink, but an unattainable size can be lowered again to
-//! the actual capacity.
+//! template with a different size. A volume that is still growing or cannot grow is only reported,
+//! so it blocks nothing else. Volumes never shrink, but an unattainable size can be lowered again
+//! to the actual capacity.
 
 use super::guard::{STOP, pass};
-use super::{Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, note, replace, restore};
+use super::{
+    Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, limits, note, replace, restore,
+};
 use crate::ids::{Slot, UnixMs};
 use crate::observed::{Growth, InstanceView, LifeState, Seen, VolumeView};
 use crate::quantity::show_bytes;
@@ -139,7 +141,35 @@ fn remount_had_no_effect(facts: &Facts, slot: Slot, since: UnixMs) -> bool {
 fn template_is_due(facts: &Facts) -> bool {
     let slots = facts.observed.slots.known();
     let named = slots.and_then(|slots| slots.volume_bytes);
+    // The new StatefulSet would get the pod template of the spec.
     named.is_some_and(|bytes| bytes != facts.desired.storage_bytes)
+        && !limits::holds_template(facts)
+}
+
+/// Returns why the expansion can only wait for the storage, which may take any time.
+fn wait_for_storage(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
+    let wanted = facts.desired.storage_bytes;
+    if next_to_remount(facts, volumes).is_some() {
+        return None;
+    }
+    let volume = volumes.iter().find(|volume| !volume.is_done(wanted))?;
+    let pod = facts.pod(volume.slot);
+    let size = show_bytes(wanted);
+    let message = match volume.requested == wanted {
+        true => format!("The volume of {pod} is growing to {size}."),
+        false => format!("The PVC of {pod} does not request {size} yet."),
+    };
+    Some(note(Reason::Resizing, message))
+}
+
+/// Returns a volume that has grown but whose file system has not, and since when that is so.
+fn next_to_remount(facts: &Facts, volumes: &[Sized]) -> Option<(Slot, UnixMs)> {
+    let wanted = facts.desired.storage_bytes;
+    let mut due = volumes.iter().filter(|volume| !volume.is_done(wanted));
+    due.find_map(|volume| match volume.volume.growth {
+        Growth::Unmounted { since } => Some((volume.slot, since)),
+        _ => None,
+    })
 }
 
 /// Resizes each PVC to the size in the spec, even during another operation. Also restarts a
@@ -193,7 +223,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         return Decision::Pass;
     };
     let volumes = sized(facts);
-    if let Some(note) = obstacle(facts, &volumes) {
+    if let Some(note) = obstacle(facts, &volumes).or_else(|| wait_for_storage(facts, &volumes)) {
         return Decision::Mention(note);
     }
     let wanted = facts.desired.storage_bytes;
@@ -231,9 +261,10 @@ pub(super) fn resume(
         return Decision::Act(Step::SetSlots { count, was: None });
     };
     let volumes = sized(facts);
-    // An expansion changes no membership, so aborting is safe. A replacement has priority, and an
-    // impossible expansion must not block other work. The expansion restarts automatically.
-    if replace::is_due(facts) || obstacle(facts, &volumes).is_some() {
+    // An expansion changes no membership, so aborting is safe. A replacement has priority, and a
+    // slow or impossible expansion must not block other work. The expansion restarts automatically.
+    let delay = obstacle(facts, &volumes).or_else(|| wait_for_storage(facts, &volumes));
+    if replace::is_due(facts) || delay.is_some() {
         return end(operation, Outcome::Aborted);
     }
     let now = ExpandVolumes {
@@ -246,9 +277,8 @@ pub(super) fn resume(
             ..operation.clone()
         }));
     }
-    let due = volumes.iter().find(|volume| !volume.is_done(now.bytes));
-    if let Some(volume) = due {
-        return grow(facts, volume, now.bytes, verdicts);
+    if let Some((slot, since)) = next_to_remount(facts, &volumes) {
+        return remount(facts, slot, since, verdicts);
     }
     if template_is_due(facts) {
         return Decision::Act(Step::OrphanSlots);
@@ -262,19 +292,6 @@ pub(super) fn resume(
         ));
     }
     end(operation, Outcome::Done)
-}
-
-/// Returns the reason to wait for one volume, or the step that remounts it.
-fn grow(facts: &Facts, volume: &Sized, wanted: u64, verdicts: &mut Vec<Verdict>) -> Decision {
-    let (slot, size) = (volume.slot, show_bytes(wanted));
-    let pod = facts.pod(slot);
-    match volume.volume.growth {
-        Growth::Unmounted { since } => remount(facts, slot, since, verdicts),
-        _ if volume.requested != wanted => {
-            waiting(format!("The PVC of {pod} does not request {size} yet."))
-        }
-        _ => waiting(format!("The volume of {pod} is growing to {size}.")),
-    }
 }
 
 /// Restarts the pod of an expanded volume if its file system is not resized online. A voter is

@@ -9,7 +9,7 @@
 //! with the leader, and `q(n)` is a majority of n.
 
 use super::facts::{Facts, quorum};
-use super::{Note, Reason, note};
+use super::{Note, Reason, clients, note};
 use crate::ids::MemberId;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -83,6 +83,11 @@ const QUORUM_WHILE_STOPPED: Guard = Guard {
     reason: Reason::WouldLoseQuorum,
     check: quorum_while_stopped,
 };
+const LEFT_SERVICES: Guard = Guard {
+    name: "left-services",
+    reason: Reason::Draining,
+    check: clients::has_left_services,
+};
 
 pub(super) const ADD_LEARNER: &[Guard] = &[MEMBERSHIP_KNOWN, SETTLED, QUORUM_PRESENT, NO_LEARNER];
 pub(super) const PROMOTE: &[Guard] = &[
@@ -107,6 +112,7 @@ pub(super) const REMOVE_VOTER: &[Guard] = &[
     QUORUM_WITHOUT,
     LAST_TWO_ALIVE,
     SURVIVOR_LEADS,
+    LEFT_SERVICES,
 ];
 /// The preconditions for restarting a serving voter.
 pub(super) const STOP: &[Guard] = &[MEMBERSHIP_KNOWN, SETTLED, QUORUM_WHILE_STOPPED];

@@ -69,8 +69,7 @@ fn of_lives(facts: &Facts) -> Option<Step> {
     })
 }
 
-/// Clears the role label of a pod whose member was removed. Clients and the disruption budget must
-/// not count that pod (H38), even briefly until it is deleted.
+/// Clears the role label of a pod whose member was removed.
 fn label_of_nobody(facts: &Facts) -> Option<Step> {
     // Only a known membership can show that the member was removed.
     facts.membership?;

@@ -26,6 +26,7 @@ mod adopt;
 mod auth;
 mod bootstrap;
 mod certificates;
+mod clients;
 mod decision;
 mod delete;
 mod expand;
@@ -34,6 +35,7 @@ mod guard;
 mod hibernate;
 mod identity;
 mod leftovers;
+mod limits;
 mod marks;
 mod newcomer;
 mod objects;
@@ -53,6 +55,7 @@ mod update;
 mod volumes;
 
 pub use crate::condition::Reason;
+pub use clients::LEAVE_S;
 pub use decision::Note;
 pub use facts::{Facts, quorum};
 pub use guard::Verdict;
@@ -130,6 +133,8 @@ const RULES: &[Rule] = &[
     rule("deletion", RunWhen::Idle, delete::decide),
     rule("identity", RunWhen::Idle, identity::decide),
     rule("paused", RunWhen::Idle, paused),
+    rule("clients", RunWhen::DespiteConflict, clients::decide),
+    rule("limits", RunWhen::Waiting, limits::decide),
     rule("marks", RunWhen::Waiting, marks::decide),
     rule("auth", RunWhen::Waiting, auth::decide),
     rule("recover", RunWhen::Idle, recover::decide),

@@ -90,7 +90,7 @@ pub(super) fn promote(facts: &Facts, member: MemberId, verdicts: &mut Vec<Verdic
 /// Returns the step that corrects a pod's role label, if the platform has one and it is wrong.
 pub(super) fn label(facts: &Facts, slot: Slot, role: Role) -> Option<Decision> {
     let life = facts.life(slot)?;
-    if !life.wants_role_label || life.role_label == Some(role) {
+    if !life.has_labels || life.role_label == Some(role) {
         return None;
     }
     Some(Decision::Act(Step::LabelSlot {

@@ -14,7 +14,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let answers = facts.observed.nodes.iter();
     let mut late = answers.filter_map(|(slot, seen)| {
         let label = &facts.life(*slot)?.label;
-        awaited(label, seen.known()?, &facts.desired.settings)
+        awaited(label, seen.known()?, &facts.observed.settings)
     });
     match late.next() {
         Some(first) => {

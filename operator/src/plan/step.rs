@@ -99,13 +99,16 @@ pub enum Step {
     /// Delete only the StatefulSet. Its pods keep running, and are adopted when [`Step::SetSlots`]
     /// creates a new one.
     OrphanSlots,
+    /// Give the StatefulSet its previous template, until the spec asks for another one.
+    RollBack,
     /// Gracefully stop the pod or process with this UID. If the platform does not restart it
     /// automatically, the planner follows with [`Step::RestartSlot`].
     StopSlot {
         slot: Slot,
         uid: SlotUid,
         /// The serving voter in the pod. If set, the platform calls `CanStop` for it just before
-        /// stopping the pod, and does nothing if the call denies the stop.
+        /// stopping the pod, and does nothing if that call or the disruption budget denies the
+        /// stop.
         asking: Option<MemberId>,
     },
     /// Restart the exited process that has this UID.
@@ -119,6 +122,12 @@ pub enum Step {
         uid: SlotUid,
         /// The new role. `None` removes the label.
         role: Option<Role>,
+    },
+    /// Let the Services and the disruption budget select a pod, or withdraw it from them.
+    SelectSlot {
+        slot: Slot,
+        uid: SlotUid,
+        selected: bool,
     },
     /// Send the restore request to a node that has not joined a cluster yet.
     Restore {
@@ -254,9 +263,11 @@ impl Step {
             Step::SetSlots { .. } => "set-slots",
             Step::DeleteSlots => "delete-slots",
             Step::OrphanSlots => "orphan-slots",
+            Step::RollBack => "roll-back",
             Step::StopSlot { .. } => "stop-slot",
             Step::RestartSlot { .. } => "restart-slot",
             Step::LabelSlot { .. } => "label-slot",
+            Step::SelectSlot { .. } => "select-slot",
             Step::Restore { .. } => "restore",
             Step::Bootstrap { .. } => "bootstrap",
             Step::MemberAdd { .. } => "member-add",

@@ -4,7 +4,7 @@
 //! replaced only while all voters are ready, and the leader is replaced last.
 
 use super::guard::{CHOOSE_VICTIM, pass};
-use super::{Decision, Facts, Reason, Step, Verdict, note, replace, update};
+use super::{Decision, Facts, Reason, Step, Verdict, limits, note, replace, update};
 use crate::ids::{MemberId, Slot};
 use crate::observed::{MemberView, OtherClass};
 use crate::record::{OperationKind, Replace};
@@ -26,6 +26,8 @@ pub(super) fn template(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         .slots
         .known()
         .is_some_and(|it| it.other_class);
+    // The new StatefulSet would get the pod template of the spec.
+    let is_due = is_due && !limits::holds_template(facts);
     let operation = facts.operation().map(|operation| &operation.kind);
     let is_asleep = matches!(operation, Some(OperationKind::Hibernate(_)));
     if is_due && !is_asleep && facts.membership.is_some() && facts.observed.record.is_bootstrapped()

@@ -7,7 +7,7 @@
 
 use super::guard::{STOP, pass};
 use super::newcomer::label;
-use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, replace, unread};
+use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, limits, note, replace, unread};
 use crate::ids::{MemberId, Slot};
 use crate::observed::{InstanceView, LifeState, Role};
 use crate::record::{Operation, OperationKind, Restart, TransferAttempt, Update};
@@ -130,6 +130,7 @@ fn revision<'a>(facts: &Facts<'a>) -> Option<&'a String> {
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let free = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
+    let free = free && !limits::holds_update(facts);
     let (true, Some(revision)) = (free && !facts.desired.manual_update, revision(facts)) else {
         return Decision::Pass;
     };
@@ -167,7 +168,7 @@ pub(super) fn resume(
     };
     // An update changes no membership, so aborting is safe. A replacement has priority, and the
     // update restarts automatically.
-    if facts.desired.manual_update || replace::is_due(facts) {
+    if facts.desired.manual_update || replace::is_due(facts) || limits::holds_update(facts) {
         return end(operation, Outcome::Aborted);
     }
     let Some(revision) = revision(facts) else {
@@ -189,7 +190,7 @@ pub(super) fn resume(
     let voters = voters(facts);
     let due = |life: &Option<&InstanceView>| life.is_some_and(|life| life.outdated);
     for (slot, id, life) in &voters {
-        // Without its role label, a pod gets no clients and the disruption budget ignores it.
+        // A user's own Service may select the role label, so it must not lag behind the update.
         let begun = life.is_some_and(|life| !life.outdated && life.state == LifeState::Running);
         if begun && let Some(decision) = label(facts, *slot, Role::Voter) {
             return decision;

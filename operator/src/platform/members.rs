@@ -20,8 +20,8 @@ use tonic::{Code, Response, Status};
 use crate::crd::KvClusterStatus;
 use crate::ids::{ClusterId, ClusterUuid, DirectoryId, MemberId, Slot};
 use crate::observed::{
-    LogEnd, MemberView, MembershipView, NodeState, NodeView, NotServing, PortCertificate, Refusing,
-    Role, Seen, SettingsView, Shortage,
+    LogEnd, MemberView, MembershipView, MemoryView, NodeState, NodeView, NotServing,
+    PortCertificate, Refusing, Role, Seen, SettingsView, Shortage, StorageView,
 };
 use crate::platform::auth::Declaration;
 use crate::platform::io::{self, Connection, now};
@@ -360,6 +360,15 @@ async fn identity(mut client: Client) -> Result<Answer, Status> {
             problem: Some(answer.config_problem).filter(|problem| !problem.is_empty()),
         },
         certificates: answer.certificates.into_iter().map(port).collect(),
+        memory: (room.memory_needed > 0).then_some(MemoryView {
+            limit_bytes: room.memory_limit,
+            start_limit_bytes: room.memory_limit_at_start,
+            needed_bytes: room.memory_needed,
+        }),
+        storage: (room.quota > 0).then_some(StorageView {
+            in_use_bytes: room.in_use,
+            quota_bytes: room.quota,
+        }),
         is_disk_stalled: room.disk_stalled,
         shortage: match room.shortage() {
             _ if room.exhausted_memory > 0 => Some(Shortage::Memory {

@@ -11,7 +11,8 @@ use quorate_api::admin::v1 as pb;
 use quorate_api::settings::digest;
 use serde_json::json;
 
-use super::backup::{CA, KEYS, entries};
+use super::backup::entries;
+use crate::arguments::backup::{CA, KEYS};
 use crate::crd::{IfEmpty, KvCluster, RestoreSpec};
 use crate::plan::RestoreMode;
 use crate::record::Record;

@@ -7,25 +7,36 @@ use kube::Client;
 use kube::client::Body;
 use prometheus::IntCounterVec;
 
+use super::throttle::Throttle;
 use crate::platform::io::now;
 use crate::platform::kubernetes::Clock;
 
 /// The `code` label of a request that got no response.
 const NO_ANSWER: &str = "none";
 
-/// Wraps a client so that it counts requests by verb and status code, and updates `clock`.
-pub(super) fn counted(client: Client, calls: IntCounterVec, clock: Clock) -> Client {
+/// Wraps a client so that it counts requests by verb and status code, and updates `clock` and
+/// `throttle`.
+pub(super) fn counted(
+    client: Client,
+    calls: IntCounterVec,
+    clock: Clock,
+    throttle: Throttle,
+) -> Client {
     let namespace = client.default_namespace().to_owned();
     let service = tower::service_fn(move |request: Request<Body>| {
         let (client, calls, clock) = (client.clone(), calls.clone(), clock.clone());
+        let throttle = throttle.clone();
         async move {
-            let uri = request.uri();
+            let uri = request.uri().clone();
             let verb = verb(request.method(), uri.path(), uri.query());
             let asked = now();
             let answer: Result<Response<Body>, kube::Error> = client.send(request).await;
             let headers = answer.as_ref().ok().map(Response::headers);
             if let Some(date) = headers.and_then(|headers| headers.get(header::DATE)) {
                 clock.learn(date.as_bytes(), asked);
+            }
+            if let Ok(response) = &answer {
+                throttle.observe(uri.path(), response);
             }
             let code = answer.as_ref().map(Response::status);
             let code = code.as_ref().map_or(NO_ANSWER, |code| code.as_str());
@@ -130,7 +141,12 @@ mod tests {
         let opts = Opts::new("calls", "Calls.");
         let calls = IntCounterVec::new(opts, &["verb", "code"]).unwrap();
         let clock = Clock::default();
-        let client = counted(Client::new(server, "data"), calls.clone(), clock.clone());
+        let client = counted(
+            Client::new(server, "data"),
+            calls.clone(),
+            clock.clone(),
+            Throttle::new(),
+        );
         for path in ["/api/v1/namespaces/data/pods/a", "/api/v1/nodes/gone"] {
             let request = Request::get(path).body(Body::empty()).unwrap();
             let _ = client.send(request).await;

@@ -27,6 +27,7 @@ const BACKLOG: i32 = 128;
 pub struct Shared {
     pub metrics: Metrics,
     pub beat: Instant,
+    pub throttle: super::throttle::Throttle,
     /// Why the operator is not ready; `None` when it is.
     pub waiting_for: Option<String>,
 }

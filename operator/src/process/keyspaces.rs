@@ -81,6 +81,7 @@ pub(super) async fn work(tools: &Tools, settings: &Settings) -> Infallible {
 }
 
 async fn pass(key: &Key, tools: &Tools, turns: &Turns) -> Ended {
+    tools.yield_to_api_server().await;
     let keyspaces = Keyspaces {
         client: tools.client.clone(),
         namespace: key.namespace.clone(),

@@ -18,6 +18,7 @@ mod keyspaces;
 mod lease;
 mod metrics;
 mod queue;
+mod throttle;
 mod watch;
 mod worker;
 
@@ -88,10 +89,13 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(
     let metrics =
         Metrics::new().map_err(|error| format!("cannot register the metrics: {error}"))?;
     let clock = Clock::default();
-    let client = calls::counted(client, metrics.api_requests.clone(), clock.clone());
+    let throttle = throttle::Throttle::new();
+    let requests = metrics.api_requests.clone();
+    let client = calls::counted(client, requests, clock.clone(), throttle.clone());
     let board: Board = Arc::new(Mutex::new(Shared {
         metrics,
         beat: Instant::now(),
+        throttle,
         waiting_for: Some("the API server has not responded yet".to_owned()),
     }));
     let listener = http::bind(settings.listen).await?;

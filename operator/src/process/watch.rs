@@ -5,9 +5,9 @@
 //!
 //! Must not know: what a pass does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::stream::{BoxStream, SelectAll, StreamExt as _};
+use futures_util::stream::{self, BoxStream, SelectAll, StreamExt as _};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::core::{ObjectMeta, PartialObjectMeta};
@@ -114,29 +114,53 @@ where
     if let Some(selector) = selector {
         config = config.labels(selector);
     }
-    let mut known: BTreeMap<Key, String> = BTreeMap::new();
+    let mut known = Known::default();
     let events = watcher(api, config).default_backoff();
-    let triggers = events.filter_map(move |event| {
-        let trigger = match event {
-            Ok(watcher::Event::Apply(object) | watcher::Event::InitApply(object)) => {
-                let key = key(&object.namespace().unwrap_or_default(), &object.name_any());
-                let print = fingerprint(&object.metadata);
-                let is_new = known.get(&key) != Some(&print);
-                known.insert(key.clone(), print);
-                is_new.then_some(Trigger::Changed(key))
-            }
-            Ok(watcher::Event::Delete(object)) => {
-                let key = key(&object.namespace().unwrap_or_default(), &object.name_any());
-                known.remove(&key);
-                Some(Trigger::Left(key))
-            }
-            Ok(watcher::Event::Init) => None,
-            Ok(watcher::Event::InitDone) => Some(Trigger::Listed),
-            Err(error) => Some(failed(&K::kind(&()), &error)),
-        };
-        std::future::ready(trigger)
+    let triggers = events.flat_map(move |event| {
+        stream::iter(match event {
+            Ok(event) => known.triggers(&event),
+            Err(error) => vec![failed(&K::kind(&()), &error)],
+        })
     });
     triggers.boxed()
+}
+
+/// The resources that one watch has seen.
+#[derive(Default)]
+struct Known {
+    fingerprints: BTreeMap<Key, String>,
+    /// The resources that the list in progress has not shown yet.
+    unlisted: BTreeSet<Key>,
+}
+
+impl Known {
+    fn triggers<K: Resource>(&mut self, event: &watcher::Event<K>) -> Vec<Trigger> {
+        let key_of = |object: &K| key(&object.namespace().unwrap_or_default(), &object.name_any());
+        match event {
+            watcher::Event::Apply(object) | watcher::Event::InitApply(object) => {
+                let key = key_of(object);
+                self.unlisted.remove(&key);
+                let print = fingerprint(object.meta());
+                let before = self.fingerprints.insert(key.clone(), print.clone());
+                Vec::from_iter((before != Some(print)).then_some(Trigger::Changed(key)))
+            }
+            watcher::Event::Delete(object) => {
+                self.fingerprints.remove(&key_of(object));
+                vec![Trigger::Left(key_of(object))]
+            }
+            watcher::Event::Init => {
+                self.unlisted = self.fingerprints.keys().cloned().collect();
+                Vec::new()
+            }
+            // A new list, as after `410 Gone`, has no events for what has left in the meantime.
+            watcher::Event::InitDone => {
+                let left = std::mem::take(&mut self.unlisted);
+                self.fingerprints.retain(|key, _| !left.contains(key));
+                let left = left.into_iter().map(Trigger::Left);
+                left.chain([Trigger::Listed]).collect()
+            }
+        }
+    }
 }
 
 /// Returns a string of the metadata fields whose change triggers a pass.
@@ -222,6 +246,25 @@ mod tests {
             Ok::<_, std::io::Error>(http::Response::new(body))
         });
         Client::new(service, "data")
+    }
+
+    #[test]
+    fn cluster_that_a_new_list_lacks_has_left() {
+        let mut known = Known::default();
+        let mut list = |names: &[&str]| {
+            let cluster = |name: &&str| KvCluster::new(name, serde_json::from_str("{}").unwrap());
+            let found = names.iter().map(cluster).map(watcher::Event::InitApply);
+            let events = [watcher::Event::Init].into_iter().chain(found);
+            let events = events.chain([watcher::Event::InitDone]);
+            let triggers = events.flat_map(|event| known.triggers(&event));
+            Vec::from_iter(triggers.filter_map(|trigger| match trigger {
+                Trigger::Left(key) => Some(key.name),
+                _ => None,
+            }))
+        };
+        assert!(list(&["a", "b"]).is_empty());
+        assert_eq!(list(&["b"]), ["a"]);
+        assert!(list(&["b"]).is_empty());
     }
 
     #[tokio::test]

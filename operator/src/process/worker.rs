@@ -37,6 +37,14 @@ pub(super) struct Tools {
     pub clock: Clock,
 }
 
+impl Tools {
+    /// Waits for as long as the API server has asked the operator to.
+    pub async fn yield_to_api_server(&self) {
+        let throttle = on(&self.board, |shared| shared.throttle.clone());
+        throttle.wait().await;
+    }
+}
+
 pub(super) struct Worker {
     key: Key,
     platform: Kubernetes,
@@ -62,6 +70,7 @@ impl Worker {
     }
 
     pub async fn pass(&mut self, tools: &Tools) -> Ended {
+        tools.yield_to_api_server().await;
         let began = Instant::now();
         let pass = reconcile(&mut self.platform, &mut self.memory);
         let outcome = timeout(PASS_TIMEOUT, pass).await.unwrap_or_else(|_| {

@@ -80,6 +80,8 @@ pub struct Store {
     pub no_pods: bool,
     /// If set, no volume can be expanded.
     pub full: bool,
+    /// If set, a volume neither grows nor reports an error.
+    pub resizer_is_down: bool,
 }
 
 /// A shared handle to the simulated API server.
@@ -197,6 +199,7 @@ impl Store {
         let answer = match verb {
             "list" => self.list(&to, query),
             "get" => self.get(&to),
+            "create" if to.sub.as_deref() == Some("eviction") => self.evict(&to, &body),
             "create" => self.create(&to, body),
             "delete" => self.delete(&to, &body),
             "update" => self.replace(&to, &body),
@@ -227,23 +230,25 @@ impl Store {
     }
 
     fn list(&self, to: &Target, query: &str) -> Answer {
-        let wanted: Vec<(String, String)> = query
+        let selector = query
             .split('&')
             .find_map(|pair| pair.strip_prefix("labelSelector="))
             .map(|text| {
                 text.replace("%2F", "/")
                     .replace("%3D", "=")
                     .replace("%2C", ",")
+                    .replace("%21", "!")
             })
-            .unwrap_or_default()
-            .split(',')
-            .filter_map(|pair| pair.split_once('='))
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .collect();
+            .unwrap_or_default();
         let inside = format!("{}/", to.collection);
         let objects = self.seen().iter().filter(|(path, object)| {
             let labels = &object["metadata"]["labels"];
-            path.starts_with(&inside) && wanted.iter().all(|(key, value)| labels[key] == **value)
+            let holds = |term: &str| match (term.split_once("!="), term.split_once('=')) {
+                (Some((key, value)), _) => labels[key] != *value,
+                (None, Some((key, value))) => labels[key] == *value,
+                (None, None) => term.is_empty() || !labels[term].is_null(),
+            };
+            path.starts_with(&inside) && selector.split(',').all(holds)
         });
         let items: Vec<&Value> = objects.map(|(_, object)| object).collect();
         let version = self.version.to_string();
@@ -435,6 +440,33 @@ impl Store {
         }
         self.mark_deleted(&path(to), &live);
         Ok(live)
+    }
+
+    /// Deletes a pod, unless it is ready and a disruption budget needs it.
+    fn evict(&mut self, to: &Target, body: &Value) -> Answer {
+        let name = to.name.clone().unwrap_or_default();
+        for budget in self.all("poddisruptionbudgets").values() {
+            let ready = self.ready_pods(&budget["spec"]["selector"]["matchLabels"]);
+            let needed = budget["spec"]["minAvailable"].as_u64().unwrap_or(0);
+            if ready.contains(&name) && ready.len() as u64 <= needed {
+                return refuse(429, "it would violate the pod's disruption budget");
+            }
+        }
+        self.delete(to, &body["deleteOptions"])
+    }
+
+    /// Returns the names of the pods that have these labels, are ready and are not terminating.
+    pub fn ready_pods(&self, labels: &Value) -> Vec<String> {
+        let counts = |pod: &Value| {
+            let mut wanted = labels.as_object().into_iter().flatten();
+            let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+            wanted.all(|(key, value)| pod["metadata"]["labels"][key] == *value)
+                && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
+                && pod["metadata"]["deletionTimestamp"].is_null()
+        };
+        let pods = self.all("pods").into_iter();
+        let ready = pods.filter(|(_, pod)| counts(pod));
+        ready.map(|(name, _)| name).collect()
     }
 
     /// Starts deleting an object. Pods and PVCs remain until nothing uses them.

@@ -128,6 +128,7 @@ fn resize(store: &mut Store) {
         let bound = claim["status"]["phase"] == "Bound";
         let asked = claim["spec"]["resources"]["requests"]["storage"].clone();
         let more = api::bytes(&asked) > api::bytes(&claim["status"]["capacity"]["storage"]);
+        let more = more && !(bound && store.resizer_is_down);
         if (bound || used) && more && !(bound && store.full) {
             claim["status"]["phase"] = json!("Bound");
             claim["status"]["capacity"]["storage"] = asked;

@@ -5,7 +5,7 @@
 
 use super::conditions::{Finding, finding, life_in_trouble, noted, of_note, quorum_message};
 use super::ready::{foreign_member, outdated_member, reconciling, unready_voter};
-use super::{Inputs, backup, evidence, room};
+use super::{Inputs, backup, evidence, placement, room};
 use crate::condition::{Reason, Truth, Type};
 use crate::plan::{Facts, conflict};
 use crate::record::OperationKind;
@@ -108,8 +108,11 @@ fn degraded(facts: &Facts, inputs: &Inputs) -> Finding {
     if facts.healthy.len() < facts.voters.len() {
         return finding(Truth::True, Reason::MemberDown, quorum_message(facts));
     }
-    match noted(inputs, &[Reason::SettingsRefused]) {
-        Some(note) => of_note(Truth::True, note),
+    if let Some(note) = noted(inputs, &[Reason::SettingsRefused]) {
+        return of_note(Truth::True, note);
+    }
+    match placement::weak_point(facts) {
+        Some((reason, message)) => finding(Truth::True, reason, message),
         None => tolerance(facts.voters.len(), inputs.desired.replicas as usize),
     }
 }

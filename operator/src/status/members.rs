@@ -49,6 +49,7 @@ fn row(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus, slot: Slot) -
         version: node.map(|node| node.version.clone()),
         endpoint: life.and_then(|life| life.endpoint.clone()),
         node: life.and_then(|life| life.host.clone()),
+        memory_limit: node.and_then(|node| Some(show_bytes(node.memory?.limit_bytes))),
         pod_uid: life.map(|life| life.uid.0.clone()),
         claim: volume.map(|volume| ClaimStatus {
             name: volume.name.clone(),

@@ -12,6 +12,7 @@ mod detailed;
 mod evidence;
 mod members;
 mod pending;
+mod placement;
 mod ready;
 mod restore;
 mod room;
@@ -68,6 +69,8 @@ pub struct Inputs<'a> {
     /// Why the latest spec is invalid, if it is.
     pub invalid: Option<&'a str>,
     pub failure: Option<&'a str>,
+    /// Why the step of this pass came too early, if it did.
+    pub delay: Option<&'a str>,
 }
 
 pub fn render(inputs: &Inputs) -> KvClusterStatus {
@@ -208,8 +211,12 @@ fn storage(inputs: &Inputs) -> StorageStatus {
     StorageStatus {
         requested: Some(inputs.resource.spec.storage.size.clone()),
         capacity: smallest.map(show_bytes),
-        resizing: matches!(operation, Some(OperationKind::ExpandVolumes(_))),
+        resizing: matches!(operation, Some(OperationKind::ExpandVolumes(_))) || is_resizing(inputs),
     }
+}
+
+fn is_resizing(inputs: &Inputs) -> bool {
+    conditions::noted(inputs, &[Reason::Resizing]).is_some()
 }
 
 /// Returns the certificates in use and their expiry. A missing `peer` entry records that peer TLS
@@ -262,6 +269,7 @@ fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
             Some(OperationKind::Update(_)) => "Updating",
             Some(OperationKind::ExpandVolumes(_)) => "Expanding",
             None if facts.voters_in_range() != inputs.desired.replicas => "Scaling",
+            None if is_resizing(inputs) => "Expanding",
             None => "Running",
         },
     }

@@ -9,7 +9,7 @@ use super::conditions::{
     Finding, finding, life_in_trouble, lost_quorum_message, noted, of_note, quorum_message,
     with_trouble,
 };
-use super::{Inputs, evidence, pending, quorum_state, restore, room, steps};
+use super::{Inputs, evidence, pending, placement, quorum_state, restore, room, steps};
 use crate::condition::{Reason, Truth};
 use crate::ids::MemberId;
 use crate::observed::{AuthView, Seen};
@@ -51,7 +51,11 @@ pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
     match shortfall(facts, inputs) {
         Some((reason, message)) => finding(Truth::False, reason, message),
         None => {
-            let message = tolerance(facts.voters.len()) + &advice(&inputs.desired.warnings);
+            let mut message = tolerance(facts.voters.len());
+            if let Some((_, weak_point)) = placement::weak_point(facts) {
+                message = format!("{message} {weak_point}");
+            }
+            message += &advice(&inputs.desired.warnings);
             finding(Truth::True, Reason::AllReady, message)
         }
     }
@@ -163,7 +167,14 @@ fn unfinished(inputs: &Inputs) -> Option<Explanation> {
         let message = format!("Users and roles do not match spec.auth yet; next change: {change}.");
         return Some((Reason::AuthPending, message));
     }
-    let note = noted(inputs, &[Reason::SettingsPending, Reason::AuthPending])?;
+    let note = noted(
+        inputs,
+        &[
+            Reason::Resizing,
+            Reason::SettingsPending,
+            Reason::AuthPending,
+        ],
+    )?;
     Some((note.reason, note.message.clone()))
 }
 
@@ -260,7 +271,10 @@ fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
             let what = steps::words(facts, step);
             format!("{what} failed: {failure}. It is retried automatically.")
         }
-        (_, Some(step), _) => steps::words(facts, step) + ".",
+        (_, Some(step), _) => match inputs.delay.map(|why| why.trim_end_matches('.')) {
+            Some(why) => format!("{} has to wait: {why}.", steps::words(facts, step)),
+            None => steps::words(facts, step) + ".",
+        },
         (_, None, Some(note)) => with_trouble(&note.message, inputs),
         (_, None, None) if inputs.desired.paused || refusal(facts, inputs).is_some() => {
             return None;

@@ -40,12 +40,17 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
         Step::SetSlots { count: 0, .. } | Step::DeleteSlots => "Stopping all pods".to_owned(),
         Step::SetSlots { count, .. } => format!("Setting the number of pods to {count}"),
         Step::OrphanSlots => "Recreating the StatefulSet without restarting its pods".to_owned(),
+        Step::RollBack => "Returning to the previous template".to_owned(),
         Step::StopSlot { slot, .. } => format!("Stopping {}", pod(*slot)),
         Step::RestartSlot { slot, .. } => format!("Restarting {}", pod(*slot)),
         Step::LabelSlot { slot, role, .. } => match role {
             Some(Role::Voter) => format!("Labeling {} as a voter", pod(*slot)),
             Some(Role::Learner) => format!("Labeling {} as a learner", pod(*slot)),
             None => format!("Removing the role label of {}", pod(*slot)),
+        },
+        Step::SelectSlot { slot, selected, .. } => match selected {
+            true => format!("Adding {} to the Services", pod(*slot)),
+            false => format!("Withdrawing {} from the Services", pod(*slot)),
         },
         Step::Restore { slot, .. } => format!("Sending the restore request to {}", pod(*slot)),
         Step::Bootstrap { slot, .. } => format!("Creating the cluster on {}", pod(*slot)),

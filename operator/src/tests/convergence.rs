@@ -56,7 +56,7 @@ fn fault(world: &mut World, rng: &mut Rng) {
         }
         9 => world.lagging.clear(),
         11 => {
-            world.desired.settings = format!("settings {}", rng.below(4));
+            world.settings = format!("settings {}", rng.below(4));
             world.deaf = (rng.below(2) == 0)
                 .then_some((slot, None))
                 .into_iter()

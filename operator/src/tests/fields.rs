@@ -311,7 +311,8 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
         spec: &cluster.spec,
         epoch: 1,
         voters: 3,
-        stalled: 0,
+        grows: false,
+        quota_bytes: 0,
         restarted_at: None,
         exists: true,
     };

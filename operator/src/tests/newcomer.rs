@@ -55,6 +55,7 @@ fn status(world: &World, troubles: &Troubles, before: Option<KvClusterStatus>) -
         failed: &[],
         invalid: None,
         failure: None,
+        delay: None,
     })
 }
 
@@ -236,6 +237,7 @@ fn status_reports_an_invalid_spec() {
         failed: &[],
         invalid: Some(why),
         failure: None,
+        delay: None,
     });
     let mut shown = show(&before, &after);
     shown.push_str("--- never valid\n");

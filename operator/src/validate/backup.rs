@@ -3,7 +3,7 @@
 use regex::Regex;
 use serde_json::Value;
 
-use super::{Findings, SettingsCheck};
+use super::Findings;
 use crate::crd::backup_rules::{
     ARCHIVE_URL, BACKUP_VOLUMES, CRON, ENDPOINT, FOLLOW_OR_AT, INTERVAL_RANGE, KEPT_SNAPSHOT,
     NEEDS_CREDENTIALS, NEEDS_URL, NEEDS_VERSION, NEW_OR_TARGET, NO_SCHEDULE, NOT_KEPT, OLD_FIELDS,
@@ -13,12 +13,11 @@ use crate::crd::backup_rules::{
 use crate::crd::{Archive, ArchiveAccess, BackupSpec, IfEmpty, KvClusterSpec, RestoreSpec};
 use crate::desired::Restore;
 use crate::quantity::duration_ms;
-use crate::settings::Settings;
 
 const BACKUP: &str = "spec.backup";
 const RESTORE: &str = "spec.bootstrap.restore";
 
-pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut Findings) {
+pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
     let is_used = spec.archive().is_some() || spec.restore().is_some();
     if is_used && spec.version == VERSION_WITHOUT_BACKUP {
         found.refuse("spec.version", NEEDS_VERSION);
@@ -37,16 +36,9 @@ pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut F
         }
         return;
     };
-    let errors = found.errors.len();
     check_archive(BACKUP, archive, found);
     if matches(KEPT_SNAPSHOT, archive.url) {
         found.refuse("spec.backup.url", NOT_KEPT);
-    }
-    // Also run the node's own check, because members do not start with a location that it rejects.
-    if found.errors.len() == errors
-        && let Err(why) = settings(&location(archive))
-    {
-        found.refuse(BACKUP, why);
     }
     check_settings(backup, found);
     for (index, extra) in spec.extra_volumes.iter().enumerate() {
@@ -57,18 +49,6 @@ pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut F
             );
         }
     }
-}
-
-fn location(archive: Archive) -> Settings {
-    let credentials = (!archive.is_directory()).then_some("credentials");
-    let all = [
-        ("backup-url", Some(archive.url)),
-        ("backup-endpoint", archive.access.endpoint.as_deref()),
-        ("backup-region", archive.access.region.as_deref()),
-        ("backup-credentials", credentials),
-    ];
-    let setting = |(name, value): (&str, Option<&str>)| Some((name.to_owned(), value?.to_owned()));
-    all.into_iter().filter_map(setting).collect()
 }
 
 fn check_settings(backup: &BackupSpec, found: &mut Findings) {

@@ -2,11 +2,13 @@
 //!
 //! Pure. Assumes that the binary applies the same checks at startup.
 //!
-//! Must not know: what a setting means, how it reaches a member.
+//! Must not know: what a setting means.
 
 use super::{Findings, SettingsCheck};
+use crate::arguments;
 use crate::crd::{CONFIG_WITH_FIELD, GIVEN_FLAGS, KvClusterSpec, RESERVED_CONFIG};
-use crate::settings::{Settings, auto_compaction, quota};
+use crate::settings::{Settings, auto_compaction};
+use k8s_openapi::api::core::v1::EnvVar;
 use std::collections::BTreeMap;
 
 /// The error message for a flag that the operator sets.
@@ -16,10 +18,9 @@ const SET_BY_US: &str = "is set by the operator; remove it";
 /// set both ways, and a dedicated spec field would override the variable.
 pub(super) fn check_env(spec: &KvClusterSpec, found: &mut Findings) {
     for (index, variable) in spec.env.iter().enumerate() {
-        let Some(flag) = variable.name.strip_prefix("ETCD_") else {
+        let Some(flag) = flag_of(&variable.name) else {
             continue;
         };
-        let flag = flag.to_ascii_lowercase().replace('_', "-");
         let given = GIVEN_FLAGS
             .contains(&flag.as_str())
             .then(|| SET_BY_US.to_owned());
@@ -30,50 +31,108 @@ pub(super) fn check_env(spec: &KvClusterSpec, found: &mut Findings) {
     }
 }
 
-/// Validates the user's settings with the node's own check. Each field is checked separately first,
-/// so that an error names the field, and then all are checked together.
-pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut Findings) {
-    if spec.config.keys().any(|key| not_in_config(key).is_some()) {
-        return;
+/// Arguments and variables of a member.
+#[derive(Clone)]
+struct Command {
+    args: Vec<String>,
+    env: BTreeMap<String, String>,
+}
+
+impl Command {
+    fn with(&self, part: &Command) -> Command {
+        let mut both = self.clone();
+        both.args.extend(part.args.iter().cloned());
+        both.env.extend(part.env.clone());
+        both
     }
-    let quota = match spec.quota_backend_bytes {
-        // A negative quota has already been rejected with a more specific message.
-        Some(..0) => Settings::new(),
-        Some(_) | None => quota(spec),
-    };
-    let parts: [(&str, Settings); 3] = [
-        ("spec.config", spec.config.clone()),
-        ("spec.autoCompaction.retention", auto_compaction(spec)),
-        ("spec.quotaBackendBytes", quota),
-    ];
-    let errors = found.errors.len();
-    for (path, part) in &parts {
-        if let Err(why) = settings(part) {
-            found.refuse(culprit(path, part, &why, settings), why);
+
+    fn of_flags(settings: &Settings) -> Command {
+        let args = settings.iter();
+        let args = args.map(|(name, value)| format!("--{name}={value}"));
+        Command {
+            args: args.collect(),
+            env: BTreeMap::new(),
         }
-    }
-    if found.errors.len() > errors {
-        return;
-    }
-    match settings(&parts.into_iter().flat_map(|(_, part)| part).collect()) {
-        Ok(warnings) => {
-            for warning in warnings {
-                found.warn(format!("spec.config: {warning}"));
-            }
-        }
-        Err(why) => found.refuse("spec", why),
     }
 }
 
-/// Returns the path of the `spec.config` key that causes the same error alone, or else `path`.
-fn culprit(path: &str, part: &Settings, why: &str, settings: SettingsCheck) -> String {
-    let alone = |(key, value): &(&String, &String)| {
-        let one = BTreeMap::from([((*key).clone(), (*value).clone())]);
-        settings(&one).is_err_and(|said| said == why)
+fn flag_of(variable: &str) -> Option<String> {
+    let flag = variable.strip_prefix("ETCD_")?;
+    Some(flag.to_ascii_lowercase().replace('_', "-"))
+}
+
+/// Returns what the user adds to the operator's arguments, by the path of its field.
+fn parts(spec: &KvClusterSpec) -> Vec<(String, Command)> {
+    let is_overridden = |key: &String| {
+        let mut flags = spec.env.iter().filter_map(|it| flag_of(&it.name));
+        flags.any(|flag| flag == *key)
     };
-    match part.iter().find(alone) {
-        Some((key, _)) if path == "spec.config" => format!("{path}.{key}"),
-        _ => path.to_owned(),
+    // A pod gets `spec.config` as variables. As flags, a misspelled name is an error.
+    let config = spec.config.iter().filter(|(key, _)| !is_overridden(key));
+    let mut parts = Vec::from_iter(config.map(|(key, value)| {
+        let setting = Settings::from([(key.clone(), value.clone())]);
+        (format!("spec.config.{key}"), Command::of_flags(&setting))
+    }));
+    let compaction = Command::of_flags(&auto_compaction(spec));
+    parts.push(("spec.autoCompaction.retention".to_owned(), compaction));
+    for (index, variable) in spec.env.iter().enumerate() {
+        if let Some(value) = literal(variable).filter(|_| flag_of(&variable.name).is_some()) {
+            let env = BTreeMap::from([(variable.name.clone(), value.clone())]);
+            let args = Vec::new();
+            parts.push((format!("spec.env[{index}].value"), Command { args, env }));
+        }
+    }
+    parts
+}
+
+/// Returns the value of a variable, unless only the kubelet knows it.
+fn literal(variable: &EnvVar) -> Option<&String> {
+    variable.value.as_ref().filter(|it| !it.contains("$("))
+}
+
+/// Validates the command that a pod would run, unless one of its fields was already rejected.
+pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut Findings) {
+    for key in spec.config.keys() {
+        if GIVEN_FLAGS.contains(&key.as_str()) {
+            found.refuse(format!("spec.config.{key}"), SET_BY_US);
+        }
+    }
+    let is_in_command = |path: &str| {
+        let fields = ["spec.config", "spec.env", "spec.backup", "spec.tls"];
+        fields.iter().any(|field| path.starts_with(field))
+    };
+    if found.errors.iter().any(|error| is_in_command(&error.path)) {
+        return;
+    }
+    let run = |command: &Command| settings(&command.args, &command.env);
+    let own = Command {
+        args: arguments::of_any_pod(spec),
+        env: BTreeMap::new(),
+    };
+    // Of the operator's own arguments, only those of the backup contain the user's text.
+    let own_warnings = match run(&own) {
+        Ok(warnings) => warnings,
+        Err(why) => return found.refuse("spec.backup", why),
+    };
+    let parts = parts(spec);
+    let whole = parts.iter().fold(own.clone(), |all, (_, it)| all.with(it));
+    let why = match run(&whole) {
+        Ok(warnings) => {
+            for warning in warnings.iter().filter(|it| !own_warnings.contains(it)) {
+                found.warn(format!("spec.config: {warning}"));
+            }
+            return;
+        }
+        Err(why) => why,
+    };
+    let mut culprits = parts.iter();
+    let culprit = culprits.find(|(_, part)| run(&own.with(part)).is_err_and(|said| said == why));
+    let path = culprit.map_or("spec.config", |(path, _)| path);
+    let is_unknown = |it: &EnvVar| flag_of(&it.name).is_some() && literal(it).is_none();
+    match spec.env.iter().any(is_unknown) && why.matches("--").count() > 1 {
+        // The error is about two flags, and a variable whose value is unknown may set one of them.
+        true => found.warn(format!("{path}: {why}")),
+        false => found.refuse(path, why),
     }
 }
 

@@ -9,6 +9,8 @@ use crate::crd::{
     ImageSpec, KvClusterSpec, MEMBER_CONTAINER, OWN_FOLDERS, RESERVED_LABELS, RESERVED_PREFIX,
     RESERVED_VOLUMES,
 };
+use crate::desired::Sizes;
+use crate::fit::MEMORY_BYTES_MIN;
 use crate::quantity::amount;
 
 /// Returns whether the text is a valid prefix of a label or annotation key, which is a DNS name.
@@ -100,6 +102,13 @@ pub(super) fn check_resources(spec: &KvClusterSpec, found: &mut Findings) {
             "limits" => found.refuse(path, problem),
             _ => found.warn(format!("{path}: {problem}")),
         }
+    }
+    if let Some((limit, field)) = Sizes::of(spec).memory
+        && (1 << 20..MEMORY_BYTES_MIN).contains(&limit)
+    {
+        found.warn(format!(
+            "{field}: a member needs at least 128Mi, and may be killed with less"
+        ));
     }
     for (name, request) in requests.iter().flatten() {
         let limit = limits.as_ref().and_then(|limits| limits.get(name));

@@ -17,6 +17,7 @@ mod promql;
 mod render;
 mod states;
 mod tools;
+mod upgrades;
 
 pub use tools::Tools;
 mod values;
@@ -82,6 +83,7 @@ pub fn run(options: &Options) -> Result<()> {
     println!("chart: unit tests");
     tools.unit_tests(&chart())?;
     cases::refuses_bad_values(&tools)?;
+    upgrades::render_like_an_installation(&tools)?;
     render::run(&tools, options.fix)?;
     println!("chart: alerts");
     alerts::test(&tools)?;

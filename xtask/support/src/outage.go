@@ -26,14 +26,13 @@ import (
 )
 
 const (
-	interval = time.Second / 400
-	timeout  = 5 * time.Second
+	timeout = 5 * time.Second
 	// A request is late if it starts this long after the last fault.
 	grace    = 3 * time.Second
 	leaseTTL = 10
-	// streams is the number of watch streams, and of keep-alive streams.
-	streams = 3
-	prefix  = "outage/"
+	// streamsMin is the smallest number of watch streams, and of keep-alive streams.
+	streamsMin = 3
+	prefix     = "outage/"
 	// connectTime lets the client connect to every endpoint, so that the streams are spread.
 	connectTime = 500 * time.Millisecond
 )
@@ -42,6 +41,8 @@ var (
 	endpoints    = flag.String("endpoints", "", "the members, separated by commas")
 	certificates = flag.String("certificates", "", "directory with ca.crt, client.crt and client.key")
 	pings        = flag.Duration("pings", 0, "the interval of keepalive pings, which are off by default")
+	clientCount  = flag.Int("clients", 1, "the number of clients, each with its own connections")
+	rate         = flag.Int("rate", 400, "the requests per second of all clients")
 
 	mutex     sync.Mutex
 	lastFault time.Time
@@ -49,7 +50,7 @@ var (
 	failures []time.Time
 	// written has the revisions of the acknowledged puts, and seen those that each watch delivered.
 	written    []int64
-	seen       [streams]map[int64]bool
+	seen       []map[int64]bool
 	lostLeases atomic.Int64
 )
 
@@ -84,13 +85,14 @@ func connect() *clientv3.Client {
 
 // watch records the events of a separate stream.
 func watch(client *clientv3.Client, stream int) {
-	seen[stream] = map[int64]bool{}
+	revisions := map[int64]bool{}
+	seen = append(seen, revisions)
 	ctx := metadata.AppendToOutgoingContext(context.Background(), "stream", fmt.Sprint(stream))
 	responses := client.Watch(ctx, prefix, clientv3.WithPrefix())
 	go func() {
 		for response := range responses {
 			for _, event := range response.Events {
-				locked(func() { seen[stream][event.Kv.ModRevision] = true })
+				locked(func() { revisions[event.Kv.ModRevision] = true })
 			}
 		}
 	}()
@@ -146,17 +148,22 @@ func missingEvents() (missing int) {
 
 func main() {
 	flag.Parse()
-	client := connect()
-	var leases [streams]clientv3.LeaseID
+	interval := time.Second / time.Duration(*rate)
+	clients := make([]*clientv3.Client, *clientCount)
+	for number := range clients {
+		clients[number] = connect()
+	}
+	client := func(number int) *clientv3.Client { return clients[number%len(clients)] }
+	leases := make([]clientv3.LeaseID, max(streamsMin, len(clients)))
 	for stream := range leases {
-		leases[stream] = must(client.Grant(context.Background(), leaseTTL)).ID
+		leases[stream] = must(client(stream).Grant(context.Background(), leaseTTL)).ID
 	}
 	time.Sleep(connectTime)
-	for stream := range streams {
-		watch(client, stream)
+	for stream := range leases {
+		watch(client(stream), stream)
 	}
-	for _, lease := range leases {
-		keepAlive(client, lease)
+	for stream, lease := range leases {
+		keepAlive(client(stream), lease)
 	}
 	var stopped atomic.Bool
 	go func() {
@@ -169,7 +176,7 @@ func main() {
 	var requests sync.WaitGroup
 	for number, due := 0, time.Now(); !stopped.Load(); number, due = number+1, due.Add(interval) {
 		time.Sleep(time.Until(due))
-		requests.Go(func() { request(client, number) })
+		requests.Go(func() { request(client(number/2), number) })
 	}
 	requests.Wait()
 	for end := time.Now().Add(3 * timeout); missingEvents() > 0 && time.Now().Before(end); {

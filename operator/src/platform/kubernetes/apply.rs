@@ -15,12 +15,12 @@ use super::Error;
 use super::access::{call, failed};
 use super::claim_metadata;
 use super::claims::{self, RETAINED_FROM};
-use super::names::{FIELD_MANAGER, LABEL_ROLE, Names, PodAddresses, role_name};
-use super::objects::{INPUTS, ISSUER_GROUP, Object, RENDERED};
+use super::names::{FIELD_MANAGER, Names, PodAddresses};
+use super::objects::{ISSUER_GROUP, Object};
 use super::platform::{Kubernetes, LiveObjects, Observation};
 use crate::crd::StorageSpec;
-use crate::ids::{Slot, SlotUid, VolumeUid};
-use crate::observed::{Role, Stamp};
+use crate::ids::{Slot, VolumeUid};
+use crate::observed::Stamp;
 use crate::plan::Step;
 use crate::platform::members::Members;
 use crate::quantity;
@@ -96,6 +96,10 @@ impl Kubernetes {
             Step::DropRequest { annotation, value } => {
                 self.drop_request(cluster, annotation, value).await
             }
+            Step::EnsureObject { name } if *name == set_id(&live.names.cluster) => {
+                self.replace_template(observation).await
+            }
+            Step::RollBack => self.roll_back(live).await,
             Step::EnsureObject { name } => self.ensure_object(live, name).await,
             Step::Certify { of, step } => self.certify(observation, *of, step).await,
             Step::EnsureVolume { stamp, adopt } => match adopt {
@@ -127,14 +131,21 @@ impl Kubernetes {
                 if asking.is_some() {
                     let members = self.members()?;
                     members.ask_to_stop(&observation.observed, *asking).await?;
+                    self.evict_pod(live, *slot, uid).await
                 } else if let Some(version) = live.unready_pods.get(slot) {
-                    return self.stop_unchanged(live, *slot, uid, version).await;
+                    self.delete_unchanged_pod(live, *slot, uid, version).await
+                } else {
+                    self.delete_pod(live, *slot, uid).await
                 }
-                self.stop(live, *slot, uid).await
             }
             // The StatefulSet recreates a deleted pod automatically.
-            Step::RestartSlot { slot, uid } => self.stop(live, *slot, uid).await,
-            Step::LabelSlot { slot, uid, role } => self.label(live, *slot, uid, *role).await,
+            Step::RestartSlot { slot, uid } => self.delete_pod(live, *slot, uid).await,
+            Step::LabelSlot { slot, uid, role } => self.label_pod(live, *slot, uid, *role).await,
+            Step::SelectSlot {
+                slot,
+                uid,
+                selected,
+            } => self.select_pod(observation, *slot, uid, *selected).await,
             Step::Restore { .. }
             | Step::Bootstrap { .. }
             | Step::Recover { .. }
@@ -158,52 +169,8 @@ impl Kubernetes {
             .ok_or_else(|| Error::Refused("no member has been queried yet".to_owned()))
     }
 
-    async fn stop(&self, live: &LiveObjects, slot: Slot, uid: &SlotUid) -> Result<(), Error> {
-        let name = live.names.pod(slot);
-        delete(&self.pods(), &name, &uid.0, DeleteParams::default()).await
-    }
-
-    /// Deletes a pod unless it has changed. A pass can take seconds when members do not respond,
-    /// and the pod may have become ready since it was read.
-    async fn stop_unchanged(
-        &self,
-        live: &LiveObjects,
-        slot: Slot,
-        uid: &SlotUid,
-        version: &str,
-    ) -> Result<(), Error> {
-        let unchanged = Preconditions {
-            uid: Some(uid.0.clone()),
-            resource_version: Some(version.to_owned()),
-        };
-        let name = live.names.pod(slot);
-        let params = DeleteParams::default().preconditions(unchanged);
-        let doing = format!("{name} cannot be deleted");
-        call(&doing, self.pods().delete(&name, &params)).await?;
-        Ok(())
-    }
-
-    async fn label(
-        &self,
-        live: &LiveObjects,
-        slot: Slot,
-        uid: &SlotUid,
-        role: Option<Role>,
-    ) -> Result<(), Error> {
-        let name = live.names.pod(slot);
-        let mut labels = json!(live.names.labels());
-        labels[LABEL_ROLE] = json!(role.map(role_name));
-        let change = json!({"metadata": {"uid": uid.0, "labels": labels}});
-        let doing = format!("pod {name} cannot be labeled");
-        merge(&self.pods(), &name, &change, &doing).await?;
-        Ok(())
-    }
-
-    /// Applies or deletes one supporting object, or updates the StatefulSet's template.
+    /// Applies or deletes one supporting object.
     async fn ensure_object(&mut self, live: &LiveObjects, id: &str) -> Result<(), Error> {
-        if id == set_id(&live.names.cluster) {
-            return self.patch_set(live).await;
-        }
         let Some(wanted) = live.rendered.iter().find(|object| object.id == id) else {
             return Err(Error::Conflict(format!(
                 "{id} is no longer required by the spec"
@@ -254,46 +221,6 @@ impl Kubernetes {
         let version = written.metadata.resource_version.unwrap_or_default();
         let digest = wanted.digest.clone();
         self.applied.insert(wanted.id.clone(), (digest, version));
-        Ok(())
-    }
-
-    /// Replaces the StatefulSet's template with the rendered one, and leaves the replica count
-    /// alone. The resourceVersion ensures that the StatefulSet is unchanged since this pass read
-    /// it. The template is not merged, so additions by other clients are removed (H60).
-    async fn patch_set(&mut self, live: &LiveObjects) -> Result<(), Error> {
-        let (Some(wanted), Some((_, version))) = (&live.rendered_set, set_version(live)?) else {
-            return Err(Error::Conflict("the StatefulSet does not exist".to_owned()));
-        };
-        let set = live.set.known().cloned().flatten().unwrap_or_default();
-        let mut annotations = set["metadata"]["annotations"].clone();
-        if !annotations.is_object() {
-            annotations = json!({});
-        }
-        annotations[RENDERED] = json!(wanted.digest);
-        annotations[INPUTS] = json!(wanted.inputs);
-        let operations = json!([
-            {"op": "replace", "path": "/metadata/resourceVersion", "value": version},
-            {"op": "add", "path": "/metadata/annotations", "value": annotations},
-            {"op": "add", "path": "/metadata/labels", "value": wanted.body["metadata"]["labels"]},
-            {"op": "add", "path": "/metadata/ownerReferences",
-             "value": wanted.body["metadata"]["ownerReferences"]},
-            {"op": "replace", "path": "/spec/template", "value": wanted.body["spec"]["template"]},
-            {"op": "replace", "path": "/spec/updateStrategy",
-             "value": wanted.body["spec"]["updateStrategy"]},
-            {"op": "add", "path": "/spec/persistentVolumeClaimRetentionPolicy",
-             "value": wanted.body["spec"]["persistentVolumeClaimRetentionPolicy"]},
-        ]);
-        let operations = serde_json::from_value(operations).map_err(|error| {
-            Error::Refused(format!("cannot build the StatefulSet patch: {error}"))
-        })?;
-        let name = &live.names.cluster;
-        let sets = self.sets();
-        let (params, change) = (patch(), Patch::Json::<()>(operations));
-        let write = sets.patch(name, &params, &change);
-        let written = call(&format!("StatefulSet {name} cannot be changed"), write).await?;
-        let version = written.metadata.resource_version.unwrap_or_default();
-        let digest = wanted.digest.clone();
-        self.applied.insert(set_id(name), (digest, version));
         Ok(())
     }
 
@@ -445,7 +372,7 @@ impl Kubernetes {
 }
 
 /// Returns the UID and resourceVersion of the live StatefulSet, or `None` if it does not exist.
-fn set_version(live: &LiveObjects) -> Result<Option<(String, String)>, Error> {
+pub(super) fn set_version(live: &LiveObjects) -> Result<Option<(String, String)>, Error> {
     let set = live.set.known();
     let set = set.ok_or_else(|| Error::Conflict("the StatefulSet could not be read".to_owned()))?;
     let text = |key: &str| {

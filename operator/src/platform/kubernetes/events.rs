@@ -119,8 +119,10 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Notice> {
         | Step::SetSlots { .. }
         | Step::DeleteSlots
         | Step::OrphanSlots
+        | Step::RollBack
         | Step::RestartSlot { .. }
         | Step::LabelSlot { .. }
+        | Step::SelectSlot { .. }
         | Step::Bootstrap { .. }
         | Step::Join { .. } => return None,
     };
@@ -311,6 +313,8 @@ const CONDITIONS: &[(Type, Truth, Reason, bool, &str)] = &[
     (Type::Ready, Truth::False, Reason::LearnerStuck, true, "LearnerStuck"),
     (Type::Ready, Truth::False, Reason::MemberLost, true, "MemberLost"),
     (Type::Ready, Truth::False, Reason::UpdateStalled, true, "UpdateStalled"),
+    (Type::Ready, Truth::False, Reason::UpdateRolledBack, true, "UpdateRolledBack"),
+    (Type::Ready, Truth::False, Reason::DataDoesNotFit, true, "DataDoesNotFit"),
     (Type::Ready, Truth::False, Reason::ClusterIdMismatch, true, "ClusterIDMismatch"),
     (Type::Ready, Truth::False, Reason::BootstrapLost, true, "BootstrapLost"),
     (Type::Ready, Truth::False, Reason::AdoptionRequired, true, "AdoptionRequired"),

@@ -7,10 +7,12 @@ use std::net::SocketAddr;
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt as _;
 
 use super::claims::is_bound;
 use super::containers;
-use super::names::{LABEL_EPOCH, LABEL_ROLE, PORT_CLIENT};
+use super::names::{ANNOTATION_WITHDRAWN_AT, LABEL_EPOCH, LABEL_ROLE, PORT_CLIENT};
+use crate::crd::MEMBER_CONTAINER;
 use crate::ids::{SlotUid, UnixMs, VolumeUid};
 use crate::observed::{InstanceView, LifeState, Pending, Role};
 
@@ -33,13 +35,15 @@ pub(super) fn view(
     let status = pod.status.as_ref();
     let ready = condition(pod, "Ready").filter(|(holds, _)| *holds && state == LifeState::Running);
     let ip = status.and_then(|status| status.pod_ip.as_ref());
+    let epoch = epoch(pod);
+    let is_withdrawn = epoch.is_some() && label(LABEL_EPOCH).is_none();
     InstanceView {
         uid: SlotUid(pod.metadata.uid.clone().unwrap_or_default()),
         began: pod.metadata.creation_timestamp.as_ref().map(UnixMs::from),
         ready: ready.is_some(),
         ready_since: ready.and_then(|(_, since)| since),
         outdated: revision.is_some_and(|newest| label(REVISION).is_some_and(|its| its != newest)),
-        epoch: label(LABEL_EPOCH).and_then(|epoch| epoch.parse().ok()),
+        epoch,
         volume: volume(pod, claim),
         label: pod.metadata.name.clone().unwrap_or_default(),
         endpoint: ip
@@ -49,13 +53,28 @@ pub(super) fn view(
             "learner" => Some(Role::Learner),
             _ => None,
         }),
-        wants_role_label: true,
+        has_labels: true,
+        withdrawn: is_withdrawn.then(|| withdrawn_at(pod).unwrap_or(UnixMs(0))),
         labelled: true,
         trouble,
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        zone: None,
         orphan: !is_owned(pod),
         state,
     }
+}
+
+/// Returns the epoch that the pod's member was started with.
+fn epoch(pod: &Pod) -> Option<u64> {
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let member = containers.find(|container| container.name == MEMBER_CONTAINER)?;
+    let mut arguments = member.args.iter().flatten();
+    arguments.find_map(|argument| argument.strip_prefix("--epoch=")?.parse().ok())
+}
+
+fn withdrawn_at(pod: &Pod) -> Option<UnixMs> {
+    let text = pod.annotations().get(ANNOTATION_WITHDRAWN_AT)?;
+    Some(UnixMs::from(Time(text.parse().ok()?)))
 }
 
 /// Returns whether the pod's spec refers to this PVC.

@@ -37,13 +37,16 @@ mod nodes;
 pub mod objects;
 mod observe;
 mod platform;
+mod pods;
 mod record;
 mod restore;
 mod slots;
+mod template;
 mod tls;
 mod unused;
 mod verification;
 mod volumes;
+mod zones;
 
 pub use access::connect;
 pub use clock::Clock;

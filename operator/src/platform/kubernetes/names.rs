@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
+pub use crate::arguments::{PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
 use crate::crd::{API_VERSION, KIND};
 use crate::ids::{ObjectUid, Slot};
 use crate::observed::Role;
@@ -16,14 +17,12 @@ pub const FIELD_MANAGER: &str = "quorate-operator";
 pub const LABEL_CLUSTER: &str = "quorate.dev/cluster";
 /// Pod label: the role of the pod's member.
 pub const LABEL_ROLE: &str = "quorate.dev/role";
-/// Pod label: the quorum recovery epoch that the pod was started in.
+/// Pod label: the quorum recovery epoch that the pod was started in. A withdrawn pod lacks it.
 pub const LABEL_EPOCH: &str = "quorate.dev/epoch";
-
-pub const PORT_CLIENT: u16 = 2379;
-pub const PORT_PEER: u16 = 2380;
-pub const PORT_ADMIN: u16 = 2381;
-/// The port for health checks and metrics, which never uses TLS.
-pub const PORT_METRICS: u16 = 2382;
+/// Pod annotation: when the operator withdrew the pod from the Services.
+pub const ANNOTATION_WITHDRAWN_AT: &str = "quorate.dev/withdrawn-at";
+/// Node label: the zone.
+pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The identity of a cluster in Kubernetes, from which the names of its objects are derived.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -91,10 +90,10 @@ impl Names {
         selector_text(&self.selector())
     }
 
-    /// The labels that select the pods which serve clients: the voters of this epoch.
-    pub fn voter_selector(&self, epoch: u64) -> BTreeMap<String, String> {
+    /// The labels by which the Services and the disruption budget select pods. All of them are in
+    /// the pod template, so that a recreated pod needs no operator. Only a voter becomes ready.
+    pub fn serving_selector(&self, epoch: u64) -> BTreeMap<String, String> {
         let mut selector = self.selector();
-        selector.insert(LABEL_ROLE.to_owned(), "voter".to_owned());
         selector.insert(LABEL_EPOCH.to_owned(), epoch.to_string());
         selector
     }

@@ -20,25 +20,40 @@ use super::objects::{self, INPUTS, Inputs, Object, Set};
 use super::platform::{Kubernetes, LiveObjects, Observation};
 use super::tls::{self, AdminCredentials, Secrets};
 use super::unused::Pods;
-use super::{Error, lives, slots};
+use super::{Error, lives, slots, template};
 use crate::certificates::{Asked, Encryption, Problem};
 use crate::crd::{
     ANNOTATION_REPLACE_CLUSTER, ANNOTATION_RESTARTED_AT, ANNOTATION_ROTATE_CERTIFICATES, FINALIZER,
     KvCluster, TlsMode, TlsSpec,
 };
+use crate::desired::Sizes;
 use crate::ids::{ObjectUid, Slot, UnixMs};
 use crate::observed::{
     InstanceView, LifeState, MembershipView, NodeView, ObjectView, Observed, Role, Seen, SlotsView,
+    VolumeView,
 };
 use crate::platform::calls::who_can_say;
 use crate::platform::io::entropy;
 use crate::platform::members::{Answer, Members, Security, leader_slot};
 use crate::record::{Operation, Record};
+use crate::settings;
 
 type Nodes = BTreeMap<Slot, Seen<NodeView>>;
 type Claims = Seen<BTreeMap<Slot, PersistentVolumeClaim>>;
 /// The functions that map a pod ordinal to the name of its pod or PVC, and back.
 type ByName = (fn(&Names, Slot) -> String, fn(&Names, &str) -> Option<Slot>);
+
+/// What the objects depend on, besides the spec.
+struct InForce<'a> {
+    record: &'a Record,
+    tls: &'a TlsSpec,
+    voters: u32,
+    grows: bool,
+    /// `None` if the pods or PVCs could not be read. The members then keep their settings.
+    quota_bytes: Option<u64>,
+    /// Whether the data does not fit into the memory limit of the spec.
+    holds_template: bool,
+}
 
 impl Kubernetes {
     pub(super) async fn look(&mut self, cluster: KvCluster) -> Result<Observation, Error> {
@@ -60,6 +75,7 @@ impl Kubernetes {
         let mut slots = slots::view(&set, &pods, &claims, &names, &cluster.spec.storage, now);
         if let Seen::Known(slots) = &mut slots {
             self.apply_history(slots, &pods, now);
+            self.locate(&mut slots.lives).await;
             slots.left = left;
             slots.refused = self.refused_pod(&names, slots).await;
         }
@@ -78,14 +94,27 @@ impl Kubernetes {
         let auth = self.read_auth(&cluster.spec, &membership).await;
         let restore = self.read_restore(&cluster, &record).await;
         let mut live = LiveObjects::new(names, set, &claims, &pods, secrets.ok(), now_s);
-        let voters = (voters(&membership, &stored), stalled(&nodes));
-        let mut objects_due = self
-            .compare(&cluster, &mut live, (&record, voters, &tls.0), &pods)
-            .await;
-        let verification = self.read_verification(&cluster, &record, &mut live, &mut objects_due);
-        let verification = verification.await;
         let storage = &cluster.spec.storage;
         let volumes = self.volumes(&live.names, storage, &claims, &slots).await;
+        let sizes = Sizes::of(&cluster.spec);
+        let quota = sizes.quota(&nodes, capacities(&volumes, &slots));
+        let in_force = InForce {
+            record: &record,
+            tls: &tls.0,
+            voters: voters(&membership, &stored),
+            grows: grows(&record, &membership),
+            quota_bytes: slots.known().map(|_| quota.bytes),
+            holds_template: sizes.memory_refusal(&nodes).is_some(),
+        };
+        let mut objects_due = self.compare(&cluster, &mut live, &in_force, &pods).await;
+        if let (Seen::Known(slots), Seen::Known(Some(set)), Some(wanted)) =
+            (&mut slots, &live.set, &live.rendered_set)
+        {
+            slots.can_roll_back = template::previous(set).is_some();
+            slots.is_rolled_back = template::is_rolled_back(set, wanted);
+        }
+        let verification = self.read_verification(&cluster, &record, &mut live, &mut objects_due);
+        let verification = verification.await;
         let observed = Observed {
             object: object_view(&cluster, left, self.blocking_keyspaces(&cluster).await),
             record,
@@ -95,6 +124,8 @@ impl Kubernetes {
             membership,
             budget_due: is_budget_due(&live.rendered, &objects_due),
             objects_due,
+            settings: settings::file_digest(&cluster.spec, quota.bytes),
+            quota,
             encryption,
             auth,
             restore,
@@ -301,9 +332,10 @@ impl Kubernetes {
         &mut self,
         cluster: &KvCluster,
         live: &mut LiveObjects,
-        (record, (voters, stalled), tls): (&Record, (u32, u32), &TlsSpec),
+        in_force: &InForce<'_>,
         pods: &Pods,
     ) -> Seen<Vec<String>> {
+        let InForce { record, tls, .. } = *in_force;
         if cluster.metadata.deletion_timestamp.is_some() {
             return Seen::Known(Vec::new());
         }
@@ -321,8 +353,9 @@ impl Kubernetes {
             names: &live.names,
             spec: &cluster.spec,
             epoch: record.epoch_due(),
-            voters,
-            stalled,
+            voters: in_force.voters,
+            grows: in_force.grows,
+            quota_bytes: in_force.quota_bytes.unwrap_or(0),
             restarted_at: restarted_at.map(String::as_str),
             exists: record.is_bootstrapped(),
         };
@@ -338,6 +371,9 @@ impl Kubernetes {
                 Ok(both) => both,
                 Err(why) => return Seen::Unknown(format!("they cannot be rendered: {why}")),
             };
+        if in_force.quota_bytes.is_none() {
+            rendered.retain(|object| object.id != objects::settings_id(&inputs));
+        }
         rendered.extend(self.unused_settings(live, &rendered, pods).await);
         // Only a spec change can make a Certificate obsolete, so check once per generation.
         if self.certificates_checked != cluster.metadata.generation {
@@ -368,6 +404,7 @@ impl Kubernetes {
         // pods must have been read, because they determine which certificates the template may use.
         if let (Some(Some(there)), Seen::Known(_)) = (live.set.known(), pods)
             && due.is_empty()
+            && !is_held(there, &set, in_force)
             && (is_left(there, &live.names)
                 || self.set_differs(there, &set, cluster.spec.update.adopt_operator_changes))
         {
@@ -495,9 +532,28 @@ fn encryption(
     Encryption::Offered(Seen::Known(tls::view(secrets, &around)))
 }
 
-fn stalled(nodes: &BTreeMap<Slot, Seen<NodeView>>) -> u32 {
-    let known = nodes.values().filter_map(Seen::known);
-    known.map(|node| u32::from(node.is_disk_stalled)).sum()
+/// Returns whether the StatefulSet keeps its template. A quorum recovery needs the new one.
+fn is_held(live: &Value, wanted: &Set, in_force: &InForce) -> bool {
+    let has_same_epoch = template::epoch(&live["spec"]["template"])
+        == template::epoch(&wanted.body["spec"]["template"]);
+    in_force.holds_template && has_same_epoch || template::is_rolled_back(live, wanted)
+}
+
+/// Returns the capacities of the volumes of the StatefulSet's pods.
+fn capacities(volumes: &Seen<BTreeMap<Slot, VolumeView>>, slots: &Seen<SlotsView>) -> Vec<u64> {
+    let count = slots.known().and_then(|slots| slots.count);
+    // A hibernated cluster has no pods, and all of its volumes count.
+    let count = count.filter(|count| *count > 0).unwrap_or(u32::MAX);
+    let volumes = volumes.known().into_iter().flatten();
+    let used = volumes.filter(|(slot, _)| slot.0 < count);
+    used.filter_map(|(_, it)| it.capacity_bytes).collect()
+}
+
+fn grows(record: &Record, membership: &Seen<MembershipView>) -> bool {
+    let newcomer = record.operation.as_ref().and_then(Operation::newcomer);
+    let mut members = membership.known().into_iter().flat_map(|it| &it.members);
+    let has_learner = members.any(|(_, member)| member.role == Role::Learner);
+    !record.is_bootstrapped() || newcomer.is_some() || has_learner
 }
 
 /// Returns the current number of voters, or the last published one if the membership is unknown.

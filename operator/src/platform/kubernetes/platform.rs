@@ -18,6 +18,7 @@ use super::lives;
 use super::names::{Names, PodAddresses};
 use super::objects::{Object, Set};
 use super::tls::{AdminCredentials, Secrets};
+use super::zones::Zones;
 use crate::crd::{KvCluster, KvClusterStatus};
 use crate::ids::Slot;
 use crate::observed::Seen;
@@ -36,6 +37,7 @@ pub struct Kubernetes {
     pub(super) clock: Clock,
     pub(super) ready_since: ReadySince,
     pub(super) crashes: Crashes,
+    pub(super) zones: Zones,
     /// The last spec generation that was found to have no unused cert-manager Certificate.
     pub(super) certificates_checked: Option<i64>,
     pub(super) members: Option<Members<PodAddresses>>,
@@ -113,6 +115,7 @@ impl Kubernetes {
             clock: Clock::default(),
             ready_since: ReadySince::default(),
             crashes: Crashes::default(),
+            zones: Zones::new(),
             certificates_checked: None,
             members: None,
             credentials: None,

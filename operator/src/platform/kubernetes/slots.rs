@@ -71,5 +71,7 @@ pub(super) fn view(
         other_class,
         refused: None,
         left: false,
+        can_roll_back: false,
+        is_rolled_back: false,
     })
 }

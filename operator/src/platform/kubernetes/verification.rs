@@ -45,7 +45,8 @@ impl Kubernetes {
             spec: &cluster.spec,
             epoch: record.epoch_due(),
             voters: 0,
-            stalled: 0,
+            grows: false,
+            quota_bytes: 0,
             restarted_at: None,
             exists: true,
         };

@@ -2,7 +2,7 @@
 //!
 //! Before every pass, `keep` does the work of the kubelet and the StatefulSet controller. It
 //! detects exits, kills processes that do not stop, removes volumes that are marked for deletion,
-//! writes the reloadable settings and the backup Secrets, and starts processes that have not run
+//! writes missing settings and the backup Secrets, and starts processes that have not run
 //! yet. Everything else is a step (`platform.rs`). Disk I/O blocks, because the files are small and
 //! the process has no other work.
 
@@ -15,11 +15,12 @@ use quorate_api::settings::{BYTES_MAX, digest};
 use serde_json::json;
 
 use crate::crd::{ANNOTATION_RESTARTED_AT, KvCluster, KvClusterStatus};
+use crate::desired::Sizes;
 use crate::ids::{ObjectUid, Slot, UnixMs};
 use crate::quantity;
 use crate::record::Record;
 use crate::settings;
-use crate::validate::{SettingsCheck, validate};
+use crate::validate::{SettingsCheck, validate, without_tls};
 
 use super::files::{read, remove_tree, write};
 use super::life::{Keeper, Program};
@@ -29,7 +30,7 @@ use super::ports::SLOTS_MAX;
 use super::state::{FORMAT, State, StateFile};
 use super::volume::Volume;
 use super::{Error, Ports, secrets};
-use crate::platform::backup::member_flags;
+use crate::arguments::backup::member_flags;
 use crate::platform::io::now;
 use crate::platform::members::{Addresses as _, Members};
 
@@ -281,13 +282,23 @@ impl Local {
         Ok(true)
     }
 
-    /// Writes the reloadable settings, which members poll. While the cluster is paused, an existing
-    /// file is left unchanged.
-    fn push_settings(&self) -> Result<(), Error> {
-        let (path, text) = (self.settings_file(), settings::file(&self.cluster.spec));
-        match read(&path, BYTES_MAX as u64) {
-            Ok(there) if there == text.as_bytes() || self.cluster.spec.paused => Ok(()),
-            _ => write(&path, text.as_bytes()),
+    /// Returns whether the file of reloadable settings has this content.
+    pub(super) fn has_settings(&self, text: &str) -> bool {
+        read(&self.settings_file(), BYTES_MAX as u64).is_ok_and(|there| there == text.as_bytes())
+    }
+
+    /// Writes the reloadable settings, which members poll.
+    pub(super) fn write_settings(&self, quota_bytes: u64) -> Result<(), Error> {
+        let text = settings::file(&self.cluster.spec, quota_bytes);
+        write(&self.settings_file(), text.as_bytes())
+    }
+
+    /// Writes the reloadable settings if they are missing or damaged, as no member starts then.
+    fn restore_settings(&self) -> Result<(), Error> {
+        let there = read(&self.settings_file(), BYTES_MAX as u64);
+        match there.is_ok_and(|there| quorate_api::settings::read(&there).is_ok()) {
+            true => Ok(()),
+            false => self.write_settings(Sizes::of(&self.cluster.spec).wanted_quota([])),
         }
     }
 
@@ -313,6 +324,7 @@ impl Local {
         let mut resource = cluster.clone();
         resource.status = Some(self.state.status.clone());
         validate(&resource, &record, self.settings)
+            .and_then(|_| without_tls(&resource.spec, self.settings))
             .map_err(|invalid| format!("{shown}: {invalid}"))?;
         secrets::read(&self.manifest.text, &cluster).map_err(|why| format!("{shown}: {why}"))?;
         let (size, before) = (&cluster.spec.storage.size, &self.cluster.spec.storage.size);
@@ -329,7 +341,7 @@ impl Local {
     pub(super) fn keep(&mut self) -> Result<(), Error> {
         self.accept()?;
         let now = now();
-        self.push_settings()?;
+        self.restore_settings()?;
         self.push_secrets()?;
         for slot in (0..SLOTS_MAX).map(Slot) {
             let wanted = self.state.slots.is_some_and(|count| slot.0 < count);
@@ -431,6 +443,7 @@ fn begin(
         .map_err(|why| Error::Manifest(why.clone()))?;
     // There is no earlier manifest to fall back on, so this one must be valid.
     validate(cluster, &Record::default(), settings)
+        .and_then(|_| without_tls(&cluster.spec, settings))
         .map_err(|invalid| Error::Manifest(format!("{}: {invalid}", manifest.path().display())))?;
     Ok(State {
         format: FORMAT,

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::certificates::Encryption;
 use crate::crd::{KvCluster, KvClusterStatus};
+use crate::desired::Sizes;
 use crate::ids::{Slot, SlotUid};
 use crate::manifest;
 use crate::observed::{
@@ -29,6 +30,7 @@ use crate::platform::members::{Answer, IDENTITY_TIMEOUT, leader_slot};
 use crate::platform::restore::{self, Source};
 use crate::reconcile::{Observation, Platform};
 use crate::record::Record;
+use crate::settings;
 use crate::validate::SettingsCheck;
 
 use super::cluster::Local;
@@ -260,6 +262,8 @@ impl Platform for Local {
             revision: Some(self.revision()),
             volume_bytes: None,
             other_class: false,
+            can_roll_back: false,
+            is_rolled_back: false,
         };
         let object = ObjectView {
             uid: self.state.uid.clone(),
@@ -274,6 +278,9 @@ impl Platform for Local {
             requests_stay: true,
             unreadable: self.unreadable.clone(),
         };
+        let quota = Sizes::of(&cluster.spec).quota(&nodes, []);
+        let settings = settings::file(&cluster.spec, quota.bytes);
+        let objects_due = (!self.has_settings(&settings)).then(|| "the settings file".to_owned());
         let observed = Observed {
             object,
             record,
@@ -281,7 +288,9 @@ impl Platform for Local {
             volumes,
             nodes,
             membership,
-            objects_due: Seen::Known(Vec::new()),
+            objects_due: Seen::Known(Vec::from_iter(objects_due)),
+            settings: settings::file_digest(&cluster.spec, quota.bytes),
+            quota,
             encryption: Encryption::NotOffered,
             auth,
             restore,
@@ -303,12 +312,14 @@ impl Platform for Local {
 
     async fn apply(&mut self, seen: &mut Observation<()>, step: &Step) -> Result<(), Error> {
         match step {
-            // A manifest file has no finalizer, labels or supporting objects.
+            // A manifest file has no finalizer, certificates or labels.
             Step::AddFinalizer
             | Step::DropFinalizer
-            | Step::EnsureObject { .. }
             | Step::Certify { .. }
-            | Step::LabelSlot { .. } => Ok(()),
+            | Step::LabelSlot { .. }
+            | Step::SelectSlot { .. } => Ok(()),
+            // The settings file is the only supporting object.
+            Step::EnsureObject { .. } => self.write_settings(seen.observed.quota.bytes),
             // The operator never edits the user's manifest.
             Step::DropRequest { .. } => Ok(()),
             Step::Latch(_)
@@ -329,11 +340,10 @@ impl Platform for Local {
                 Volume::of(&self.slot_dir(*slot)).mark_deleting(uid)
             }
             Step::ReleaseVolume { slot, uid } => Volume::of(&self.slot_dir(*slot)).release(uid),
-            // A directory has no size to change, and there is no StatefulSet to recreate.
-            Step::ResizeVolume { .. } | Step::OrphanSlots => Err(Error::Refused(format!(
-                "step {} does not apply to a local cluster",
-                step.name()
-            ))),
+            // A directory has no size to change, and there is no StatefulSet.
+            Step::ResizeVolume { .. } | Step::OrphanSlots | Step::RollBack => Err(Error::Refused(
+                format!("step {} does not apply to a local cluster", step.name()),
+            )),
             Step::SetSlots { count, was } => self.set_slots(*count, *was),
             Step::DeleteSlots => self.save(State {
                 slots: None,
@@ -393,6 +403,7 @@ fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
         labelled: true,
         trouble: None,
         host: None,
+        zone: None,
         orphan: false,
         uid: SlotUid(format!("none-{slot}")),
         state: LifeState::Pending(Pending::VolumeMissing),
@@ -401,7 +412,8 @@ fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
         label,
         endpoint: None,
         role_label: None,
-        wants_role_label: false,
+        has_labels: false,
+        withdrawn: None,
     }
 }
 

@@ -11,9 +11,10 @@ use std::path::Path;
 use k8s_openapi::api::core::v1::Secret;
 
 use super::{Error, files};
+use crate::arguments::backup::directories;
 use crate::crd::KvCluster;
 use crate::manifest::{self, MANIFEST_BYTES_MAX};
-use crate::platform::backup::{directories, entries};
+use crate::platform::backup::entries;
 
 /// Returns the Secrets of `spec.backup` that a manifest contains, or what is wrong with them.
 pub(super) fn read(text: &str, cluster: &KvCluster) -> Result<BTreeMap<String, Secret>, String> {

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use crate::crd::KvCluster;
+use crate::desired::Sizes;
 use crate::ids::ObjectUid;
 use crate::platform::kubernetes::Names;
 use crate::platform::kubernetes::objects::{Inputs, render, set, verification};
@@ -37,7 +38,8 @@ fn yaml(cluster: &KvCluster, voters: u32) -> String {
         spec: &cluster.spec,
         epoch: 1,
         voters,
-        stalled: 0,
+        grows: true,
+        quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
         restarted_at: None,
         exists: true,
     };
@@ -137,7 +139,8 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
             spec: &cluster.spec,
             epoch: 1,
             voters,
-            stalled: 0,
+            grows: true,
+            quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
             restarted_at: None,
             exists: true,
         };
@@ -194,7 +197,8 @@ fn disruption_budget_is_quorum_of_larger_of_current_and_desired_size() {
             spec: &cluster.spec,
             epoch: 1,
             voters,
-            stalled: 0,
+            grows: true,
+            quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
             restarted_at: None,
             exists: true,
         };
@@ -209,10 +213,6 @@ fn disruption_budget_is_quorum_of_larger_of_current_and_desired_size() {
             body["spec"]["minAvailable"], needed,
             "{voters} voters, {wanted} wanted"
         );
-        assert_eq!(
-            body["spec"]["selector"]["matchLabels"]["quorate.dev/role"],
-            "voter"
-        );
     }
 }
 
@@ -225,7 +225,8 @@ fn member_pod_meets_the_restricted_pod_security_standard() {
         spec: &cluster.spec,
         epoch: 1,
         voters: 0,
-        stalled: 0,
+        grows: true,
+        quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
         restarted_at: None,
         exists: true,
     };
@@ -263,7 +264,8 @@ fn rendered(spec: &serde_json::Value, names: &Names) -> (Value, BTreeMap<String,
         spec: &cluster.spec,
         epoch: 1,
         voters: 3,
-        stalled: 0,
+        grows: true,
+        quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
         restarted_at: None,
         exists: true,
     };
@@ -287,22 +289,6 @@ fn pods_start_in_parallel_and_liveness_needs_no_quorum() {
     // The `preStop` hook only sleeps before the leader transfer, and calls no member (H31).
     let hook = &container["lifecycle"]["preStop"];
     assert_eq!(hook, &json!({"sleep": {"seconds": 2}}));
-}
-
-#[test]
-fn disruption_budget_does_not_count_a_member_with_a_stalled_disk() {
-    let inputs = Inputs {
-        names: &names(),
-        spec: &cluster(&json!({"replicas": 3})).spec,
-        epoch: 1,
-        voters: 3,
-        stalled: 1,
-        restarted_at: None,
-        exists: true,
-    };
-    let mut objects = render(&inputs).expect("rendered").into_iter();
-    let budget = objects.find(|it| it.id == "poddisruptionbudget/orders");
-    assert_eq!(budget.unwrap().body.unwrap()["spec"]["minAvailable"], 3);
 }
 
 #[test]
@@ -331,8 +317,9 @@ fn allowed_evictions_depend_on_cluster_size_and_ready_voters() {
         // An unready pod can be evicted while the others meet the budget, even if a ready pod
         // cannot (H39).
         assert_eq!(budget["unhealthyPodEvictionPolicy"], "IfHealthyBudget");
+        let service = &objects["service/orders-client"]["spec"];
         assert_eq!(
-            budget["selector"]["matchLabels"]["quorate.dev/role"], "voter",
+            budget["selector"]["matchLabels"], service["selector"],
             "H38"
         );
     }

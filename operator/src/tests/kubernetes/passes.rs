@@ -239,6 +239,7 @@ pub(super) const ALLOWED: &[(&str, &[&str])] = &[
         &["get", "list", "create", "patch", "delete"],
     ),
     ("pods", &["get", "list", "patch", "delete"]),
+    ("pods/eviction", &["create"]),
     (
         "persistentvolumeclaims",
         &["get", "list", "create", "patch", "delete"],

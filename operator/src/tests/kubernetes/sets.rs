@@ -96,6 +96,10 @@ pub struct Group {
     pub files: BTreeMap<u8, BTreeMap<String, Files>>,
     /// By pod ordinal: the node's report of its free capacity.
     pub room: BTreeMap<u8, pb::Room>,
+    /// By pod ordinal: the memory limit of the pod, or 0.
+    memory_limits: BTreeMap<u8, u64>,
+    /// The memory limit that the data needs. If it is 0, the nodes report no memory.
+    pub memory_needed: u64,
     /// By pod ordinal: the settings file that the node has loaded.
     pub settings: BTreeMap<u8, String>,
     /// The ordinals of pods whose kubelet does not update mounted files.
@@ -123,6 +127,21 @@ pub struct Group {
 impl Group {
     fn of(&self, slot: u8) -> Option<&Directory> {
         self.directories.get(&self.running.get(&slot)?.1)
+    }
+
+    fn room_of(&self, slot: u8) -> Option<pb::Room> {
+        let limit = self.memory_limits.get(&slot).copied();
+        let Some(limit) = limit.filter(|_| self.memory_needed > 0) else {
+            return self.room.get(&slot).copied();
+        };
+        let smallest = self.memory_limits.values().copied().min();
+        Some(pb::Room {
+            memory_limit: limit,
+            memory_limit_at_start: limit,
+            memory_needed: self.memory_needed,
+            exhausted_memory: smallest.filter(|it| *it < self.memory_needed).unwrap_or(0),
+            ..pb::Room::default()
+        })
     }
 
     fn alive(&self, id: u64) -> bool {
@@ -353,7 +372,7 @@ impl Admin for Node {
                 .get(&self.slot)
                 .map(|text| quorate_api::settings::digest(text.as_bytes()))
                 .unwrap_or_default(),
-            room: group.room.get(&self.slot).copied(),
+            room: group.room_of(self.slot),
             backup: group.backup.clone().map(|state| BackupState {
                 uploads: group.leader == member_id,
                 ..state
@@ -829,6 +848,10 @@ impl Around {
                     .remove(&format!("{}/{name}", collection("pods")));
                 continue;
             }
+            // Like every other timestamp of this API server, this one lies in the operator's past.
+            if let Some(at) = pod.pointer_mut("/metadata/annotations/quorate.dev~1withdrawn-at") {
+                *at = json!(store.time());
+            }
             if group.unscheduled.contains(&slot) && pod["status"]["podIP"].is_null() {
                 continue;
             }
@@ -858,6 +881,8 @@ impl Around {
                 .to_owned();
             running.insert(slot, (name.clone(), uid.clone()));
             told.insert(slot, epoch_of(&pod));
+            let limit = &pod["spec"]["containers"][0]["resources"]["limits"]["memory"];
+            group.memory_limits.insert(slot, super::api::bytes(limit));
             group
                 .pod_uids
                 .insert(slot, pod["metadata"]["uid"].to_string());

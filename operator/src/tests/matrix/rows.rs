@@ -405,14 +405,15 @@ pub const ROWS: &[Row] = &[
         script("expand_r02_remount_keeps_quorum", "RemountWithoutGate"),
     ]),
     row(37, "The disruption budget shrinks as members fail",
-        "the budget is an integer: the quorum of the current or the desired size, whichever is larger",
+        "the budget is an integer: the quorum of the voters, or of the desired size while members are added",
         &[Fault::Rendered], &[
         test(OBJECTS, "disruption_budget_is_quorum_of_larger_of_current_and_desired_size", "BudgetFollowsTheLiving"),
     ]),
     row(38, "The budget counts learners and removed members",
-        "it selects by a label that follows the membership",
+        "only a voter becomes ready, and a pod is withdrawn before its member is removed",
         &[Fault::SpecFlip, Fault::LeaderMoves], &[
         script("h38_label_of_a_removed_member", "RemovedKeepsItsLabel"),
+        script("h62_the_leader_hands_over", "NeverWithdrawn"),
     ]),
     row(39, "The budget keeps a broken pod on a node that is being drained",
         "`IfHealthyBudget`",

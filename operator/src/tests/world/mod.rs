@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::certificates::Encryption;
 use crate::desired::{
-    Bootstrap, Desired, Once, RecoverRequest, Repair, RepairPolicy, VolumePolicy,
+    Bootstrap, Desired, Once, RecoverRequest, Repair, RepairPolicy, Sizes, VolumePolicy,
 };
 use crate::ids::{
     ClusterId, ClusterUuid, DirectoryId, MemberId, ObjectUid, Slot, SlotUid, UnixMs, VolumeUid,
@@ -31,6 +31,8 @@ pub struct Life {
     /// The template revision that the pod started with.
     pub revision: u32,
     pub label: Option<Role>,
+    /// Since when the Services no longer select the pod.
+    pub withdrawn: Option<UnixMs>,
     /// Whether no StatefulSet owns the pod.
     pub orphan: bool,
     /// The quorum recovery epoch that the pod was started with.
@@ -97,6 +99,8 @@ pub struct Group {
 
 pub struct World {
     pub desired: Desired,
+    /// The digest of the settings that members must load.
+    pub settings: String,
     pub record: Record,
     pub deleting: bool,
     pub finalizer: bool,
@@ -154,9 +158,9 @@ pub struct World {
 }
 
 /// Returns the report of a node that has loaded the latest settings.
-fn taken(desired: &Desired) -> SettingsView {
+fn taken(digest: &str) -> SettingsView {
     SettingsView {
-        digest: Some(desired.settings.clone()),
+        digest: Some(digest.to_owned()),
         problem: None,
     }
 }
@@ -165,6 +169,7 @@ impl World {
     pub fn new(replicas: u32) -> World {
         World {
             desired: desired(replicas),
+            settings: "first".to_owned(),
             record: Record::default(),
             deleting: false,
             finalizer: true,
@@ -271,10 +276,11 @@ impl World {
                         dead: None,
                         revision: self.revision.unwrap_or(0),
                         label: None,
+                        withdrawn: None,
                         orphan: false,
                         epoch: self.record.epoch_due(),
                         stopping: None,
-                        settings: taken(&self.desired),
+                        settings: taken(&self.settings),
                         labelled: true,
                         restore: None,
                     },
@@ -284,7 +290,7 @@ impl World {
         for (slot, life) in &mut self.lives {
             match self.deaf.get(slot) {
                 Some(problem) => life.settings.problem.clone_from(problem),
-                None => life.settings = taken(&self.desired),
+                None => life.settings = taken(&self.settings),
             }
         }
         for life in self.lives.values_mut() {
@@ -385,19 +391,22 @@ impl World {
             uid: SlotUid(format!("p{}", life.uid)),
             ready: state == LifeState::Running
                 && life.restore.as_ref().is_none_or(|_| self.group.is_some())
+                && (self.group.is_none() || self.joined(slot).is_some())
                 && (self.group.is_none() || self.has_quorum()),
             state,
             volume: life.volume.map(|uid| VolumeUid(format!("v{uid}"))),
             label: format!("example-{slot}"),
             endpoint: None,
             role_label: life.label,
-            wants_role_label: self.revision.is_some(),
+            has_labels: self.revision.is_some(),
+            withdrawn: life.withdrawn,
             began: Some(life.began),
             ready_since: None,
             labelled: life.labelled,
             outdated: self.revision.is_some_and(|newest| newest != life.revision),
             trouble: is_stuck.then(|| "it is stuck terminating".to_owned()),
             host: None,
+            zone: None,
             orphan: life.orphan,
             epoch: Some(life.epoch),
         }
@@ -431,6 +440,8 @@ impl World {
                 refused: None,
                 left: false,
                 other_class: false,
+                can_roll_back: false,
+                is_rolled_back: false,
                 lives: self.lives.iter().map(life).collect(),
                 revision: self.revision.map(|revision| format!("r{revision}")),
                 volume_bytes: self.template_bytes.filter(|_| self.growing.is_some()),
@@ -444,6 +455,8 @@ impl World {
             membership: self.membership(),
             objects_due: Seen::Known(self.objects_due.clone()),
             budget_due: false,
+            quota: self.desired.sizes.quota(&BTreeMap::new(), []),
+            settings: self.settings.clone(),
             auth: crate::observed::AuthView::Undeclared,
             restore: self.restore_source(),
             verification: Seen::Known(Verification::Off),
@@ -538,6 +551,8 @@ impl World {
             settings: life.map(|life| life.settings.clone()).unwrap_or_default(),
             certificates: BTreeMap::new(),
             shortage: self.short.get(&slot).copied(),
+            memory: None,
+            storage: None,
             is_disk_stalled: self.stalled_disk == Some(slot),
             backup: None,
             restore: self.restore_view(slot).filter(|_| volume.joined.is_none()),
@@ -638,6 +653,11 @@ impl World {
             Step::LabelSlot { slot, role, .. } => {
                 let life = self.lives.get_mut(slot).ok_or("no life")?;
                 (life.label, life.labelled) = (*role, true);
+                Ok(())
+            }
+            Step::SelectSlot { slot, selected, .. } => {
+                let life = self.lives.get_mut(slot).ok_or("no life")?;
+                life.withdrawn = (!selected).then_some(UnixMs(self.now));
                 Ok(())
             }
             Step::RestartSlot { slot, uid } => {
@@ -1085,7 +1105,7 @@ pub fn desired(replicas: u32) -> Desired {
         once: Vec::new(),
         recover_request: None,
         min_outage_ms: 300_000,
-        settings: "first".to_owned(),
+        sizes: Sizes::default(),
         tls_peer: false,
         tls_client: false,
         warnings: Vec::new(),

@@ -151,7 +151,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
-    quorate.dev/rendered: 8607b04f9ab40dab
+    quorate.dev/rendered: 3564eaf4af883de2
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -179,7 +179,6 @@ spec:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/name: quorate
     quorate.dev/epoch: "1"
-    quorate.dev/role: voter
   type: ClusterIP
 ---
 # configmap/orders-config-44136fa355
@@ -241,7 +240,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   annotations:
-    quorate.dev/rendered: d7fd089e945da7be
+    quorate.dev/rendered: 31971d5307847da3
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -265,7 +264,7 @@ spec:
       app.kubernetes.io/component: node
       app.kubernetes.io/instance: orders
       app.kubernetes.io/name: quorate
-      quorate.dev/role: voter
+      quorate.dev/epoch: "1"
   unhealthyPodEvictionPolicy: IfHealthyBudget
 ---
 # serviceaccount/orders

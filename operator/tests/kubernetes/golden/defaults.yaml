@@ -121,7 +121,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
-    quorate.dev/rendered: 8607b04f9ab40dab
+    quorate.dev/rendered: 3564eaf4af883de2
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -149,7 +149,6 @@ spec:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/name: quorate
     quorate.dev/epoch: "1"
-    quorate.dev/role: voter
   type: ClusterIP
 ---
 # configmap/orders-config-44136fa355
@@ -210,7 +209,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   annotations:
-    quorate.dev/rendered: d7fd089e945da7be
+    quorate.dev/rendered: 31971d5307847da3
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -234,7 +233,7 @@ spec:
       app.kubernetes.io/component: node
       app.kubernetes.io/instance: orders
       app.kubernetes.io/name: quorate
-      quorate.dev/role: voter
+      quorate.dev/epoch: "1"
   unhealthyPodEvictionPolicy: IfHealthyBudget
 ---
 # serviceaccount/orders

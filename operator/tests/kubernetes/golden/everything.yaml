@@ -124,7 +124,7 @@ kind: Service
 metadata:
   annotations:
     a: b
-    quorate.dev/rendered: f9e769ea4bff84ab
+    quorate.dev/rendered: d5ca1ae72d330a20
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -153,7 +153,6 @@ spec:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/name: quorate
     quorate.dev/epoch: "1"
-    quorate.dev/role: voter
   type: LoadBalancer
 ---
 # configmap/orders-config-30bdd1a187
@@ -190,11 +189,11 @@ data:
     # Settings that members take while they run, by flag name.
     auto-compaction-mode=periodic
     auto-compaction-retention=1h
-    quota-backend-bytes=8589934592
+    quota-backend-bytes=2147483648
 kind: ConfigMap
 metadata:
   annotations:
-    quorate.dev/rendered: 8190154742311af1
+    quorate.dev/rendered: f8c509b7c8d268e8
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders

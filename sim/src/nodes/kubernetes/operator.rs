@@ -11,7 +11,7 @@ use quorate_base::env::sim::Tape;
 use quorate_base::env::threads::wait;
 use quorate_base::env::{Clock, Timer, within};
 use quorate_node::client::Caller;
-use quorate_node::flags::check_settings;
+use quorate_node::flags::check_command;
 use quorate_node::sim::admin_server;
 use quorate_operator::sim::api::FAULTS;
 use quorate_operator::sim::{Connection, Io, Operator, Pass, Requeue};
@@ -41,8 +41,8 @@ pub fn run(kubernetes: &Kubernetes, tape: &mut Tape) {
 fn run_until_crash(kubernetes: &Kubernetes, runtime: &Runtime, tape: &mut Tape) {
     let (world, api) = (&kubernetes.world, &kubernetes.api);
     let mut operator = block_on(runtime, async {
-        Operator::new(api, |all| {
-            check_settings(all).map_err(|error| error.message)
+        Operator::new(api, |args, env| {
+            check_command(args, env).map_err(|error| error.message)
         })
     });
     loop {

@@ -95,7 +95,7 @@ impl Keyspaces {
         record: &Record,
     ) -> Result<Connected, Error> {
         let names = platform.names(cluster);
-        let selector = names.voter_selector(record.epoch_due());
+        let selector = names.serving_selector(record.epoch_due());
         let authorities = platform.read_authorities(&names).await?;
         let ips = ready_addresses(platform, &names, &selector).await?;
         let secure = peers_are_secure(cluster, record);

@@ -7,12 +7,10 @@ use k8s_openapi::api::core::v1::{SecretVolumeSource, Volume, VolumeMount};
 use k8s_openapi::api::networking::v1::{IPBlock, NetworkPolicyEgressRule, NetworkPolicyPeer};
 
 use super::policy::port;
+use crate::arguments::backup::{ROOT, directories};
 use crate::crd::backup_rules::BACKUP_VOLUMES;
 use crate::crd::{Archive, KvClusterSpec};
-use crate::platform::backup::directories;
 
-/// The directory that contains the mounted Secrets.
-pub(super) const ROOT: &str = "/etc/quorate/backup";
 /// The mode of the mounted Secrets: readable only by their owner and the process's group.
 const FILE_MODE: i32 = 0o440;
 const HTTP: u16 = 80;

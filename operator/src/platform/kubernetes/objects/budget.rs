@@ -1,13 +1,11 @@
 //! The PodDisruptionBudget for the voters.
 //!
-//! The budget is an integer, never a percentage. It is the quorum of the current or the desired
-//! size, whichever is larger. It therefore rises before a scale-up and falls only after a
-//! scale-down (H37, H38).
+//! The budget is an integer, never a percentage: the quorum of the voters. It rises before a voter
+//! is added, and falls only after one was removed (H37, H38).
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::super::names::LABEL_ROLE;
 use super::policy::labels;
 use super::{Inputs, Object, absent, present};
 use crate::crd::EvictionPolicy;
@@ -20,10 +18,13 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
         return Ok(absent::<PodDisruptionBudget>(names.cluster.clone()));
     }
     let target = u32::try_from(inputs.spec.replicas).unwrap_or(0);
-    let size = inputs.voters.max(target);
-    let needed = size / 2 + 1 + inputs.stalled;
-    let mut selector = names.selector();
-    selector.insert(LABEL_ROLE.to_owned(), "voter".to_owned());
+    // Until members are being added, the desired size would only block a rolling update.
+    let size = match inputs.grows || inputs.voters == 0 {
+        true => inputs.voters.max(target),
+        false => inputs.voters,
+    };
+    let needed = size / 2 + 1;
+    let selector = names.serving_selector(inputs.epoch);
     let policy = match wanted.unhealthy_pod_eviction_policy {
         EvictionPolicy::IfHealthyBudget => "IfHealthyBudget",
         EvictionPolicy::AlwaysAllow => "AlwaysAllow",

@@ -34,6 +34,7 @@ use crate::crd::KvClusterSpec;
 
 pub use issuer::{GROUP as ISSUER_GROUP, unwanted as unwanted_certificates};
 pub use set::{INPUTS, Set, set};
+pub use settings::id as settings_id;
 pub use verify::render as verification;
 
 /// Annotation: the digest of the rendered object.
@@ -46,8 +47,10 @@ pub struct Inputs<'a> {
     pub epoch: u64,
     /// The last observed number of voters, for the PodDisruptionBudget.
     pub voters: u32,
-    /// Members whose disks are stalled. Their pods can be ready, but they make no write durable.
-    pub stalled: u32,
+    /// Whether the cluster is being created, or a member is being added.
+    pub grows: bool,
+    /// The quota that the members should have now. See `fit.rs`.
+    pub quota_bytes: u64,
     /// The time of the last manual request to restart all pods.
     pub restarted_at: Option<&'a str>,
     /// The cluster has been created, so it needs no access to the source of a restore.

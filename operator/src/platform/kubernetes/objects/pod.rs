@@ -15,20 +15,19 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::super::names::{LABEL_EPOCH, PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
-use super::{Inputs, backup, config, policy, settings, tls};
-use crate::crd::{
-    ANNOTATION_RESTARTED_AT, ImageSpec, KvClusterSpec, MEMBER_CONTAINER, PullPolicy, TlsMode,
+use super::super::names::{
+    LABEL_EPOCH, LABEL_ZONE, PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER,
 };
-use crate::platform::backup::member_flags;
+use super::super::tls::cluster_names;
+use super::{Inputs, backup, config, policy, settings, tls};
+use crate::arguments::{MOUNT, of_pod};
+use crate::crd::{
+    ANNOTATION_RESTARTED_AT, ImageSpec, KvClusterSpec, MEMBER_CONTAINER, PullPolicy, Spread,
+};
+use crate::plan::LEAVE_S;
 
 /// The user and group of the process and of its files.
 const USER: i64 = 65_532;
-/// The mount path of the volume. The data directory is a subdirectory, because the root of a volume
-/// may contain other entries, such as `lost+found`.
-pub(super) const MOUNT: &str = "/var/lib/quorate";
-/// Seconds between the pod's removal from the Services and the SIGTERM to the node.
-const LEAVE_S: i64 = 2;
 /// Selects the container that `kubectl logs` and `kubectl exec` use.
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
@@ -59,7 +58,7 @@ pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
             init_containers: Some(spec.init_containers.iter().map(restricted).collect()),
             containers,
             volumes: Some(volumes(inputs)),
-            affinity: Some(scheduling.affinity.clone().unwrap_or_else(|| apart(inputs))),
+            affinity: Some(affinity(inputs)),
             topology_spread_constraints: Some(spread(inputs)),
             priority_class_name: scheduling.priority_class_name.clone(),
             ..common_spec(inputs)
@@ -176,9 +175,11 @@ pub(super) fn common_container(spec: &KvClusterSpec) -> Container {
 
 fn container(inputs: &Inputs) -> Container {
     let spec = inputs.spec;
+    let names = cluster_names(inputs.names);
+    let domain = inputs.names.peer_domain();
     Container {
         name: MEMBER_CONTAINER.to_owned(),
-        args: Some(arguments(inputs)),
+        args: Some(of_pod(spec, &names, &domain, inputs.epoch)),
         env: Some(variables(spec)),
         env_from: Some(vec![EnvFromSource {
             config_map_ref: Some(ConfigMapEnvSource {
@@ -211,39 +212,6 @@ fn container(inputs: &Inputs) -> Container {
         }),
         ..common_container(spec)
     }
-}
-
-fn arguments(inputs: &Inputs) -> Vec<String> {
-    let domain = inputs.names.peer_domain();
-    let me = format!("$(POD_NAME).{domain}");
-    let scheme = |mode: TlsMode| match mode {
-        TlsMode::Disabled => "http",
-        TlsMode::OperatorManaged | TlsMode::Secret | TlsMode::CertManager => "https",
-    };
-    let tls = &inputs.spec.tls;
-    let (client, peer) = (scheme(tls.client.mode), scheme(tls.peer.mode));
-    let mut arguments = vec![
-        "node".to_owned(),
-        // The node waits for `Bootstrap` or `Join`, and never forms a cluster alone (H1, H2).
-        "--managed".to_owned(),
-        // A node whose data is from an earlier epoch fences itself.
-        format!("--epoch={}", inputs.epoch),
-        format!("--data-dir={MOUNT}/data"),
-        "--name=$(POD_NAME)".to_owned(),
-        format!("--listen-client-urls={client}://0.0.0.0:{PORT_CLIENT}"),
-        format!("--advertise-client-urls={client}://{me}:{PORT_CLIENT}"),
-        format!("--listen-peer-urls={peer}://0.0.0.0:{PORT_PEER}"),
-        format!("--initial-advertise-peer-urls={peer}://{me}:{PORT_PEER}"),
-        format!("--listen-admin=0.0.0.0:{PORT_ADMIN}"),
-        // The kubelet has no client certificate, so probes and metrics use a separate plaintext
-        // port that does not serve the keys.
-        format!("--listen-metrics-urls=http://0.0.0.0:{PORT_METRICS}"),
-        "--log-format=json".to_owned(),
-        settings::argument(),
-    ];
-    arguments.extend(tls::arguments(inputs));
-    arguments.extend(member_flags(inputs.spec, backup::ROOT));
-    arguments
 }
 
 fn port(name: &str, number: u16) -> ContainerPort {
@@ -316,38 +284,47 @@ fn members(inputs: &Inputs) -> LabelSelector {
     policy::labels(inputs.names.selector())
 }
 
-/// Returns an anti-affinity that prefers a separate node for each member.
-fn apart(inputs: &Inputs) -> Affinity {
-    Affinity {
-        pod_anti_affinity: Some(PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![
-                WeightedPodAffinityTerm {
-                    weight: 100,
-                    pod_affinity_term: PodAffinityTerm {
-                        label_selector: Some(members(inputs)),
-                        topology_key: "kubernetes.io/hostname".to_owned(),
-                        ..PodAffinityTerm::default()
-                    },
-                },
-            ]),
-            ..PodAntiAffinity::default()
-        }),
-        ..Affinity::default()
+/// Returns the affinity of the spec. Members prefer separate nodes unless it has an anti-affinity.
+fn affinity(inputs: &Inputs) -> Affinity {
+    let scheduling = &inputs.spec.scheduling;
+    let apart = PodAffinityTerm {
+        label_selector: Some(members(inputs)),
+        topology_key: "kubernetes.io/hostname".to_owned(),
+        ..PodAffinityTerm::default()
+    };
+    let preferred = WeightedPodAffinityTerm {
+        weight: 100,
+        pod_affinity_term: apart.clone(),
+    };
+    let mut affinity = scheduling.affinity.clone().unwrap_or_default();
+    let anti_affinity = affinity.pod_anti_affinity.get_or_insert(PodAntiAffinity {
+        preferred_during_scheduling_ignored_during_execution: Some(vec![preferred]),
+        ..PodAntiAffinity::default()
+    });
+    if scheduling.require_spread.is_some() {
+        let required = &mut anti_affinity.required_during_scheduling_ignored_during_execution;
+        required.get_or_insert_default().push(apart);
     }
+    affinity
 }
 
 /// Returns the topology spread constraints, which by default prefer separate zones. A constraint in
 /// the spec that has no selector gets the members' selector.
 fn spread(inputs: &Inputs) -> Vec<TopologySpreadConstraint> {
-    let wanted = &inputs.spec.scheduling.topology_spread_constraints;
-    if wanted.is_empty() {
-        return vec![TopologySpreadConstraint {
-            max_skew: 1,
-            topology_key: "topology.kubernetes.io/zone".to_owned(),
-            when_unsatisfiable: "ScheduleAnyway".to_owned(),
-            label_selector: Some(members(inputs)),
-            ..TopologySpreadConstraint::default()
-        }];
+    let mut wanted = inputs.spec.scheduling.topology_spread_constraints.clone();
+    let zones = |when_unsatisfiable: &str, min_domains| TopologySpreadConstraint {
+        max_skew: 1,
+        min_domains,
+        topology_key: LABEL_ZONE.to_owned(),
+        when_unsatisfiable: when_unsatisfiable.to_owned(),
+        ..TopologySpreadConstraint::default()
+    };
+    if inputs.spec.scheduling.require_spread == Some(Spread::Zone) {
+        // With fewer than three zones, one of them always holds half of the voters.
+        wanted.retain(|constraint| constraint.topology_key != LABEL_ZONE);
+        wanted.push(zones("DoNotSchedule", Some(3)));
+    } else if wanted.is_empty() {
+        wanted.push(zones("ScheduleAnyway", None));
     }
     let with_selector = |constraint: &TopologySpreadConstraint| TopologySpreadConstraint {
         label_selector: constraint

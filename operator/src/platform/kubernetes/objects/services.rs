@@ -40,8 +40,7 @@ pub(super) fn peers(inputs: &Inputs) -> Result<Object, String> {
     present(&service, names.peers())
 }
 
-/// Renders the client Service, which selects only the voters of the current epoch. The pod of a new
-/// or removed member has no role label, and so receives no clients.
+/// Renders the client Service, whose endpoints are the ready pods of the current epoch.
 pub(super) fn client(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
     let wanted = &inputs.spec.service;
@@ -71,7 +70,7 @@ pub(super) fn client(inputs: &Inputs) -> Result<Object, String> {
         },
         spec: Some(ServiceSpec {
             type_: Some(type_.to_owned()),
-            selector: Some(names.voter_selector(inputs.epoch)),
+            selector: Some(names.serving_selector(inputs.epoch)),
             ports: Some(vec![ServicePort {
                 node_port: wanted.node_port,
                 ..port("client", PORT_CLIENT)

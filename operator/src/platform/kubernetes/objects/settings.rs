@@ -9,21 +9,28 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{ConfigMap, ConfigMapVolumeSource, Volume, VolumeMount};
 
 use super::{Inputs, Object, present};
+use crate::arguments::{SETTINGS_FILE, SETTINGS_FOLDER};
 use crate::settings::file;
 
-const FOLDER: &str = "/etc/quorate/settings";
-const FILE: &str = "settings";
 const VOLUME: &str = "quorate-settings";
 
 fn name(inputs: &Inputs) -> String {
     format!("{}-settings", inputs.names.cluster)
 }
 
+/// Returns the ID of the ConfigMap.
+pub fn id(inputs: &Inputs) -> String {
+    super::id::<ConfigMap>(&name(inputs))
+}
+
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     let (names, name) = (inputs.names, name(inputs));
     let map = ConfigMap {
         metadata: names.metadata(name.clone()),
-        data: Some(BTreeMap::from([(FILE.to_owned(), file(inputs.spec))])),
+        data: Some(BTreeMap::from([(
+            SETTINGS_FILE.to_owned(),
+            file(inputs.spec, inputs.quota_bytes),
+        )])),
         ..ConfigMap::default()
     };
     present(&map, name)
@@ -43,12 +50,8 @@ pub(super) fn volume(inputs: &Inputs) -> Volume {
 pub(super) fn mount() -> VolumeMount {
     VolumeMount {
         name: VOLUME.to_owned(),
-        mount_path: FOLDER.to_owned(),
+        mount_path: SETTINGS_FOLDER.to_owned(),
         read_only: Some(true),
         ..VolumeMount::default()
     }
-}
-
-pub(super) fn argument() -> String {
-    format!("--settings-file={FOLDER}/{FILE}")
 }

@@ -12,9 +12,10 @@ use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{Inputs, Object, absent, backup, pod, policy, present};
+use crate::arguments::MOUNT;
+use crate::arguments::backup::{ROOT, access_flags};
 use crate::crd::Archive;
 use crate::crd::backup_rules::BACKUP_VOLUMES;
-use crate::platform::backup::access_flags;
 
 /// The deadline of a verification Job. A hung Job would otherwise block the next daily one.
 const DEADLINE_S: i64 = 12 * 3_600;
@@ -130,7 +131,7 @@ fn container(inputs: &Inputs, archive: Archive, scratch: &str) -> Container {
     // Mount the scratch volume at the members' data path, which no extra volume can use.
     let scratch = VolumeMount {
         name: scratch.to_owned(),
-        mount_path: pod::MOUNT.to_owned(),
+        mount_path: MOUNT.to_owned(),
         ..VolumeMount::default()
     };
     let mounts = backup::mounts(spec).chain(pod::extra_mounts(spec));
@@ -138,12 +139,12 @@ fn container(inputs: &Inputs, archive: Archive, scratch: &str) -> Container {
     env.retain(|it| it.name != "TMPDIR");
     env.push(EnvVar {
         name: "TMPDIR".to_owned(),
-        value: Some(pod::MOUNT.to_owned()),
+        value: Some(MOUNT.to_owned()),
         value_from: None,
     });
     Container {
         name: "verify".to_owned(),
-        args: Some([command.to_vec(), access_flags(archive, backup::ROOT)].concat()),
+        args: Some([command.to_vec(), access_flags(archive, ROOT)].concat()),
         env: Some(env),
         volume_mounts: Some(mounts.chain([scratch]).collect()),
         ..pod::common_container(spec)

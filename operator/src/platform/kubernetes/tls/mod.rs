@@ -38,12 +38,7 @@ use crate::record::Record;
 
 use super::names::Names;
 
-/// Secret key: the trusted CA certificates.
-pub(super) const BUNDLE: &str = "ca.crt";
-/// Secret key: the leaf certificate, followed by any intermediate certificates.
-pub(super) const LEAF: &str = "tls.crt";
-/// Secret key: the private key of the leaf certificate.
-pub(super) const KEY: &str = "tls.key";
+pub(super) use crate::arguments::tls::{BUNDLE, KEY, LEAF};
 
 pub(super) fn mode(spec: &TlsSpec, of: Use) -> TlsMode {
     match of {

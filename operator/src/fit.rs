@@ -1,0 +1,124 @@
+//! Compares the memory limit and the quota of a spec with the data that the members hold.
+//!
+//! The smallest limit of any member applies to the whole cluster, so a value that is too low stops
+//! all writes as soon as one member has it. Such a value is held back. Only lowering is rejected: a
+//! cluster that has filled its present limit can still be restarted, upgraded and given more.
+//!
+//! Pure. A member that does not respond, or is too old to report its memory, holds nothing back.
+
+use std::collections::BTreeMap;
+
+use quorate_api::units;
+
+use crate::crd::KvClusterSpec;
+use crate::desired::Sizes;
+use crate::ids::Slot;
+use crate::observed::{NodeView, Quota, Seen};
+use crate::quantity::{bytes, show_bytes};
+use crate::settings::history_bytes;
+
+/// The smallest memory limit that a member can keep.
+pub const MEMORY_BYTES_MIN: u64 = 128 << 20;
+/// The maximum default quota, in bytes. As in etcd, it is limited because keys are held in memory.
+const QUOTA_BYTES_MAX: u64 = 2 << 30;
+
+type Nodes = BTreeMap<Slot, Seen<NodeView>>;
+
+impl Sizes {
+    pub fn of(spec: &KvClusterSpec) -> Sizes {
+        let limits = spec.resources.limits.as_ref();
+        let container = limits.and_then(|limits| bytes(&limits.get("memory")?.0));
+        let setting = spec.config.get("memory-limit");
+        let variable = spec.env.iter().find(|it| it.name == "ETCD_MEMORY_LIMIT");
+        let variable = variable.and_then(|it| units::bytes(it.value.as_ref()?));
+        let memory = [
+            (container, "spec.resources.limits.memory"),
+            (
+                setting.and_then(|it| units::bytes(it)),
+                "spec.config.memory-limit",
+            ),
+            (variable, "ETCD_MEMORY_LIMIT in spec.env"),
+        ];
+        let memory = memory.map(|(limit, field)| Some((limit.filter(|it| *it > 0)?, field)));
+        let quota = spec.quota_backend_bytes.and_then(|it| it.try_into().ok());
+        Sizes {
+            memory: memory.into_iter().flatten().min(),
+            quota: quota.filter(|it| *it > 0),
+            volume: bytes(&spec.storage.size).unwrap_or(u64::MAX),
+        }
+    }
+
+    /// Returns why the members must keep their present memory limit, if they must.
+    pub fn memory_refusal(&self, nodes: &Nodes) -> Option<String> {
+        let (limit, field) = self.memory?;
+        let effective = limit.max(MEMORY_BYTES_MIN);
+        let reports = nodes.values().filter_map(|node| node.known()?.memory);
+        let lowered = reports.filter(|it| effective < it.limit_bytes.max(it.start_limit_bytes));
+        let needed = lowered.map(|it| it.needed_bytes).max()?;
+        (effective < needed).then(|| {
+            format!(
+                "{field} is {}, but the keys, their history and the leases need a limit of at \
+                 least {}Mi. The pods keep their template until you raise the limit, or delete \
+                 keys and compact.",
+                show_bytes(limit),
+                needed.div_ceil(1 << 20)
+            )
+        })
+    }
+
+    /// Returns the quota that the spec asks for. The default follows the smallest of `capacities`,
+    /// because a volume may be slow to reach the size of the spec, or may never reach it.
+    pub fn wanted_quota(&self, capacities: impl IntoIterator<Item = u64>) -> u64 {
+        let smallest = capacities.into_iter().fold(self.volume, u64::min);
+        let default = history_bytes(smallest).min(QUOTA_BYTES_MAX);
+        self.quota.unwrap_or(default)
+    }
+
+    /// Returns the wanted quota, unless that would lower it below the stored data.
+    pub fn quota(&self, nodes: &Nodes, capacities: impl IntoIterator<Item = u64>) -> Quota {
+        let wanted = self.wanted_quota(capacities);
+        let reports = || nodes.values().filter_map(|node| node.known()?.storage);
+        let present = reports().map(|it| it.quota_bytes).max().unwrap_or(0);
+        let in_use = reports().map(|it| it.in_use_bytes).max().unwrap_or(0);
+        if wanted >= present || wanted > in_use {
+            return Quota {
+                bytes: wanted,
+                refusal: None,
+            };
+        }
+        let smallest = ((in_use >> 20) + 1) << 20;
+        let refusal = format!(
+            "The data does not fit into a quota of {}, so the members keep theirs of {}. Set \
+             spec.quotaBackendBytes to at least {smallest}, or delete keys and compact.",
+            show_bytes(wanted),
+            show_bytes(present)
+        );
+        Quota {
+            bytes: present,
+            refusal: Some(refusal),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_quota_follows_the_smallest_volume_up_to_the_limit_of_etcd() {
+        for (size, capacities, given, expected) in [
+            ("64Mi", &[][..], None, 16 << 20),
+            ("1Gi", &[4 << 30], Some(0), 256 << 20),
+            ("8Gi", &[], None, 2 << 30),
+            ("8Gi", &[8 << 30, 1 << 30], None, 256 << 20),
+            ("100Gi", &[], None, 2 << 30),
+            ("100Gi", &[1 << 30], Some(25 << 30), 25 << 30),
+        ] {
+            let mut spec: KvClusterSpec = serde_json::from_str("{}").unwrap();
+            size.clone_into(&mut spec.storage.size);
+            spec.quota_backend_bytes = given;
+            let quota = Sizes::of(&spec).wanted_quota(capacities.iter().copied());
+            assert_eq!(quota, expected, "{size} {given:?}");
+        }
+    }
+}

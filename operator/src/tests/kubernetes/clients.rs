@@ -1,0 +1,83 @@
+//! Checks which pods the client Service and the disruption budget select.
+
+use serde_json::json;
+
+use super::api::collection;
+use super::passes::{message, replicas, serving};
+use super::sets::{Around, edit};
+
+fn endpoints(around: &Around) -> Vec<String> {
+    let store = around.api.store();
+    store.ready_pods(&store.all("services")["orders-client"]["spec"]["selector"])
+}
+
+fn delete_pod(around: &Around, name: &str) {
+    let mut store = around.api.store();
+    let path = format!("{}/{name}", collection("pods"));
+    let live = store.objects[&path].clone();
+    store.mark_deleted(&path, &live);
+}
+
+#[tokio::test]
+async fn recreated_pods_get_clients_without_the_operator() {
+    let around = Around::new().await;
+    drop(serving(&around, 3).await);
+    let pods = ["orders-0", "orders-1", "orders-2"];
+    for pod in pods {
+        delete_pod(&around, pod);
+        (0..4).for_each(|_| around.settle());
+        assert_eq!(endpoints(&around), pods);
+    }
+}
+
+#[tokio::test]
+async fn pod_leaves_the_service_before_its_member_is_removed() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 5).await;
+    edit(&around, &replicas(4));
+    let mut before = Vec::new();
+    while around.group().members.len() == 5 {
+        before = endpoints(&around);
+        operator.pass().await;
+    }
+    assert_eq!(before, ["orders-0", "orders-1", "orders-2", "orders-3"]);
+}
+
+#[tokio::test]
+async fn pod_returns_to_the_service_if_the_scale_down_is_reverted() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 3).await;
+    edit(&around, &replicas(1));
+    while endpoints(&around).len() == 3 {
+        operator.pass().await;
+    }
+    edit(&around, &replicas(3));
+    let members = around.group().voters();
+    operator.converged().await;
+    assert_eq!(around.group().voters(), members);
+    assert_eq!(endpoints(&around).len(), 3);
+}
+
+#[tokio::test]
+async fn update_waits_for_the_disruption_budget_and_says_so() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 3).await;
+    // The members still serve, as they do for a moment after a node drain has evicted one.
+    let budget = json!({"spec": {"minAvailable": 3, "selector": {"matchLabels": {}}}});
+    let path = "/apis/policy/v1/namespaces/data/poddisruptionbudgets/other";
+    around.api.store().objects.insert(path.to_owned(), budget);
+    let pods = around.api.store().all("pods");
+    let change = json!({"spec": {"config": {"election-timeout": "2000"}}});
+    edit(&around, &change);
+    operator.passes(20).await;
+    assert_eq!(around.api.store().all("pods"), pods);
+    assert_eq!(
+        message(&around, "Reconciling"),
+        "Stopping orders-2 has to wait: its PodDisruptionBudget allows no further disruption."
+    );
+    // A scale-up that waits for the update must not raise the budget that the update waits for.
+    edit(&around, &replicas(5));
+    around.api.store().objects.remove(path);
+    operator.converged().await;
+    assert_eq!(endpoints(&around).len(), 5);
+}
