@@ -92,6 +92,40 @@ fn manifest_with_invalid_member_settings_is_rejected() {
 }
 
 #[test]
+fn every_flag_is_accepted_in_a_manifest_unless_the_operator_sets_it_or_has_a_field() {
+    let reference = include_str!("../../docs/reference/flags.md");
+    let supported = reference.split("\n## ").nth(1).unwrap();
+    let mut defaults = Vec::new();
+    for row in supported.lines().filter_map(|it| it.strip_prefix("| `--")) {
+        let cells = Vec::from_iter(row.split('|').map(|cell| cell.trim_matches([' ', '`'])));
+        defaults.push((cells[0], cells[2]));
+    }
+    assert!(defaults.len() > 100);
+    // These flags are checked only if they differ from their defaults.
+    let values = [
+        ("client-cert-allowed-hostname", "app.example.com"),
+        ("client-crl-file", "/crl/client.crl"),
+        ("disk-timeout", "5m"),
+        ("memory-limit", "512Mi"),
+        ("peer-crl-file", "/crl/peer.crl"),
+        ("redirect-clients", "false"),
+        ("snapshot-format", "etcd"),
+    ];
+    let dir = tempfile::tempdir().unwrap();
+    for (flag, value) in defaults.into_iter().chain(values) {
+        let manifest = format!(
+            "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {{name: a}}\n\
+             spec: {{config: {{{flag}: '{value}'}}}}"
+        );
+        let args = ["operator", "check", "/dev/stdin"].map(str::to_owned);
+        let output = crate::guard::run(&args, manifest.as_bytes(), dir.path());
+        let said = String::from_utf8_lossy(&output.stderr);
+        let is_reserved = said.contains("set by the operator") || said.contains("dedicated field");
+        assert!(output.status.success() || is_reserved, "{flag}: {said}");
+    }
+}
+
+#[test]
 fn etcdctl_spellings_that_do_not_work_get_a_hint() {
     check("etcdctl.txt");
 }

@@ -7,7 +7,7 @@
 //! Must not know: what a field means.
 
 use crate::crd::{KvCluster, schema};
-use crate::desired::Desired;
+use crate::desired::{Desired, Sizes};
 use crate::ids::ObjectUid;
 use crate::platform::kubernetes::Names;
 use crate::platform::kubernetes::objects::{Inputs, Object, render, set, verification};
@@ -312,7 +312,7 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
         epoch: 1,
         voters: 3,
         grows: false,
-        quota_bytes: 0,
+        quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
         restarted_at: None,
         exists: true,
     };

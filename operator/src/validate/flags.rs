@@ -61,7 +61,7 @@ fn flag_of(variable: &str) -> Option<String> {
     Some(flag.to_ascii_lowercase().replace('_', "-"))
 }
 
-/// Returns what the user adds to the operator's arguments, by the path of its field.
+/// Returns what `spec.config` and `spec.env` add to the command, by the path of each field.
 fn parts(spec: &KvClusterSpec) -> Vec<(String, Command)> {
     let is_overridden = |key: &String| {
         let mut flags = spec.env.iter().filter_map(|it| flag_of(&it.name));
@@ -73,8 +73,6 @@ fn parts(spec: &KvClusterSpec) -> Vec<(String, Command)> {
         let setting = Settings::from([(key.clone(), value.clone())]);
         (format!("spec.config.{key}"), Command::of_flags(&setting))
     }));
-    let compaction = Command::of_flags(&auto_compaction(spec));
-    parts.push(("spec.autoCompaction.retention".to_owned(), compaction));
     for (index, variable) in spec.env.iter().enumerate() {
         if let Some(value) = literal(variable).filter(|_| flag_of(&variable.name).is_some()) {
             let env = BTreeMap::from([(variable.name.clone(), value.clone())]);
@@ -114,6 +112,21 @@ pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut F
         Ok(warnings) => warnings,
         Err(why) => return found.refuse("spec.backup", why),
     };
+    check_parts(spec, &own, &own_warnings, settings, found);
+    if let Err(why) = run(&own.with(&Command::of_flags(&auto_compaction(spec)))) {
+        found.refuse("spec.autoCompaction.retention", why);
+    }
+}
+
+/// Validates `spec.config` and `spec.env` together, and names the one that causes an error alone.
+fn check_parts(
+    spec: &KvClusterSpec,
+    own: &Command,
+    own_warnings: &[String],
+    settings: SettingsCheck,
+    found: &mut Findings,
+) {
+    let run = |command: &Command| settings(&command.args, &command.env);
     let parts = parts(spec);
     let whole = parts.iter().fold(own.clone(), |all, (_, it)| all.with(it));
     let why = match run(&whole) {

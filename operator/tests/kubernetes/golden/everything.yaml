@@ -189,11 +189,11 @@ data:
     # Settings that members take while they run, by flag name.
     auto-compaction-mode=periodic
     auto-compaction-retention=1h
-    quota-backend-bytes=2147483648
+    quota-backend-bytes=8589934592
 kind: ConfigMap
 metadata:
   annotations:
-    quorate.dev/rendered: f8c509b7c8d268e8
+    quorate.dev/rendered: 8190154742311af1
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
