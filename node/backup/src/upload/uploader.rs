@@ -264,7 +264,7 @@ impl Uploader {
     }
 
     /// Lists the archive, which shows lost objects and other writers, and uploads what it lacks.
-    /// Returns false if this member could not confirm that it leads.
+    /// Returns false if this member could not confirm that it leads, or must list again.
     fn survey(
         &mut self,
         archive: &Archive,
@@ -274,9 +274,14 @@ impl Uploader {
     ) -> Result<bool, Error> {
         let named = self.shared.record().timeline;
         let is_own = |name| Some(name) == named || writer.wrote(name) && Some(name) > named;
+        let listed_ms = self.shared.unix_ms();
         let catalog = Catalog::read_ends(archive, Some(&is_own))?;
         self.survey_ms = 0;
         if !self.pass_barrier(log)? || self.shared.record().timeline != named {
+            return Ok(false);
+        }
+        // The clocks were corrected after the listing began. It may lack a log from the future.
+        if listed_ms > self.shared.unix_ms() + CLOCK_TOLERANCE_MS {
             return Ok(false);
         }
         let survey = Survey {
