@@ -528,6 +528,11 @@ impl Turning for Driver {
             | Ended::Swapped(_)
             | Ended::Failed(_) => RequestError::Stopped,
         };
+        // The rest of the shutdown can block on a hung disk.
+        self.shared.publish(MemberStatus {
+            serving: Serving::Out,
+            ..MemberStatus::clone(&self.shared.status.load())
+        });
         self.core.fail_all(&error);
         self.background.clear();
         // Join the snapshot thread before another member can use the directory.

@@ -197,6 +197,18 @@ fn level_writer() -> quorate_storage::FeatureLevelWriter {
     opened.unwrap().0.feature_level_writer()
 }
 
+fn introduced_peers(disk: &SimDisk, new: &NewMember, core: &Core) -> PeersSeen {
+    let mut seen = PeersSeen::open(disk.door(), [1; 16], false).unwrap();
+    let leader = LEADER_LIFE.told_to(new.member_id);
+    seen.introduce(MemberId(LEADER), leader, true).unwrap();
+    let members = core.raft().membership().all_voters();
+    for other in members.filter(|id| id.0 != new.member_id) {
+        let life = OwnIncarnation::new([1; 16], 2, 1).told_to(new.member_id);
+        seen.introduce(other, life, true).unwrap();
+    }
+    seen
+}
+
 /// Like `driver_with`, but `begin` creates the disk thread and an extra value for the caller.
 pub fn running<T>(
     disk: &SimDisk,
@@ -232,15 +244,7 @@ pub fn running<T>(
         clock: Arc::clone(&clock),
         volume: Volume::new(disk.door(), Arc::clone(&clock)),
     });
-    let mut seen = PeersSeen::open(disk.door(), [1; 16], false).unwrap();
-    let leader = LEADER_LIFE.told_to(new.member_id);
-    seen.introduce(MemberId(LEADER), leader, true).unwrap();
-    let members = core.raft().membership().all_voters();
-    for other in members.filter(|id| id.0 != new.member_id) {
-        let life = OwnIncarnation::new([1; 16], 2, 1).told_to(new.member_id);
-        seen.introduce(other, life, true).unwrap();
-    }
-    let seen = Arc::new(Mutex::new(seen));
+    let seen = Arc::new(Mutex::new(introduced_peers(disk, new, &core)));
     let sink = PeerSink::new(
         Arc::clone(&shared),
         Arc::clone(&metrics),
