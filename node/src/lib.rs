@@ -137,12 +137,7 @@ impl Node {
             config.settings_file.clone(),
             &metrics.server,
         )?;
-        if tls.client.is_some() && *settings.client_plaintext().borrow() {
-            tracing::warn!(
-                "client-plaintext is on: the client port also accepts clients without TLS, which \
-                 bypass all client certificate checks. Turn it off once all clients use TLS"
-            );
-        }
+        warn_about_plaintext(&tls, &settings);
         let auto_compaction = settings.auto_compaction();
         let peer_tls = (tls.peer.clone())
             .or_else(|| peer_port::dialing_tls(options.peer_dial_tls, &clock, &metrics));
@@ -164,9 +159,7 @@ impl Node {
         let (shutdown, settings) = (CancellationToken::new(), Arc::new(settings));
         let rng = Box::new(SystemRng::open().map_err(RunError::Random)?);
         let handle = member.handle();
-        let follows_limit = options.memory_limit.is_none();
-        let memory_watch = follows_limit.then(|| memory_watch::start(handle.clone(), limits));
-        let memory_watch = memory_watch.transpose().map_err(RunError::Thread)?;
+        let _memory_watch = memory_watch::start(&handle, limits, options.memory_limit)?;
         let backups = Backups::start(&config, &handle, disk, &clock, &metrics, &settings)?;
         service_config.backups = backups.clone();
         let service = Service::new(
@@ -197,7 +190,7 @@ impl Node {
             backups,
             shutdown,
             peer_addrs,
-            _memory_watch: memory_watch,
+            _memory_watch,
         })
     }
 
@@ -319,6 +312,15 @@ pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>
     match format::detect(&disk) {
         Some(other) if !format::SUPPORTED.contains(&other) => Err(format::mismatch(&disk, other)),
         Some(_) | None => quorate_storage::inspect::inspect(&disk, WAL_DIR),
+    }
+}
+
+fn warn_about_plaintext(tls: &tls::Ports, settings: &Settings) {
+    if tls.client.is_some() && *settings.client_plaintext().borrow() {
+        tracing::warn!(
+            "client-plaintext is on: the client port also accepts clients without TLS, which \
+             bypass all client certificate checks. Turn it off once all clients use TLS"
+        );
     }
 }
 

@@ -1,15 +1,24 @@
 //! Follows the memory limit of the process, which an in-place resize of its container changes.
 
+use crate::RunError;
 use quorate_base::env::real::memory_limit;
 use quorate_member::{BackgroundThread, Handle, Limits};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Starts the thread, which runs until it is dropped. `limits` are those of the start.
-pub fn start(handle: Handle, limits: Limits) -> std::io::Result<BackgroundThread> {
+/// Starts the thread, unless a `fixed` limit is configured. It runs until it is dropped.
+pub fn start(
+    handle: &Handle,
+    limits: Limits,
+    fixed: Option<u64>,
+) -> Result<Option<BackgroundThread>, RunError> {
+    if fixed.is_some() {
+        return Ok(None);
+    }
+    let handle = handle.clone();
     let mut last_bytes = limits.memory_bytes;
-    BackgroundThread::start("memory", move || {
+    let thread = BackgroundThread::start("memory", move || {
         let memory_bytes = memory_limit().map(|bytes| Limits::of_memory(bytes).memory_bytes);
         if let Some(memory_bytes) = memory_bytes.filter(|bytes| *bytes != last_bytes) {
             tracing::warn!(
@@ -22,5 +31,6 @@ pub fn start(handle: Handle, limits: Limits) -> std::io::Result<BackgroundThread
             last_bytes = memory_bytes;
         }
         Some(INTERVAL)
-    })
+    });
+    thread.map(Some).map_err(RunError::Thread)
 }

@@ -128,15 +128,7 @@ impl Kubernetes {
             Step::DeleteSlots => self.delete_set(live, DeleteParams::background()).await,
             Step::OrphanSlots => self.delete_set(live, DeleteParams::orphan()).await,
             Step::StopSlot { slot, uid, asking } => {
-                if asking.is_some() {
-                    let members = self.members()?;
-                    members.ask_to_stop(&observation.observed, *asking).await?;
-                    self.evict_pod(live, *slot, uid).await
-                } else if let Some(version) = live.unready_pods.get(slot) {
-                    self.delete_unchanged_pod(live, *slot, uid, version).await
-                } else {
-                    self.delete_pod(live, *slot, uid).await
-                }
+                self.stop_pod(observation, *slot, uid, *asking).await
             }
             // The StatefulSet recreates a deleted pod automatically.
             Step::RestartSlot { slot, uid } => self.delete_pod(live, *slot, uid).await,
@@ -163,7 +155,7 @@ impl Kubernetes {
     }
 
     /// Returns the client for the members' admin service. Fails if no member has been queried yet.
-    fn members(&mut self) -> Result<&mut Members<PodAddresses>, Error> {
+    pub(super) fn members(&mut self) -> Result<&mut Members<PodAddresses>, Error> {
         self.members
             .as_mut()
             .ok_or_else(|| Error::Refused("no member has been queried yet".to_owned()))

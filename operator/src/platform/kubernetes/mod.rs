@@ -13,9 +13,10 @@
 //! | time | the API server's clock, `clock.rs` |
 //! | member calls | the admin service on the pod's address, `platform/members.rs` |
 //!
-//! `platform.rs` combines these parts, `observe.rs` reads, and `apply.rs` applies one step. Caches
-//! and watches only trigger passes. Every decision is based on live reads (H49, H50), every delete
-//! carries a UID, and every update carries a resourceVersion.
+//! `platform.rs` combines these parts, `observe.rs` reads, `compare.rs` finds the objects that
+//! differ, and `apply.rs` applies one step. Caches and watches only trigger passes. Every decision
+//! is based on live reads (H49, H50), every delete carries a UID, and every update carries a
+//! resourceVersion.
 //!
 //! Must not know: the planner's rules, the queue, leader election.
 
@@ -25,6 +26,7 @@ mod auth;
 mod claim_metadata;
 mod claims;
 mod clock;
+mod compare;
 mod containers;
 mod crashes;
 mod drift;

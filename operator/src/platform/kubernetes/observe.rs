@@ -6,31 +6,27 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{join_all, join4};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Api, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::access::call;
-use super::apply::{is_left, is_ours, set_id};
-use super::drift;
+use super::apply::{is_left, is_ours};
+use super::compare::{Found, InForce, is_budget_due};
 use super::names::{Names, PodAddresses};
-use super::objects::{self, INPUTS, Inputs, Object, Set};
 use super::platform::{Kubernetes, LiveObjects, Observation};
 use super::tls::{self, AdminCredentials, Secrets};
 use super::unused::Pods;
 use super::{Error, lives, slots, template};
 use crate::certificates::{Asked, Encryption, Problem};
 use crate::crd::{
-    ANNOTATION_REPLACE_CLUSTER, ANNOTATION_RESTARTED_AT, ANNOTATION_ROTATE_CERTIFICATES, FINALIZER,
-    KvCluster, TlsMode, TlsSpec,
+    ANNOTATION_REPLACE_CLUSTER, ANNOTATION_ROTATE_CERTIFICATES, FINALIZER, KvCluster, TlsSpec,
 };
-use crate::desired::Sizes;
 use crate::ids::{ObjectUid, Slot, UnixMs};
 use crate::observed::{
-    InstanceView, LifeState, MembershipView, NodeView, ObjectView, Observed, Role, Seen, SlotsView,
-    VolumeView,
+    InstanceView, LifeState, MembershipView, NodeView, ObjectView, Observed, Seen, SlotsView,
 };
 use crate::platform::calls::who_can_say;
 use crate::platform::io::entropy;
@@ -43,41 +39,19 @@ type Claims = Seen<BTreeMap<Slot, PersistentVolumeClaim>>;
 /// The functions that map a pod ordinal to the name of its pod or PVC, and back.
 type ByName = (fn(&Names, Slot) -> String, fn(&Names, &str) -> Option<Slot>);
 
-/// What the objects depend on, besides the spec.
-struct InForce<'a> {
-    record: &'a Record,
-    tls: &'a TlsSpec,
-    voters: u32,
-    grows: bool,
-    /// `None` if the pods or PVCs could not be read. The members then keep their settings.
-    quota_bytes: Option<u64>,
-    /// Whether the data does not fit into the memory limit of the spec.
-    holds_template: bool,
-}
-
 impl Kubernetes {
     pub(super) async fn look(&mut self, cluster: KvCluster) -> Result<Observation, Error> {
-        let stored = cluster.status.clone().unwrap_or_default();
-        let record = stored.record();
+        let record = cluster.status.clone().unwrap_or_default().record();
         let now = self.clock.now();
         let names = self.names(&cluster);
         let secure = tls::peers_are_secure(&cluster, &record);
-        let known = known_slots(&cluster, &record);
-        let (set, pods, claims, mut secrets) = join4(
-            self.read_set(&names),
-            self.read_pods(&names, known),
-            self.read_claims(&names, known),
-            self.read_secrets(&names, &cluster.spec.tls, secure),
-        )
-        .await;
-        let left = set.known().and_then(Option::as_ref);
-        let left = left.is_some_and(|set| is_left(set, &names));
-        let mut slots = slots::view(&set, &pods, &claims, &names, &cluster.spec.storage, now);
+        let (set, pods, claims, mut secrets) = self.read_parts(&cluster, &record, secure).await;
+        let left = matches!(&set, Seen::Known(Some(set)) if is_left(set, &names));
+        let storage = &cluster.spec.storage;
+        let mut slots = slots::view(&set, &pods, &claims, &names, storage, now);
         if let Seen::Known(slots) = &mut slots {
-            self.apply_history(slots, &pods, now);
-            self.locate(&mut slots.lives).await;
             slots.left = left;
-            slots.refused = self.refused_pod(&names, slots).await;
+            self.complete(slots, &names, &pods, now).await;
         }
         let security = self.security(&secrets, &names, secure, now);
         let nodes = self.ask(&names, &pods, &slots, security).await;
@@ -93,26 +67,18 @@ impl Kubernetes {
         let membership = self.read_membership(&record, &slots, &nodes).await;
         let auth = self.read_auth(&cluster.spec, &membership).await;
         let restore = self.read_restore(&cluster, &record).await;
+        let volumes = self.volumes(&names, storage, &claims, &slots).await;
         let mut live = LiveObjects::new(names, set, &claims, &pods, secrets.ok(), now_s);
-        let storage = &cluster.spec.storage;
-        let volumes = self.volumes(&live.names, storage, &claims, &slots).await;
-        let sizes = Sizes::of(&cluster.spec);
-        let quota = sizes.quota(&nodes, capacities(&volumes, &slots));
-        let in_force = InForce {
-            record: &record,
-            tls: &tls.0,
-            voters: voters(&membership, &stored),
-            grows: grows(&record, &membership),
-            quota_bytes: slots.known().map(|_| quota.bytes),
-            holds_template: sizes.memory_refusal(&nodes).is_some(),
+        let found = Found {
+            membership: &membership,
+            nodes: &nodes,
+            slots: &slots,
+            volumes: &volumes,
         };
+        let in_force = InForce::new(&cluster, &record, &tls.0, &found);
         let mut objects_due = self.compare(&cluster, &mut live, &in_force, &pods).await;
-        if let (Seen::Known(slots), Seen::Known(Some(set)), Some(wanted)) =
-            (&mut slots, &live.set, &live.rendered_set)
-        {
-            slots.can_roll_back = template::previous(set).is_some();
-            slots.is_rolled_back = template::is_rolled_back(set, wanted);
-        }
+        let quota = in_force.quota;
+        template::note_rollback(&live, &mut slots);
         let verification = self.read_verification(&cluster, &record, &mut live, &mut objects_due);
         let verification = verification.await;
         let observed = Observed {
@@ -140,17 +106,32 @@ impl Kubernetes {
         })
     }
 
-    /// Corrects the pods' readiness times and crash counts with what earlier passes have seen.
-    fn apply_history(
-        &mut self,
-        slots: &mut SlotsView,
-        pods: &Seen<BTreeMap<Slot, Pod>>,
-        now: UnixMs,
-    ) {
+    /// Reads the StatefulSet, the pods, the PVCs and the Secrets concurrently.
+    async fn read_parts(
+        &self,
+        cluster: &KvCluster,
+        record: &Record,
+        secure: bool,
+    ) -> (Seen<Option<Value>>, Pods, Claims, Result<Secrets, Error>) {
+        let names = self.names(cluster);
+        let known = known_slots(cluster, record);
+        join4(
+            self.read_set(&names),
+            self.read_pods(&names, known),
+            self.read_claims(&names, known),
+            self.read_secrets(&names, &cluster.spec.tls, secure),
+        )
+        .await
+    }
+
+    /// Adds what the pods do not show: what earlier passes have seen, zones, and rejected pods.
+    async fn complete(&mut self, slots: &mut SlotsView, names: &Names, pods: &Pods, now: UnixMs) {
         self.ready_since.correct(&mut slots.lives, now);
         if let Seen::Known(pods) = pods {
             self.crashes.correct(&mut slots.lives, pods, now);
         }
+        self.locate(&mut slots.lives).await;
+        slots.refused = self.refused_pod(names, slots).await;
     }
 
     pub(super) fn names(&self, object: &KvCluster) -> Names {
@@ -326,169 +307,6 @@ impl Kubernetes {
         }
         seen
     }
-
-    /// Renders the objects, and returns the IDs of those that differ from the live ones.
-    async fn compare(
-        &mut self,
-        cluster: &KvCluster,
-        live: &mut LiveObjects,
-        in_force: &InForce<'_>,
-        pods: &Pods,
-    ) -> Seen<Vec<String>> {
-        let InForce { record, tls, .. } = *in_force;
-        if cluster.metadata.deletion_timestamp.is_some() {
-            return Seen::Known(Vec::new());
-        }
-        let wanted = cluster.spec.tls.peer.mode != TlsMode::Disabled;
-        if wanted != tls::peers_are_secure(cluster, record) {
-            // Peer TLS cannot be toggled, because members with and without it cannot communicate.
-            return Seen::Unknown(
-                "spec.tls.peer.mode cannot be switched on or off once the cluster exists; set it \
-                 back"
-                    .to_owned(),
-            );
-        }
-        let restarted_at = cluster.annotations().get(ANNOTATION_RESTARTED_AT);
-        let inputs = Inputs {
-            names: &live.names,
-            spec: &cluster.spec,
-            epoch: record.epoch_due(),
-            voters: in_force.voters,
-            grows: in_force.grows,
-            quota_bytes: in_force.quota_bytes.unwrap_or(0),
-            restarted_at: restarted_at.map(String::as_str),
-            exists: record.is_bootstrapped(),
-        };
-        let rendered = objects::render(&inputs);
-        let mut spec = cluster.spec.clone();
-        spec.tls.clone_from(tls);
-        let inputs = Inputs {
-            spec: &spec,
-            ..inputs
-        };
-        let (mut rendered, set) =
-            match rendered.and_then(|objects| Ok((objects, objects::set(&inputs)?))) {
-                Ok(both) => both,
-                Err(why) => return Seen::Unknown(format!("they cannot be rendered: {why}")),
-            };
-        if in_force.quota_bytes.is_none() {
-            rendered.retain(|object| object.id != objects::settings_id(&inputs));
-        }
-        rendered.extend(self.unused_settings(live, &rendered, pods).await);
-        // Only a spec change can make a Certificate obsolete, so check once per generation.
-        if self.certificates_checked != cluster.metadata.generation {
-            let unused = self.unused_certificates(&live.names, tls).await;
-            if unused.as_ref().is_some_and(Vec::is_empty) && *tls == cluster.spec.tls {
-                self.certificates_checked = cluster.metadata.generation;
-            }
-            let is_new = |object: &Object| rendered.iter().all(|wanted| wanted.id != object.id);
-            let unused: Vec<Object> = unused.into_iter().flatten().filter(is_new).collect();
-            rendered.extend(unused);
-        }
-        let secrets = live.secrets.iter().flat_map(|all| all.left(&live.names));
-        rendered.extend(secrets.map(|name| objects::taken_over::<Secret>(&live.names, name)));
-        let wanted = &cluster.spec.client_secrets;
-        match self
-            .client_secrets(&live.names, wanted, live.secrets.as_ref())
-            .await
-        {
-            Ok(copies) => rendered.extend(copies),
-            Err(why) => return Seen::Unknown(why),
-        }
-        live.around = match read_objects(&self.client, &self.namespace, &rendered).await {
-            Ok(around) => around,
-            Err(error) => return Seen::Unknown(error.to_string()),
-        };
-        let mut due = self.due(live, &rendered);
-        // Update the pod template last, so that new pods find the objects that it refers to. The
-        // pods must have been read, because they determine which certificates the template may use.
-        if let (Some(Some(there)), Seen::Known(_)) = (live.set.known(), pods)
-            && due.is_empty()
-            && !is_held(there, &set, in_force)
-            && (is_left(there, &live.names)
-                || self.set_differs(there, &set, cluster.spec.update.adopt_operator_changes))
-        {
-            due.push(set_id(&self.name));
-        }
-        live.rendered = rendered;
-        live.rendered_set = Some(set);
-        Seen::Known(due)
-    }
-
-    /// Returns the IDs of the supporting objects that differ, in the order of rendering.
-    pub(super) fn due(&self, live: &LiveObjects, rendered: &[Object]) -> Vec<String> {
-        let differs = |object: &&Object| match (&object.body, live.around.get(&object.id)) {
-            (None, there) => there.is_some_and(|there| is_ours(there, &live.names)),
-            (Some(_), None) => true,
-            (Some(body), Some(there)) => {
-                !self.is_applied(&object.id, &object.digest, there)
-                    && !drift::is_as_rendered(there, body, &object.digest)
-            }
-        };
-        let due = rendered.iter().filter(differs);
-        due.map(|object| object.id.clone()).collect()
-    }
-
-    /// Returns whether the live object is unchanged since the operator applied this digest.
-    fn is_applied(&self, id: &str, digest: &str, live: &Value) -> bool {
-        let version = live["metadata"]["resourceVersion"].as_str();
-        self.applied
-            .get(id)
-            .is_some_and(|(applied, at)| applied == digest && version == Some(at.as_str()))
-    }
-
-    /// Returns whether the template must be replaced. A template that another operator version
-    /// rendered from the same spec is kept, unless `adopts` is set (H42).
-    fn set_differs(&self, live: &Value, set: &Set, adopts: bool) -> bool {
-        let same_spec = drift::annotation(live, INPUTS) == Some(&set.inputs);
-        let same_template = drift::annotation(live, objects::RENDERED) == Some(&set.digest);
-        if same_spec && !same_template && !adopts {
-            return false;
-        }
-        if self.is_applied(&set_id(&self.name), &set.digest, live) {
-            return false;
-        }
-        let spec = |field: &str| {
-            let (live, ours) = (&live["spec"][field], &set.body["spec"][field]);
-            drift::holds(live, ours, false)
-        };
-        let untouched = spec("template") && spec("updateStrategy");
-        !(same_spec && same_template && untouched)
-    }
-}
-
-/// Returns the live counterparts of rendered objects, by ID.
-pub(super) async fn read_objects(
-    client: &Client,
-    namespace: &str,
-    rendered: &[Object],
-) -> Result<BTreeMap<String, Value>, Error> {
-    let reads = rendered.iter().map(|object| async move {
-        let api = object.api(client, namespace);
-        let doing = format!("{} cannot be read", object.id);
-        let live = call(&doing, api.get_opt(&object.name)).await?;
-        Ok::<_, Error>((object.id.clone(), live))
-    });
-    let mut found = BTreeMap::new();
-    for read in join_all(reads).await {
-        let (id, live) = read?;
-        if let Some(live) = live {
-            let live = serde_json::to_value(&live)
-                .map_err(|error| Error::Unreadable(format!("{id}: {error}")))?;
-            found.insert(id, live);
-        }
-    }
-    Ok(found)
-}
-
-/// Returns whether a required PodDisruptionBudget differs from the rendered one or is unknown.
-fn is_budget_due(rendered: &[Object], due: &Seen<Vec<String>>) -> bool {
-    let is_budget = |object: &&Object| object.resource.kind == "PodDisruptionBudget";
-    let Seen::Known(due) = due else { return true };
-    let wanted = rendered.iter().filter(|object| object.body.is_some());
-    wanted
-        .filter(is_budget)
-        .any(|object| due.contains(&object.id))
 }
 
 /// Returns how many ordinals could have a pod or a PVC, according to the spec and the status.
@@ -530,42 +348,6 @@ fn encryption(
         now_s,
     };
     Encryption::Offered(Seen::Known(tls::view(secrets, &around)))
-}
-
-/// Returns whether the StatefulSet keeps its template. A quorum recovery needs the new one.
-fn is_held(live: &Value, wanted: &Set, in_force: &InForce) -> bool {
-    let has_same_epoch = template::epoch(&live["spec"]["template"])
-        == template::epoch(&wanted.body["spec"]["template"]);
-    in_force.holds_template && has_same_epoch || template::is_rolled_back(live, wanted)
-}
-
-/// Returns the capacities of the volumes of the StatefulSet's pods.
-fn capacities(volumes: &Seen<BTreeMap<Slot, VolumeView>>, slots: &Seen<SlotsView>) -> Vec<u64> {
-    let count = slots.known().and_then(|slots| slots.count);
-    // A hibernated cluster has no pods, and all of its volumes count.
-    let count = count.filter(|count| *count > 0).unwrap_or(u32::MAX);
-    let volumes = volumes.known().into_iter().flatten();
-    let used = volumes.filter(|(slot, _)| slot.0 < count);
-    used.filter_map(|(_, it)| it.capacity_bytes).collect()
-}
-
-fn grows(record: &Record, membership: &Seen<MembershipView>) -> bool {
-    let newcomer = record.operation.as_ref().and_then(Operation::newcomer);
-    let mut members = membership.known().into_iter().flat_map(|it| &it.members);
-    let has_learner = members.any(|(_, member)| member.role == Role::Learner);
-    !record.is_bootstrapped() || newcomer.is_some() || has_learner
-}
-
-/// Returns the current number of voters, or the last published one if the membership is unknown.
-fn voters(membership: &Seen<MembershipView>, stored: &crate::crd::KvClusterStatus) -> u32 {
-    match membership {
-        Seen::Known(view) => {
-            let members = view.members.values();
-            let voters = members.filter(|member| member.role == Role::Voter).count();
-            u32::try_from(voters).unwrap_or(u32::MAX)
-        }
-        Seen::Unknown(_) => u32::try_from(stored.replicas.unwrap_or(0)).unwrap_or(0),
-    }
 }
 
 fn object_view(object: &KvCluster, left: bool, keyspaces: Seen<Vec<String>>) -> ObjectView {

@@ -10,10 +10,30 @@ use super::access::{call, failed};
 use super::apply::{delete, merge, post};
 use super::names::{ANNOTATION_WITHDRAWN_AT, LABEL_EPOCH, LABEL_ROLE, role_name};
 use super::platform::{Kubernetes, LiveObjects, Observation};
-use crate::ids::{Slot, SlotUid};
+use crate::ids::{MemberId, Slot, SlotUid};
 use crate::observed::Role;
 
 impl Kubernetes {
+    /// Stops a pod. `asking` is its voter, if that serves and the others keep a quorum without it.
+    pub(super) async fn stop_pod(
+        &mut self,
+        observation: &Observation,
+        slot: Slot,
+        uid: &SlotUid,
+        asking: Option<MemberId>,
+    ) -> Result<(), Error> {
+        let live = &observation.live;
+        if asking.is_some() {
+            let members = self.members()?;
+            members.ask_to_stop(&observation.observed, asking).await?;
+            self.evict_pod(live, slot, uid).await
+        } else if let Some(version) = live.unready_pods.get(&slot) {
+            self.delete_unchanged_pod(live, slot, uid, version).await
+        } else {
+            self.delete_pod(live, slot, uid).await
+        }
+    }
+
     pub(super) async fn delete_pod(
         &self,
         live: &LiveObjects,
@@ -26,7 +46,7 @@ impl Kubernetes {
 
     /// Deletes a pod unless it has changed. A pass can take seconds when members do not respond,
     /// and the pod may have become ready since it was read.
-    pub(super) async fn delete_unchanged_pod(
+    async fn delete_unchanged_pod(
         &self,
         live: &LiveObjects,
         slot: Slot,
@@ -46,12 +66,7 @@ impl Kubernetes {
 
     /// Deletes a pod if the disruption budget allows it. A member that a node drain has just
     /// evicted still serves for a moment, so only the API server knows that it is about to stop.
-    pub(super) async fn evict_pod(
-        &self,
-        live: &LiveObjects,
-        slot: Slot,
-        uid: &SlotUid,
-    ) -> Result<(), Error> {
+    async fn evict_pod(&self, live: &LiveObjects, slot: Slot, uid: &SlotUid) -> Result<(), Error> {
         let name = live.names.pod(slot);
         let eviction = json!({
             "apiVersion": "policy/v1",

@@ -12,6 +12,7 @@ use super::apply::{patch, set_id, set_version};
 use super::drift::annotation;
 use super::objects::{INPUTS, RENDERED, Set};
 use super::platform::{Kubernetes, LiveObjects, Observation};
+use crate::observed::{Seen, SlotsView};
 
 /// Annotation: the last template that every pod had, with its digests, as JSON.
 const PREVIOUS: &str = "quorate.dev/previous-template";
@@ -24,13 +25,22 @@ pub(super) fn is_rolled_back(live: &Value, wanted: &Set) -> bool {
 }
 
 /// Returns the previous template, unless it is from before a quorum recovery.
-pub(super) fn previous(live: &Value) -> Option<Value> {
+fn previous(live: &Value) -> Option<Value> {
     let previous: Value = serde_json::from_str(annotation(live, PREVIOUS)?).ok()?;
     (epoch(&previous["template"]) == epoch(&live["spec"]["template"])).then_some(previous)
 }
 
 pub(super) fn epoch(template: &Value) -> &Value {
     &template["metadata"]["labels"][super::LABEL_EPOCH]
+}
+
+/// Tells the planner whether the template can be rolled back, or already was.
+pub(super) fn note_rollback(live: &LiveObjects, slots: &mut Seen<SlotsView>) {
+    if let (Seen::Known(slots), Some(wanted)) = (slots, &live.rendered_set) {
+        let set = live_set(live);
+        slots.can_roll_back = previous(&set).is_some();
+        slots.is_rolled_back = is_rolled_back(&set, wanted);
+    }
 }
 
 fn live_set(live: &LiveObjects) -> Value {

@@ -893,17 +893,7 @@ impl Around {
             };
             group.directories.entry(uid).or_insert(fresh);
             if !bound {
-                let at = store.time();
-                let (second, third) = self.network;
-                let ip = Ipv4Addr::new(127, second, third, slot + 1).to_string();
-                pod["status"] = json!({
-                    "phase": "Running",
-                    "podIP": ip,
-                    "conditions": [{"type": "PodScheduled", "status": "True",
-                                    "lastTransitionTime": at}],
-                    "containerStatuses": [{"name": "quorate", "image": "i", "imageID": "i",
-                        "ready": true, "restartCount": 0, "state": {"running": {}}}],
-                });
+                pod["status"] = self.running_status(slot, &store.time());
             }
             store.put(&format!("{}/{name}", collection("pods")), pod);
         }
@@ -913,6 +903,17 @@ impl Around {
         (group.running, group.told) = (running, told);
         group.elect();
         Self::report_ready(&group, store);
+    }
+
+    fn running_status(&self, slot: u8, since: &str) -> Value {
+        let (second, third) = self.network;
+        json!({
+            "phase": "Running",
+            "podIP": Ipv4Addr::new(127, second, third, slot + 1).to_string(),
+            "conditions": [{"type": "PodScheduled", "status": "True", "lastTransitionTime": since}],
+            "containerStatuses": [{"name": "quorate", "image": "i", "imageID": "i",
+                "ready": true, "restartCount": 0, "state": {"running": {}}}],
+        })
     }
 
     /// The kubelet's readiness probe: a voter that can read linearizably.

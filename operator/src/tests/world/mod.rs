@@ -620,17 +620,11 @@ impl World {
                 volume.released = true;
                 Ok(())
             }
-            Step::SetSlots { count, was } => {
-                if self.count != *was {
-                    return Err("conflict".to_owned());
-                }
-                if self.count.is_none() {
-                    self.template_bytes = Some(self.desired.storage_bytes);
-                }
-                self.count = Some(*count);
-                self.lives.retain(|slot, _| slot.0 < *count);
+            Step::SetSlots { count, was } if self.count == *was => {
+                self.set_slots(*count);
                 Ok(())
             }
+            Step::SetSlots { .. } => return Err("conflict".to_owned()),
             Step::OrphanSlots => {
                 self.count = None;
                 self.lives.values_mut().for_each(|life| life.orphan = true);
@@ -673,6 +667,14 @@ impl World {
         };
         self.settle();
         result
+    }
+
+    fn set_slots(&mut self, count: u32) {
+        if self.count.is_none() {
+            self.template_bytes = Some(self.desired.storage_bytes);
+        }
+        self.count = Some(count);
+        self.lives.retain(|slot, _| slot.0 < count);
     }
 
     /// Fails a step whose name is in `refused`, and postpones its retry.

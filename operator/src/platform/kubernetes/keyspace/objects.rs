@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use super::super::access::call;
 use super::super::apply::delete;
+use super::super::compare::read_objects;
 use super::super::names::FIELD_MANAGER;
 use super::super::objects::copies::COPIES;
 use super::super::objects::{Object, keyspace as render};
-use super::super::observe::read_objects;
 use super::super::tls::TenantCredentials;
 use super::super::{Error, drift};
 use super::Keyspaces;

@@ -1,0 +1,269 @@
+//! Renders a cluster's objects, and finds those that differ from the live ones.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Client, ResourceExt as _};
+use serde_json::Value;
+
+use super::access::call;
+use super::apply::{is_left, is_ours, set_id};
+use super::names::Names;
+use super::objects::{self, INPUTS, Inputs, Object, Set};
+use super::platform::{Kubernetes, LiveObjects};
+use super::unused::Pods;
+use super::{Error, drift, template, tls};
+use crate::crd::{ANNOTATION_RESTARTED_AT, KvCluster, TlsMode, TlsSpec};
+use crate::desired::Sizes;
+use crate::ids::Slot;
+use crate::observed::{MembershipView, NodeView, Quota, Role, Seen, SlotsView, VolumeView};
+use crate::record::{Operation, Record};
+
+/// What the objects depend on, besides the spec.
+pub(super) struct InForce<'a> {
+    record: &'a Record,
+    tls: &'a TlsSpec,
+    voters: u32,
+    grows: bool,
+    pub quota: Quota,
+    /// If the pods or PVCs could not be read, the members keep their settings.
+    is_quota_known: bool,
+    /// Whether the data does not fit into the memory limit of the spec.
+    holds_template: bool,
+}
+
+/// The members and their volumes, as one pass has read them.
+pub(super) struct Found<'a> {
+    pub membership: &'a Seen<MembershipView>,
+    pub nodes: &'a BTreeMap<Slot, Seen<NodeView>>,
+    pub slots: &'a Seen<SlotsView>,
+    pub volumes: &'a Seen<BTreeMap<Slot, VolumeView>>,
+}
+
+impl<'a> InForce<'a> {
+    pub fn new(cluster: &KvCluster, record: &'a Record, tls: &'a TlsSpec, found: &Found) -> Self {
+        let sizes = Sizes::of(&cluster.spec);
+        InForce {
+            record,
+            tls,
+            voters: voters(found.membership, cluster),
+            grows: grows(record, found.membership),
+            quota: sizes.quota(found.nodes, capacities(found.volumes, found.slots)),
+            is_quota_known: found.slots.known().is_some(),
+            holds_template: sizes.memory_refusal(found.nodes).is_some(),
+        }
+    }
+}
+
+impl Kubernetes {
+    /// Renders the objects, and returns the IDs of those that differ from the live ones.
+    pub(super) async fn compare(
+        &mut self,
+        cluster: &KvCluster,
+        live: &mut LiveObjects,
+        in_force: &InForce<'_>,
+        pods: &Pods,
+    ) -> Seen<Vec<String>> {
+        let InForce { record, tls, .. } = *in_force;
+        if cluster.metadata.deletion_timestamp.is_some() {
+            return Seen::Known(Vec::new());
+        }
+        let wanted = cluster.spec.tls.peer.mode != TlsMode::Disabled;
+        if wanted != tls::peers_are_secure(cluster, record) {
+            // Peer TLS cannot be toggled, because members with and without it cannot communicate.
+            return Seen::Unknown(
+                "spec.tls.peer.mode cannot be switched on or off once the cluster exists; set it \
+                 back"
+                    .to_owned(),
+            );
+        }
+        let (mut rendered, set) = match render(cluster, &live.names, in_force) {
+            Ok(both) => both,
+            Err(why) => return Seen::Unknown(format!("they cannot be rendered: {why}")),
+        };
+        rendered.extend(self.unused_settings(live, &rendered, pods).await);
+        // Only a spec change can make a Certificate obsolete, so check once per generation.
+        if self.certificates_checked != cluster.metadata.generation {
+            let unused = self.unused_certificates(&live.names, tls).await;
+            if unused.as_ref().is_some_and(Vec::is_empty) && *tls == cluster.spec.tls {
+                self.certificates_checked = cluster.metadata.generation;
+            }
+            let is_new = |object: &Object| rendered.iter().all(|wanted| wanted.id != object.id);
+            let unused: Vec<Object> = unused.into_iter().flatten().filter(is_new).collect();
+            rendered.extend(unused);
+        }
+        let secrets = live.secrets.iter().flat_map(|all| all.left(&live.names));
+        rendered.extend(secrets.map(|name| objects::taken_over::<Secret>(&live.names, name)));
+        let wanted = &cluster.spec.client_secrets;
+        match self
+            .client_secrets(&live.names, wanted, live.secrets.as_ref())
+            .await
+        {
+            Ok(copies) => rendered.extend(copies),
+            Err(why) => return Seen::Unknown(why),
+        }
+        live.around = match read_objects(&self.client, &self.namespace, &rendered).await {
+            Ok(around) => around,
+            Err(error) => return Seen::Unknown(error.to_string()),
+        };
+        let mut due = self.due(live, &rendered);
+        // Update the pod template last, so that new pods find the objects that it refers to. The
+        // pods must have been read, because they determine which certificates the template may use.
+        if let (Some(Some(there)), Seen::Known(_)) = (live.set.known(), pods)
+            && due.is_empty()
+            && !is_held(there, &set, in_force)
+            && (is_left(there, &live.names)
+                || self.set_differs(there, &set, cluster.spec.update.adopt_operator_changes))
+        {
+            due.push(set_id(&self.name));
+        }
+        live.rendered = rendered;
+        live.rendered_set = Some(set);
+        Seen::Known(due)
+    }
+
+    /// Returns the IDs of the supporting objects that differ, in the order of rendering.
+    pub(super) fn due(&self, live: &LiveObjects, rendered: &[Object]) -> Vec<String> {
+        let differs = |object: &&Object| match (&object.body, live.around.get(&object.id)) {
+            (None, there) => there.is_some_and(|there| is_ours(there, &live.names)),
+            (Some(_), None) => true,
+            (Some(body), Some(there)) => {
+                !self.is_applied(&object.id, &object.digest, there)
+                    && !drift::is_as_rendered(there, body, &object.digest)
+            }
+        };
+        let due = rendered.iter().filter(differs);
+        due.map(|object| object.id.clone()).collect()
+    }
+
+    /// Returns whether the live object is unchanged since the operator applied this digest.
+    fn is_applied(&self, id: &str, digest: &str, live: &Value) -> bool {
+        let version = live["metadata"]["resourceVersion"].as_str();
+        self.applied
+            .get(id)
+            .is_some_and(|(applied, at)| applied == digest && version == Some(at.as_str()))
+    }
+
+    /// Returns whether the template must be replaced. A template that another operator version
+    /// rendered from the same spec is kept, unless `adopts` is set (H42).
+    fn set_differs(&self, live: &Value, set: &Set, adopts: bool) -> bool {
+        let same_spec = drift::annotation(live, INPUTS) == Some(&set.inputs);
+        let same_template = drift::annotation(live, objects::RENDERED) == Some(&set.digest);
+        if same_spec && !same_template && !adopts {
+            return false;
+        }
+        if self.is_applied(&set_id(&self.name), &set.digest, live) {
+            return false;
+        }
+        let spec = |field: &str| {
+            let (live, ours) = (&live["spec"][field], &set.body["spec"][field]);
+            drift::holds(live, ours, false)
+        };
+        let untouched = spec("template") && spec("updateStrategy");
+        !(same_spec && same_template && untouched)
+    }
+}
+
+/// Renders the supporting objects, and the StatefulSet with the certificates that are in effect.
+fn render(
+    cluster: &KvCluster,
+    names: &Names,
+    in_force: &InForce,
+) -> Result<(Vec<Object>, Set), String> {
+    let restarted_at = cluster.annotations().get(ANNOTATION_RESTARTED_AT);
+    let inputs = Inputs {
+        names,
+        spec: &cluster.spec,
+        epoch: in_force.record.epoch_due(),
+        voters: in_force.voters,
+        grows: in_force.grows,
+        quota_bytes: in_force.quota.bytes,
+        restarted_at: restarted_at.map(String::as_str),
+        exists: in_force.record.is_bootstrapped(),
+    };
+    let mut rendered = objects::render(&inputs)?;
+    if !in_force.is_quota_known {
+        rendered.retain(|object| object.id != objects::settings_id(&inputs));
+    }
+    let mut spec = cluster.spec.clone();
+    spec.tls.clone_from(in_force.tls);
+    let inputs = Inputs {
+        spec: &spec,
+        ..inputs
+    };
+    Ok((rendered, objects::set(&inputs)?))
+}
+
+/// Returns the live counterparts of rendered objects, by ID.
+pub(super) async fn read_objects(
+    client: &Client,
+    namespace: &str,
+    rendered: &[Object],
+) -> Result<BTreeMap<String, Value>, Error> {
+    let reads = rendered.iter().map(|object| async move {
+        let api = object.api(client, namespace);
+        let doing = format!("{} cannot be read", object.id);
+        let live = call(&doing, api.get_opt(&object.name)).await?;
+        Ok::<_, Error>((object.id.clone(), live))
+    });
+    let mut found = BTreeMap::new();
+    for read in join_all(reads).await {
+        let (id, live) = read?;
+        if let Some(live) = live {
+            let live = serde_json::to_value(&live)
+                .map_err(|error| Error::Unreadable(format!("{id}: {error}")))?;
+            found.insert(id, live);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns whether a required PodDisruptionBudget differs from the rendered one or is unknown.
+pub(super) fn is_budget_due(rendered: &[Object], due: &Seen<Vec<String>>) -> bool {
+    let is_budget = |object: &&Object| object.resource.kind == "PodDisruptionBudget";
+    let Seen::Known(due) = due else { return true };
+    let wanted = rendered.iter().filter(|object| object.body.is_some());
+    wanted
+        .filter(is_budget)
+        .any(|object| due.contains(&object.id))
+}
+
+/// Returns whether the StatefulSet keeps its template. A quorum recovery needs the new one.
+fn is_held(live: &Value, wanted: &Set, in_force: &InForce) -> bool {
+    let has_same_epoch = template::epoch(&live["spec"]["template"])
+        == template::epoch(&wanted.body["spec"]["template"]);
+    in_force.holds_template && has_same_epoch || template::is_rolled_back(live, wanted)
+}
+
+/// Returns the capacities of the volumes of the StatefulSet's pods.
+fn capacities(volumes: &Seen<BTreeMap<Slot, VolumeView>>, slots: &Seen<SlotsView>) -> Vec<u64> {
+    let count = slots.known().and_then(|slots| slots.count);
+    // A hibernated cluster has no pods, and all of its volumes count.
+    let count = count.filter(|count| *count > 0).unwrap_or(u32::MAX);
+    let volumes = volumes.known().into_iter().flatten();
+    let used = volumes.filter(|(slot, _)| slot.0 < count);
+    used.filter_map(|(_, it)| it.capacity_bytes).collect()
+}
+
+fn grows(record: &Record, membership: &Seen<MembershipView>) -> bool {
+    let newcomer = record.operation.as_ref().and_then(Operation::newcomer);
+    let mut members = membership.known().into_iter().flat_map(|it| &it.members);
+    let has_learner = members.any(|(_, member)| member.role == Role::Learner);
+    !record.is_bootstrapped() || newcomer.is_some() || has_learner
+}
+
+/// Returns the current number of voters, or the last published one if the membership is unknown.
+fn voters(membership: &Seen<MembershipView>, cluster: &KvCluster) -> u32 {
+    match membership {
+        Seen::Known(view) => {
+            let members = view.members.values();
+            let voters = members.filter(|member| member.role == Role::Voter).count();
+            u32::try_from(voters).unwrap_or(u32::MAX)
+        }
+        Seen::Unknown(_) => {
+            let published = cluster.status.as_ref().and_then(|status| status.replicas);
+            u32::try_from(published.unwrap_or(0)).unwrap_or(0)
+        }
+    }
+}
