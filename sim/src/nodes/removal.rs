@@ -9,6 +9,7 @@ use super::plain_calls::{is_in_effect, send};
 use super::world::{World, sleep_ms};
 use crate::violation::{Violation, ensure};
 use quorate_base::env::sim::Tape;
+use quorate_node::sim::errors;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -38,7 +39,8 @@ pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
     let leader = voters
         .iter()
         .find(|(voter, _)| Some(voter.id) == leader_id && voter.id != member.id);
-    if let Some((_, leader)) = leader.filter(|_| tape.chance(500)) {
+    let delayed = leader.filter(|_| tape.chance(500));
+    if let Some((_, leader)) = delayed {
         let leader = Arc::clone(leader);
         let removed = Arc::clone(removed);
         world.spawn(move |world, tape| delay(world, &leader, &removed, tape));
@@ -47,7 +49,13 @@ pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
     let result = send(through, change.clone());
     world.is_admin_paused.store(false, Ordering::Relaxed);
     let is_removed = matches!(&result, Some(Ok(view)) if is_in_effect(&change, view));
-    ensure(is_removed, "removal-succeeds", || {
+    // With two voters, the delay takes the quorum away. If it starts during the drain, the leader
+    // steps down before it has proposed anything, and the call must say so.
+    let has_lost_quorum = delayed.is_some() && voters.len() == 2;
+    let was_never_started = matches!(&result, Some(Err(error)) if *error == errors::LEADER_CHANGED)
+        && world.voters().iter().any(|(it, _)| it.id == member.id);
+    let holds = is_removed || has_lost_quorum && was_never_started;
+    ensure(holds, "removal-succeeds", || {
         format!(
             "the removal of {} through {} returned {result:?}",
             removed.name, through.name
