@@ -5945,6 +5945,31 @@ spec:
                 format: int32
                 nullable: true
                 type: integer
+              usage:
+                description: Size of the data and its limits, as the members last reported them.
+                nullable: true
+                properties:
+                  inUseBytes:
+                    default: 0
+                    description: Size of the data that counts toward the quota.
+                    minimum: 0.0
+                    type: integer
+                  memoryLimitBytes:
+                    default: 0
+                    description: Memory limit.
+                    minimum: 0.0
+                    type: integer
+                  memoryNeededBytes:
+                    default: 0
+                    description: Smallest memory limit that holds the data.
+                    minimum: 0.0
+                    type: integer
+                  quotaBytes:
+                    default: 0
+                    description: Quota.
+                    minimum: 0.0
+                    type: integer
+                type: object
               version:
                 description: Versions of the members.
                 nullable: true

@@ -126,6 +126,20 @@ fn every_flag_is_accepted_in_a_manifest_unless_the_operator_sets_it_or_has_a_fie
 }
 
 #[test]
+fn variable_does_not_excuse_an_invalid_reloadable_setting() {
+    let manifest = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {name: a}\n\
+                    spec: {config: {log-level: loud}, env: [{name: ETCD_LOG_LEVEL, value: info}]}";
+    let args = ["operator", "check", "/dev/stdin"].map(str::to_owned);
+    let dir = tempfile::tempdir().unwrap();
+    let output = crate::guard::run(&args, manifest.as_bytes(), dir.path());
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("log-level"),
+        "{said}"
+    );
+}
+
+#[test]
 fn etcdctl_spellings_that_do_not_work_get_a_hint() {
     check("etcdctl.txt");
 }

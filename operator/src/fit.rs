@@ -4,7 +4,7 @@
 //! all writes as soon as one member has it. Such a value is held back. Only lowering is rejected: a
 //! cluster that has filled its present limit can still be restarted, upgraded and given more.
 //!
-//! Pure. A member that does not respond, or is too old to report its memory, holds nothing back.
+//! Pure. A member that is too old to report its memory holds no memory limit back.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ use crate::desired::Sizes;
 use crate::ids::Slot;
 use crate::observed::{NodeView, Quota, Seen};
 use crate::quantity::{bytes, show_bytes};
+use crate::record::{Record, Usage};
 use crate::settings::history_bytes;
 
 /// The smallest memory limit that a member can keep.
@@ -22,7 +23,36 @@ pub const MEMORY_BYTES_MIN: u64 = 128 << 20;
 /// The maximum default quota, in bytes. As in etcd, it is limited because keys are held in memory.
 const QUOTA_BYTES_MAX: u64 = 2 << 30;
 
-type Nodes = BTreeMap<Slot, Seen<NodeView>>;
+impl Usage {
+    /// Returns what the ready members report. While none is ready, the last report stands.
+    pub fn of(nodes: &BTreeMap<Slot, Seen<NodeView>>, record: &Record) -> Option<Usage> {
+        let ready = nodes.values().filter_map(Seen::known).filter(|it| it.ready);
+        let ready = Vec::from_iter(ready);
+        if ready.is_empty() {
+            return record.last_usage;
+        }
+        let highest = |value: fn(&NodeView) -> Option<u64>| {
+            ready.iter().filter_map(|it| value(it)).max().unwrap_or(0)
+        };
+        Some(Usage {
+            memory_needed_bytes: highest(|it| Some(it.memory?.needed_bytes)),
+            memory_limit_bytes: highest(|it| {
+                Some(it.memory?.limit_bytes.max(it.memory?.start_limit_bytes))
+            }),
+            in_use_bytes: highest(|it| Some(it.storage?.in_use_bytes)),
+            quota_bytes: highest(|it| Some(it.storage?.quota_bytes)),
+        })
+    }
+
+    /// Rounds the size of the data up to mebibytes, so that small changes cause no status write.
+    pub const fn rounded_up(self) -> Usage {
+        Usage {
+            memory_needed_bytes: self.memory_needed_bytes.next_multiple_of(1 << 20),
+            in_use_bytes: self.in_use_bytes.next_multiple_of(1 << 20),
+            ..self
+        }
+    }
+}
 
 impl Sizes {
     pub fn of(spec: &KvClusterSpec) -> Sizes {
@@ -49,12 +79,11 @@ impl Sizes {
     }
 
     /// Returns why the members must keep their present memory limit, if they must.
-    pub fn memory_refusal(&self, nodes: &Nodes) -> Option<String> {
+    pub fn memory_refusal(&self, usage: Option<Usage>) -> Option<String> {
         let (limit, field) = self.memory?;
         let effective = limit.max(MEMORY_BYTES_MIN);
-        let reports = nodes.values().filter_map(|node| node.known()?.memory);
-        let lowered = reports.filter(|it| effective < it.limit_bytes.max(it.start_limit_bytes));
-        let needed = lowered.map(|it| it.needed_bytes).max()?;
+        let usage = usage.filter(|it| effective < it.memory_limit_bytes)?;
+        let needed = usage.memory_needed_bytes;
         (effective < needed).then(|| {
             format!(
                 "{field} is {}, but the keys, their history and the leases need a limit of at \
@@ -75,11 +104,10 @@ impl Sizes {
     }
 
     /// Returns the wanted quota, unless that would lower it below the stored data.
-    pub fn quota(&self, nodes: &Nodes, capacities: impl IntoIterator<Item = u64>) -> Quota {
+    pub fn quota(&self, usage: Option<Usage>, capacities: impl IntoIterator<Item = u64>) -> Quota {
         let wanted = self.wanted_quota(capacities);
-        let reports = || nodes.values().filter_map(|node| node.known()?.storage);
-        let present = reports().map(|it| it.quota_bytes).max().unwrap_or(0);
-        let in_use = reports().map(|it| it.in_use_bytes).max().unwrap_or(0);
+        let present = usage.map_or(0, |it| it.quota_bytes);
+        let in_use = usage.map_or(0, |it| it.in_use_bytes);
         if wanted >= present || wanted > in_use {
             return Quota {
                 bytes: wanted,

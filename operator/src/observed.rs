@@ -181,6 +181,8 @@ pub struct InstanceView {
     pub host: Option<String>,
     /// The zone of that node, if the Kubernetes cluster is known to have several.
     pub zone: Option<String>,
+    /// The memory limit of the member's container. `None` if it has none, or is a local process.
+    pub memory_limit_bytes: Option<u64>,
     /// Whether no StatefulSet owns the pod, so that none would recreate or stop it.
     pub orphan: bool,
 }

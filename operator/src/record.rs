@@ -46,6 +46,23 @@ pub struct Record {
     /// The members by pod ordinal, as last published. They are the fallback while no member
     /// responds, for example to scale up a StatefulSet that was scaled down externally.
     pub last_members: BTreeMap<Slot, LastMember>,
+    /// The size of the data, as last published.
+    pub last_usage: Option<Usage>,
+}
+
+/// What the data needs and what the members have. Each value is the highest of any member, or 0 if
+/// none reports it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Usage {
+    /// Smallest memory limit that holds the data.
+    pub memory_needed_bytes: u64,
+    /// Memory limit.
+    pub memory_limit_bytes: u64,
+    /// Size of the data that counts toward the quota.
+    pub in_use_bytes: u64,
+    /// Quota.
+    pub quota_bytes: u64,
 }
 
 /// An entry of `status.members`, as last published.

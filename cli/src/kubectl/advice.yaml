@@ -138,15 +138,21 @@
           commands: ["kubectl describe pod {pod} {-n}"]
     - reasons: [UpdateStalled]
       kind: Problem
-      meaning: A pod was restarted with the latest template and has not become ready. The operator restarts no other pod.
+      meaning: A pod was restarted with the latest template and has not become ready, or a PodDisruptionBudget does not allow its restart. The operator restarts no other pod.
       remedies:
         - *memory
+        - when: cannot be stopped for the update
+          text: Make the other pods ready, or relax the budget.
+          commands: ["kubectl get poddisruptionbudgets {-n}"]
         - text: Read the member's log, then correct or revert the spec. The update continues automatically.
           commands: ["kubectl quorate logs {pod} {-n}"]
     - reasons: [DataDoesNotFit, UpdateRolledBack]
       kind: Problem
       meaning: The data exceeds a lower memory limit or quota in the spec, so the members keep their present one. See [Lower the memory limit or the quota](kubernetes/scale.md#lower-the-memory-limit-or-the-quota).
       remedies:
+        - when: was rolled back
+          text: Raise the memory limit. To try the same limit again, revert the spec, delete keys and compact first.
+          commands: ["kubectl edit kvc {name} {-n}"]
         - text: Raise the value that the message names, or delete keys and compact.
           commands: ["kubectl edit kvc {name} {-n}"]
     - reasons: [ForeignChange]

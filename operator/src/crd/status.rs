@@ -12,7 +12,7 @@ use super::backup_status::{BackupStatus, RestoreStatus};
 pub use super::operation::OperationStatus;
 use crate::condition::{Truth, Type};
 use crate::ids::{ClusterId, ClusterUuid, MemberId, Slot, UnixMs};
-use crate::record::{Backoff, BootstrapRecord, LastMember, PastRequest, Record, Recovery};
+use crate::record::{Backoff, BootstrapRecord, LastMember, PastRequest, Record, Recovery, Usage};
 
 /// The state of a cluster as last read, and the operator's records.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -60,6 +60,9 @@ pub struct KvClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub db_size: Option<String>,
+    /// Size of the data and its limits, as the members last reported them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
     /// State of the quorum, according to the last linearizable read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumStatus>,
@@ -131,6 +134,7 @@ impl KvClusterStatus {
             quorum_absent_since: quorum.since.filter(|_| quorum.state != "True"),
             config_index_seen: quorum.config_index.unwrap_or(0),
             last_members: members.filter_map(last_member).collect(),
+            last_usage: self.usage,
         }
     }
 

@@ -6,6 +6,7 @@
 //!
 //! Must not know: how a platform withdraws a pod.
 
+use super::guard::{CHOOSE_VICTIM, pass};
 use super::{Decision, Facts, Step, Verdict};
 use crate::ids::{MemberId, Slot};
 use crate::observed::{InstanceView, NodeState};
@@ -46,10 +47,15 @@ fn should_be_selected(facts: &Facts, slot: Slot, life: &InstanceView) -> Option<
     // Only a known membership can show that a member was removed.
     facts.membership?;
     match facts.member_in(slot) {
-        Some(member) => Some(departing(facts) != Some(member)),
+        Some(member) => Some(departing(facts) != Some(member) || is_needed(facts, member)),
         // The pod of a removed member stays ready for a few seconds, and is no voter (H38).
         None => life.ready.then_some(false),
     }
+}
+
+/// Returns whether the quorum depends on this voter, so that the budget must protect its pod.
+fn is_needed(facts: &Facts, member: MemberId) -> bool {
+    facts.voters.contains(&member) && pass(CHOOSE_VICTIM, facts, member, &mut Vec::new()).is_err()
 }
 
 /// Returns the member that the operation in progress removes.

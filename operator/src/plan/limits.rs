@@ -4,8 +4,12 @@
 //! does not report its memory, so an update is also checked after each member.
 
 use super::{Decision, Facts, Note, Reason, Step, Verdict, note};
-use crate::observed::{NodeView, Shortage};
+use crate::ids::Slot;
+use crate::observed::{InstanceView, Shortage};
 use crate::quantity::show_bytes;
+use crate::record::Usage;
+
+type Life<'a> = (&'a Slot, &'a InstanceView);
 
 /// Returns why the pods must not get the template of the spec, if they must not.
 fn held_template(facts: &Facts) -> Option<Note> {
@@ -16,7 +20,8 @@ fn held_template(facts: &Facts) -> Option<Note> {
                        the spec.";
         return Some(note(Reason::UpdateRolledBack, message));
     }
-    let refusal = facts.desired.sizes.memory_refusal(&facts.observed.nodes)?;
+    let usage = Usage::of(&facts.observed.nodes, &facts.observed.record);
+    let refusal = facts.desired.sizes.memory_refusal(usage)?;
     Some(note(Reason::DataDoesNotFit, refusal))
 }
 
@@ -31,32 +36,31 @@ pub(super) fn holds_update(facts: &Facts) -> bool {
         || exhausted_by_update(facts).is_some()
 }
 
-/// Returns the memory limit that stops writes, if an updated member is the one that has it.
+/// Returns the memory limit that stops writes, if there is evidence that the update has caused it.
+/// A cluster that was already full must still be able to restart, upgrade and grow.
 fn exhausted_by_update(facts: &Facts) -> Option<u64> {
-    let mut outdated: Vec<Option<&NodeView>> = Vec::new();
-    let mut updated: Vec<Option<&NodeView>> = Vec::new();
-    for (slot, life) in &facts.observed.slots.known()?.lives {
-        let node = facts.observed.nodes.get(slot).and_then(|it| it.known());
-        match life.outdated {
-            true => outdated.push(node),
-            false => updated.push(node),
-        }
-    }
-    let fits = |node: &Option<&NodeView>| {
-        let memory = (*node)?.memory?;
-        Some(memory.needed_bytes <= memory.limit_bytes)
-    };
-    let fit_before = outdated.iter().all(|node| fits(node) != Some(false));
-    let is_the_cause = updated.iter().any(|node| fits(node) == Some(false))
-        || outdated.iter().all(|node| fits(node) == Some(true));
-    if outdated.is_empty() || updated.is_empty() || !fit_before || !is_the_cause {
-        return None;
-    }
-    let mut nodes = outdated.iter().chain(&updated).flatten();
-    nodes.find_map(|node| match node.shortage? {
+    let mut nodes = facts.observed.nodes.values();
+    let bytes = nodes.find_map(|node| match node.known()?.shortage? {
         Shortage::Memory { bytes } => Some(bytes),
         Shortage::Quota { .. } | Shortage::Disk { .. } => None,
-    })
+    })?;
+    let lives = facts.observed.slots.known()?.lives.iter();
+    let (outdated, updated): (Vec<Life>, Vec<Life>) = lives.partition(|(_, life)| life.outdated);
+    let fits = |(slot, _): &Life| {
+        let memory = facts.observed.nodes.get(slot)?.known()?.memory?;
+        Some(memory.needed_bytes <= memory.limit_bytes)
+    };
+    let only_outdated_fit = updated.iter().any(|it| fits(it) == Some(false))
+        && outdated.iter().filter_map(fits).min() == Some(true);
+    // An older member does not report its memory, so its pod has to tell.
+    let smallest = |lives: &[Life]| {
+        let limits = lives.iter().map(|(_, life)| life.memory_limit_bytes);
+        limits.map(|limit| limit.unwrap_or(u64::MAX)).min()
+    };
+    let (before, after) = (smallest(&outdated)?, smallest(&updated)?);
+    // The kernel rounds a limit down to whole pages.
+    let is_lowered_to_it = after < before && after <= bytes.saturating_add(1 << 20);
+    (only_outdated_fit || is_lowered_to_it).then_some(bytes)
 }
 
 /// Rolls back an update that has stopped writes, and reports a change that is held back.

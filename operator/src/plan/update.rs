@@ -7,7 +7,8 @@
 
 use super::guard::{STOP, pass};
 use super::newcomer::label;
-use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, limits, note, replace, unread};
+use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, unread};
+use super::{certificates, limits, objects, replace};
 use crate::ids::{MemberId, Slot};
 use crate::observed::{InstanceView, LifeState, Role};
 use crate::record::{Operation, OperationKind, Restart, TransferAttempt, Update};
@@ -205,8 +206,12 @@ pub(super) fn resume(
         }
     }
     let due = voters.iter().filter(|(_, _, life)| due(life));
-    // Update followers from the highest ordinal down, and the leader last.
-    let next = due.max_by_key(|(slot, id, _)| (membership.leader != Some(*id), *slot));
+    // Unready pods go first, because they use up the disruption budget. Then update followers from
+    // the highest ordinal down, and the leader last.
+    let next = due.max_by_key(|(slot, id, life)| {
+        let is_unready = life.is_some_and(|life| !life.ready);
+        (is_unready, membership.leader != Some(*id), *slot)
+    });
     let Some((slot, id, Some(life))) = next else {
         return end(operation, Outcome::Done);
     };
@@ -260,6 +265,14 @@ fn stop(
                 ..update.clone()
             },
         );
+    }
+    // A disruption budget can reject the stop indefinitely, which must not hold up these rules.
+    for rule in [certificates::decide, objects::decide] {
+        if let Decision::Act(step) = rule(facts, verdicts)
+            && facts.postponed(&step).is_none()
+        {
+            return Decision::Act(step);
+        }
     }
     // With one or two voters, any stop loses the quorum, so skip the `CanStop` check.
     let asking = (facts.voters.len() > 2).then_some(id);

@@ -448,7 +448,9 @@ impl Store {
         for budget in self.all("poddisruptionbudgets").values() {
             let ready = self.ready_pods(&budget["spec"]["selector"]["matchLabels"]);
             let needed = budget["spec"]["minAvailable"].as_u64().unwrap_or(0);
-            if ready.contains(&name) && ready.len() as u64 <= needed {
+            // With `IfHealthyBudget`, even an unready pod needs a budget that is met.
+            let others = ready.iter().filter(|it| **it != name).count();
+            if (others as u64) < needed {
                 return refuse(429, "it would violate the pod's disruption budget");
             }
         }

@@ -32,7 +32,7 @@ use crate::ids::UnixMs;
 use crate::observed::{Observed, Seen};
 use crate::plan::{Facts, Failed, Plan, Reason, is_move, quorum};
 use crate::quantity::show_bytes;
-use crate::record::{OperationKind, Record};
+use crate::record::{OperationKind, Record, Usage};
 
 impl KvClusterStatus {
     /// Returns the conditions that tools display. The remaining ones repeat parts of these.
@@ -106,6 +106,7 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
         // Round up to mebibytes, so that small changes cause no status write.
         status.db_size = Some(show_bytes(largest.div_ceil(1 << 20) << 20));
     }
+    status.usage = Usage::of(&inputs.observed.nodes, inputs.record).map(Usage::rounded_up);
     status.ready = Some(format!("{ready}/{}", inputs.desired.replicas));
     status.version = Some(version(inputs, &previous, &status));
     status.storage = Some(storage(inputs));

@@ -13,7 +13,7 @@ use super::{Inputs, evidence, pending, placement, quorum_state, restore, room, s
 use crate::condition::{Reason, Truth};
 use crate::ids::MemberId;
 use crate::observed::{AuthView, Seen};
-use crate::plan::{Facts, Note, is_move};
+use crate::plan::{Facts, Note, Step, is_move};
 use crate::record::OperationKind;
 
 type Explanation = (Reason, String);
@@ -237,8 +237,24 @@ pub(super) fn foreign_member(facts: &Facts) -> Option<String> {
     ))
 }
 
-/// Reports the step of this pass if it has failed repeatedly.
+/// Reports an update that has not been allowed to stop its next pod before the deadline.
+fn overdue_stop(inputs: &Inputs) -> Option<Explanation> {
+    let OperationKind::Update(update) = &inputs.record.operation.as_ref()?.kind else {
+        return None;
+    };
+    let is_stop = matches!(inputs.plan.step, Some(Step::StopSlot { .. }));
+    let at = update.at.as_ref().filter(|_| is_stop)?;
+    let why = inputs.delay?.trim_end_matches('.');
+    let pod = format!("{}-{}", inputs.observed.object.name, at.slot);
+    let message = format!("{pod} cannot be stopped for the update: {why}.");
+    (inputs.observed.now >= at.deadline).then_some((Reason::UpdateStalled, message))
+}
+
+/// Reports the step of this pass if it has failed repeatedly, or has waited too long.
 fn failing(inputs: &Inputs) -> Option<Explanation> {
+    if let Some(said) = overdue_stop(inputs) {
+        return Some(said);
+    }
     let (why, step) = (inputs.failure?, inputs.plan.step.as_ref()?);
     let mut before = inputs.failed.iter();
     let repeated = before.any(|failed| failed.step == *step);

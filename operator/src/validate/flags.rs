@@ -9,6 +9,7 @@ use crate::arguments;
 use crate::crd::{CONFIG_WITH_FIELD, GIVEN_FLAGS, KvClusterSpec, RESERVED_CONFIG};
 use crate::settings::{Settings, auto_compaction};
 use k8s_openapi::api::core::v1::EnvVar;
+use quorate_api::settings::known;
 use std::collections::BTreeMap;
 
 /// The error message for a flag that the operator sets.
@@ -65,7 +66,8 @@ fn flag_of(variable: &str) -> Option<String> {
 fn parts(spec: &KvClusterSpec) -> Vec<(String, Command)> {
     let is_overridden = |key: &String| {
         let mut flags = spec.env.iter().filter_map(|it| flag_of(&it.name));
-        flags.any(|flag| flag == *key)
+        // A reloadable setting goes into the settings file, which overrides the variable.
+        known(key).is_none() && flags.any(|flag| flag == *key)
     };
     // A pod gets `spec.config` as variables. As flags, a misspelled name is an error.
     let config = spec.config.iter().filter(|(key, _)| !is_overridden(key));

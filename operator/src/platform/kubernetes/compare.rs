@@ -18,7 +18,7 @@ use crate::crd::{ANNOTATION_RESTARTED_AT, KvCluster, TlsMode, TlsSpec};
 use crate::desired::Sizes;
 use crate::ids::Slot;
 use crate::observed::{MembershipView, NodeView, Quota, Role, Seen, SlotsView, VolumeView};
-use crate::record::{Operation, Record};
+use crate::record::{Operation, Record, Usage};
 
 /// What the objects depend on, besides the spec.
 pub(super) struct InForce<'a> {
@@ -44,14 +44,15 @@ pub(super) struct Found<'a> {
 impl<'a> InForce<'a> {
     pub fn new(cluster: &KvCluster, record: &'a Record, tls: &'a TlsSpec, found: &Found) -> Self {
         let sizes = Sizes::of(&cluster.spec);
+        let usage = Usage::of(found.nodes, record);
         InForce {
             record,
             tls,
             voters: voters(found.membership, cluster),
             grows: grows(record, found.membership),
-            quota: sizes.quota(found.nodes, capacities(found.volumes, found.slots)),
+            quota: sizes.quota(usage, capacities(found.volumes, found.slots)),
             is_quota_known: found.slots.known().is_some(),
-            holds_template: sizes.memory_refusal(found.nodes).is_some(),
+            holds_template: sizes.memory_refusal(usage).is_some(),
         }
     }
 }
@@ -114,6 +115,7 @@ impl Kubernetes {
             && due.is_empty()
             && !is_held(there, &set, in_force)
             && (is_left(there, &live.names)
+                || template::has_rejection(there)
                 || self.set_differs(there, &set, cluster.spec.update.adopt_operator_changes))
         {
             due.push(set_id(&self.name));

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodCondition};
+use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaim, Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 
@@ -15,6 +15,7 @@ use super::names::{ANNOTATION_WITHDRAWN_AT, LABEL_EPOCH, LABEL_ROLE, PORT_CLIENT
 use crate::crd::MEMBER_CONTAINER;
 use crate::ids::{SlotUid, UnixMs, VolumeUid};
 use crate::observed::{InstanceView, LifeState, Pending, Role};
+use crate::quantity;
 
 /// The pod label that identifies the StatefulSet revision that the pod was created from.
 const REVISION: &str = "controller-revision-hash";
@@ -59,16 +60,25 @@ pub(super) fn view(
         trouble,
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         zone: None,
+        memory_limit_bytes: memory_limit_bytes(pod),
         orphan: !is_owned(pod),
         state,
     }
 }
 
+fn member(pod: &Pod) -> Option<&Container> {
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers.find(|container| container.name == MEMBER_CONTAINER)
+}
+
+fn memory_limit_bytes(pod: &Pod) -> Option<u64> {
+    let limits = member(pod)?.resources.as_ref()?.limits.as_ref()?;
+    quantity::bytes(&limits.get("memory")?.0)
+}
+
 /// Returns the epoch that the pod's member was started with.
 fn epoch(pod: &Pod) -> Option<u64> {
-    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let member = containers.find(|container| container.name == MEMBER_CONTAINER)?;
-    let mut arguments = member.args.iter().flatten();
+    let mut arguments = member(pod)?.args.iter().flatten();
     arguments.find_map(|argument| argument.strip_prefix("--epoch=")?.parse().ok())
 }
 

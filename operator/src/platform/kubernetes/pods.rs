@@ -26,11 +26,12 @@ impl Kubernetes {
         if asking.is_some() {
             let members = self.members()?;
             members.ask_to_stop(&observation.observed, asking).await?;
-            self.evict_pod(live, slot, uid).await
-        } else if let Some(version) = live.unready_pods.get(&slot) {
-            self.delete_unchanged_pod(live, slot, uid, version).await
-        } else {
-            self.delete_pod(live, slot, uid).await
+        }
+        match (live.unready_pods.get(&slot), asking) {
+            // The budget does not count an unready pod, but may still forbid its eviction.
+            (Some(version), _) => self.delete_unchanged_pod(live, slot, uid, version).await,
+            (None, Some(_)) => self.evict_pod(live, slot, uid).await,
+            (None, None) => self.delete_pod(live, slot, uid).await,
         }
     }
 

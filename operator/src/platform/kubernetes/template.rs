@@ -24,6 +24,11 @@ pub(super) fn is_rolled_back(live: &Value, wanted: &Set) -> bool {
     annotation(live, REJECTED) == Some(&wanted.inputs)
 }
 
+/// Returns whether any template is marked as rolled back. Applying another one removes the mark.
+pub(super) fn has_rejection(live: &Value) -> bool {
+    annotation(live, REJECTED).is_some()
+}
+
 /// Returns the previous template, unless it is from before a quorum recovery.
 fn previous(live: &Value) -> Option<Value> {
     let previous: Value = serde_json::from_str(annotation(live, PREVIOUS)?).ok()?;
@@ -62,7 +67,7 @@ impl Kubernetes {
         let is_proven = slots.is_some_and(|slots| {
             slots.revision.is_some() && slots.lives.values().all(|life| !life.outdated)
         });
-        if is_proven && annotation(&set, INPUTS) != Some(&wanted.inputs) {
+        if is_proven && annotation(&set, RENDERED) != Some(&wanted.digest) {
             let previous = json!({
                 "template": set["spec"]["template"],
                 "rendered": annotation(&set, RENDERED),

@@ -29,7 +29,7 @@ use crate::platform::io::{entropy, now};
 use crate::platform::members::{Answer, IDENTITY_TIMEOUT, leader_slot};
 use crate::platform::restore::{self, Source};
 use crate::reconcile::{Observation, Platform};
-use crate::record::Record;
+use crate::record::{Record, Usage};
 use crate::settings;
 use crate::validate::SettingsCheck;
 
@@ -278,7 +278,7 @@ impl Platform for Local {
             requests_stay: true,
             unreadable: self.unreadable.clone(),
         };
-        let quota = Sizes::of(&cluster.spec).quota(&nodes, []);
+        let quota = Sizes::of(&cluster.spec).quota(Usage::of(&nodes, &record), []);
         let settings = settings::file(&cluster.spec, quota.bytes);
         let objects_due = (!self.has_settings(&settings)).then(|| "the settings file".to_owned());
         let observed = Observed {
@@ -414,6 +414,7 @@ fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
         role_label: None,
         has_labels: false,
         withdrawn: None,
+        memory_limit_bytes: None,
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::api::collection;
-use super::passes::{message, replicas, serving};
+use super::passes::{message, replicas, serving, status};
 use super::sets::{Around, edit};
 
 fn endpoints(around: &Around) -> Vec<String> {
@@ -75,9 +75,44 @@ async fn update_waits_for_the_disruption_budget_and_says_so() {
         message(&around, "Reconciling"),
         "Stopping orders-2 has to wait: its PodDisruptionBudget allows no further disruption."
     );
+    // Other objects still follow the spec.
+    edit(
+        &around,
+        &json!({"spec": {"config": {"log-level": "debug"}}}),
+    );
+    operator.passes(5).await;
+    assert!(around.group().settings[&0].contains("debug"));
     // A scale-up that waits for the update must not raise the budget that the update waits for.
     edit(&around, &replicas(5));
     around.api.store().objects.remove(path);
     operator.converged().await;
     assert_eq!(endpoints(&around).len(), 5);
+}
+
+#[tokio::test]
+async fn update_replaces_unready_pods_first_because_they_use_up_the_budget() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 3).await;
+    let pods = around.api.store().all("pods").into_values();
+    let uids = pods.take(2).map(|pod| pod["metadata"]["uid"].clone());
+    around.group().failing_sidecars = uids.collect();
+    let change = json!({"spec": {"config": {"election-timeout": "2000"}}});
+    edit(&around, &change);
+    operator.converged().await;
+    assert_eq!(endpoints(&around).len(), 3);
+}
+
+#[tokio::test]
+async fn departing_pod_returns_to_the_budget_while_the_quorum_needs_it() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 3).await;
+    let id = status(&around).members[2].member_id.unwrap();
+    let request = json!({"quorate.dev/replace-member": format!("ordinal=2,id={id}")});
+    edit(&around, &json!({"metadata": {"annotations": request}}));
+    while endpoints(&around).len() == 3 {
+        operator.pass().await;
+    }
+    around.group().parted.insert(1);
+    operator.passes(5).await;
+    assert!(endpoints(&around).contains(&"orders-2".to_owned()));
 }

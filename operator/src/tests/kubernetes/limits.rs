@@ -76,20 +76,47 @@ async fn update_that_stops_writes_is_rolled_back_after_its_first_member() {
     // A restarted operator does not try the same spec again, but it accepts another.
     around.group().memory_needed = 128 << 20;
     let mut operator = Operator::new(&around);
+    operator.pass().await;
     operator.rests(3).await;
-    limit(&around, "384Mi");
-    operator.converged().await;
-    assert_eq!(limits(&around), ["384Mi"; 4]);
+    // Reverting the spec ends the rejection.
+    for memory in ["512Mi", "256Mi"] {
+        limit(&around, memory);
+        operator.converged().await;
+        assert_eq!(limits(&around), [memory; 4]);
+    }
+}
+
+#[tokio::test]
+async fn lower_limit_is_rolled_back_if_the_members_are_too_old_to_report_their_memory() {
+    let around = Around::new().await;
+    around.group().hides_memory = true;
+    let mut operator = limited(&around, "512Mi", 300).await;
+    limit(&around, "256Mi");
+    operator.passes(30).await;
+    assert_eq!(limits(&around), ["512Mi"; 4]);
+    assert_eq!(condition(&around, "Stalled").1, "UpdateRolledBack");
+}
+
+#[tokio::test]
+async fn memory_limit_stays_held_back_while_no_member_responds() {
+    let around = Around::new().await;
+    let operator = limited(&around, "512Mi", 144).await;
+    drop(operator);
+    around.group().mute = (0..3).collect();
+    limit(&around, "128Mi");
+    Operator::new(&around).passes(5).await;
+    assert_eq!(limits(&around), ["512Mi"; 4]);
 }
 
 #[tokio::test]
 async fn cluster_that_has_filled_its_memory_can_be_given_more() {
     let around = Around::new().await;
     let mut operator = limited(&around, "256Mi", 400).await;
-    // Even a limit that is still too low is an improvement.
+    // Even a limit that is still too low is an improvement. A terminating pod reports nothing.
+    around.group().linger = 2;
     for memory in ["300Mi", "512Mi"] {
         limit(&around, memory);
-        operator.passes(35).await;
+        operator.passes(45).await;
         assert_eq!(limits(&around), [memory; 4]);
     }
     assert_eq!(condition(&around, "Ready").0, "True");

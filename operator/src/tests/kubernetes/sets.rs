@@ -100,6 +100,10 @@ pub struct Group {
     memory_limits: BTreeMap<u8, u64>,
     /// The memory limit that the data needs. If it is 0, the nodes report no memory.
     pub memory_needed: u64,
+    /// Whether the nodes report only exhausted memory, as version 0.2.0 does.
+    pub hides_memory: bool,
+    /// The UIDs of pods that are unready because of a sidecar.
+    pub failing_sidecars: Vec<Value>,
     /// By pod ordinal: the settings file that the node has loaded.
     pub settings: BTreeMap<u8, String>,
     /// The ordinals of pods whose kubelet does not update mounted files.
@@ -138,7 +142,7 @@ impl Group {
         Some(pb::Room {
             memory_limit: limit,
             memory_limit_at_start: limit,
-            memory_needed: self.memory_needed,
+            memory_needed: self.memory_needed * u64::from(!self.hides_memory),
             exhausted_memory: smallest.filter(|it| *it < self.memory_needed).unwrap_or(0),
             ..pb::Room::default()
         })
@@ -927,6 +931,7 @@ impl Around {
                 let voter = group.members.get(&id).is_some_and(|(_, voter)| *voter);
                 group.has_quorum() && voter && group.alive(id)
             });
+            let serves = serves && !group.failing_sidecars.contains(&pod["metadata"]["uid"]);
             let at = store.time();
             let conditions = pod["status"]["conditions"].as_array_mut();
             let Some(conditions) = conditions else {
