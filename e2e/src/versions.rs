@@ -5,6 +5,7 @@
 /// The Kubernetes release of control plane, kubelet, kube-proxy and kubectl.
 pub const KUBERNETES: &str = "1.34.3";
 pub const HELM: &str = "4.2.0";
+pub const STRACE: &str = "7.2";
 pub const COREDNS: &str = "1.12.4";
 /// The version of our pause container. Raise it when its source changes.
 pub const PAUSE: &str = "1";

@@ -299,7 +299,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "nodes",
         suite: Suite::Platforms,
         shows: "on three nodes, updates, replacements and drains fail no request, also without the \
-            operator, and a lost node loses nothing",
+            operator; a stalled disk uses up the budget, and a lost node loses nothing",
         needs: Needs::Image,
         run: nodes::three_nodes,
     },

@@ -74,6 +74,11 @@ pub fn upgrade(kube: &Kube, values: &[&str]) -> Result<()> {
     with_chart(kube, "upgrade", &flags, values)
 }
 
+/// Runs `helm rollback`, which returns to the previous chart and operator.
+pub fn roll_back(kube: &Kube) -> Result<()> {
+    helm(kube, &["rollback", RELEASE, "--wait", "--timeout=90s"]).map(drop)
+}
+
 /// Runs `helm uninstall`, which keeps the CRD and the clusters.
 pub fn uninstall(kube: &Kube) -> Result<()> {
     helm(kube, &["uninstall", RELEASE, "--wait", "--timeout=60s"]).map(drop)

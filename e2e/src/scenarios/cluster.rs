@@ -314,7 +314,17 @@ impl Cluster {
 
     /// Requests the eviction of a pod, as a drain does. Returns false if the PDB blocks it.
     pub fn evict(&self, pod: &str) -> Result<bool> {
-        let path = format!("/api/v1/namespaces/{}/pods/{pod}/eviction", self.namespace);
+        self.request_eviction(pod, "")
+    }
+
+    /// Returns whether the PDB allows the eviction of a pod, and evicts nothing.
+    pub fn may_evict(&self, pod: &str) -> Result<bool> {
+        self.request_eviction(pod, "?dryRun=All")
+    }
+
+    fn request_eviction(&self, pod: &str, query: &str) -> Result<bool> {
+        let namespace = &self.namespace;
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}/eviction{query}");
         let eviction = serde_json::json!({
             "apiVersion": "policy/v1",
             "kind": "Eviction",

@@ -1,17 +1,21 @@
 //! A cluster with local volumes on three nodes, under a writer: drains, a changed `fsGroup`, a
-//! changed StorageClass, and the loss of a node.
+//! changed StorageClass, a stalled disk, and the loss of a node.
 
 use super::chart::{SYSTEM, scale_operator};
 use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
 use super::follow::text;
 use super::life::{QUICK, delete_pod};
-use super::load::{Allowed, UnderLoad};
-use super::{Kube, on_topology, victims};
+use super::load::{Allowed, UnderLoad, gaps_judged};
+use super::{Kube, now, on_topology, seconds_since, victims};
 use crate::topology::Topology;
 use anyhow::{Context, Result, ensure};
 use quorate_support::wait;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How long the disruption budget may count a member whose disk is stalled.
+const PROTECTED_MAX: Duration = Duration::from_secs(10);
 
 pub fn three_nodes(outer: &Kube) -> Result<()> {
     let topology = Topology {
@@ -38,6 +42,7 @@ pub fn three_nodes(outer: &Kube) -> Result<()> {
             load.step(&name, 3, Allowed::PLANNED, |cluster| drain(cluster, &node))?;
         }
         load.step("without the operator", 3, Allowed::PLANNED, unattended)?;
+        load.step("stall a disk", 3, Allowed::ONE_DOWN, stall_disk)?;
         let after = column(&load.cluster.object(), "memberId");
         ensure!(
             after == members,
@@ -103,6 +108,33 @@ fn ready_endpoints(cluster: &Cluster) -> Result<usize> {
     let path = "--output=jsonpath={.items[*].endpoints[*].conditions.ready}";
     let ready = cluster.kubectl(&["get", "endpointslices", &service, path])?;
     Ok(ready.matches("true").count())
+}
+
+/// Stalls a follower's disk. The budget must soon protect the other members, but not that one.
+fn stall_disk(cluster: &Cluster) -> Result<()> {
+    let leader = cluster.leader()?;
+    let mut pods = cluster.pods().into_iter();
+    let (name, pod) = pods
+        .find(|(name, _)| *name != leader)
+        .context("no follower")?;
+    ensure!(cluster.may_evict(&leader)?, "the budget is already used up");
+    let stalled = victims::stall_disk(cluster.kube(), &pod.uid)?;
+    let start = now();
+    let limit = if gaps_judged() {
+        PROTECTED_MAX
+    } else {
+        CONVERGED_MAX
+    };
+    wait::try_until("the budget protects the leader", limit, || {
+        Ok(!cluster.may_evict(&leader)?)
+    })?;
+    println!(
+        "  the budget protected the others after {:.1} s",
+        seconds_since(start)
+    );
+    ensure!(cluster.may_evict(&name)?, "{name} cannot be evicted");
+    drop(stalled);
+    Ok(())
 }
 
 /// Powers off a node. Its member must be replaced only after the Node object is deleted.

@@ -6,7 +6,7 @@ use super::{Kube, chart};
 use crate::image;
 use anyhow::{Result, ensure};
 use quorate_support::releases::LATEST;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -18,45 +18,46 @@ pub fn upgrade(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "release", &plain("release", 3, ""), 3)?;
     // The released operator emits Warning events even during routine steps.
     load.cluster.expect_warnings()?;
-    load.step("helm upgrade", 3, Allowed::NONE_DOWN, |cluster| {
+    let upgrade = |kube: &Kube| chart::upgrade(kube, &[]);
+    let (current, level) = (image::version()?, LATEST.feature_level);
+    let set_version = |name: &str, version: &str| {
+        update(&load, name, &json!({"version": version}), version, level)
+    };
+    change_operator(&load, "helm upgrade", upgrade)?;
+    set_version("upgrade the members", &current)?;
+    set_version("roll the members back", LATEST.version)?;
+    change_operator(&load, "helm rollback", chart::roll_back)?;
+    change_operator(&load, "helm upgrade again", upgrade)?;
+    set_version("upgrade the members again", &current)?;
+    // This version adds one feature level to the latest release.
+    let spec = json!({"config": {"rollback-window": "1s"}});
+    update(&load, "end the rollback window", &spec, &current, level + 1)?;
+    load.clear()
+}
+
+/// Replaces the operator under members of the latest release, which must not restart.
+fn change_operator(load: &UnderLoad, name: &str, helm: fn(&Kube) -> Result<()>) -> Result<()> {
+    load.step(name, 3, Allowed::NONE_DOWN, |cluster| {
         let before = cluster.pods();
-        chart::upgrade(kube, &[])?;
-        chart::wait_for_passes(kube)?;
+        helm(cluster.kube())?;
+        chart::wait_for_passes(cluster.kube())?;
         cluster.follow_again()?;
         ensure!(
             cluster.pods() == before,
-            "the new operator has restarted members"
+            "the operator has restarted members"
         );
         wait_for(cluster, LATEST.version, LATEST.feature_level)
-    })?;
-    let (current, old_level) = (image::version()?, LATEST.feature_level);
-    for (name, spec, level) in [
-        (
-            "upgrade the members",
-            json!({"version": current}),
-            old_level,
-        ),
-        (
-            "roll the members back",
-            json!({"version": LATEST.version}),
-            old_level,
-        ),
-        ("upgrade them again", json!({"version": current}), old_level),
-        (
-            "end the rollback window",
-            json!({"config": {"rollback-window": "1s"}}),
-            // This version adds one feature level to the latest release.
-            old_level + 1,
-        ),
-    ] {
-        load.step(name, 3, Allowed::ONE_DOWN, |cluster| {
-            let before = cluster.pods();
-            cluster.patch(&json!({"spec": spec}).to_string())?;
-            cluster.wait_replaced(&before)?;
-            wait_for(cluster, spec["version"].as_str().unwrap_or(&current), level)
-        })?;
-    }
-    load.clear()
+    })
+}
+
+/// Changes the spec, and waits until every member has restarted with this version and level.
+fn update(load: &UnderLoad, name: &str, spec: &Value, version: &str, level: u64) -> Result<()> {
+    load.step(name, 3, Allowed::ONE_DOWN, |cluster| {
+        let before = cluster.pods();
+        cluster.patch(&json!({"spec": spec}).to_string())?;
+        cluster.wait_replaced(&before)?;
+        wait_for(cluster, version, level)
+    })
 }
 
 /// Waits until the status shows this version for every member, and this feature level.

@@ -1,20 +1,48 @@
-//! Finds container processes by their control group, and kills them to simulate a crash.
+//! Finds container processes by their control group, and kills them or stalls their disks.
 
 use super::Kube;
 use crate::topology::Node;
 use crate::traces::processes_of;
+use crate::versions;
 use anyhow::{Context, Result, ensure};
-use quorate_support::wait;
+use quorate_support::{conda, wait};
 use rustix::process::{Pid, Signal, kill_process};
+use std::process::{Child, Command};
 use std::time::Duration;
 
 /// Kills the program of a pod's container with SIGKILL, and returns its process ID.
 pub fn kill_container(kube: &Kube, pod_uid: &str) -> Result<u32> {
-    let pid = find(kube, |group, command| {
+    kill(program_of(kube, pod_uid)?)
+}
+
+/// A tracer that holds up every sync of one process, until this value is dropped.
+pub struct StalledDisk(Child);
+
+/// Stalls the disk of a pod's member.
+pub fn stall_disk(kube: &Kube, pod_uid: &str) -> Result<StalledDisk> {
+    let strace = conda::program("strace", versions::STRACE, "strace")?;
+    let mut command = Command::new(strace.context("strace is not available")?);
+    command.arg(format!("--attach={}", program_of(kube, pod_uid)?));
+    command.args(["--follow-forks", "--quiet=all", "--output=/dev/null"]);
+    command.args([
+        "--trace=fsync,fdatasync",
+        "--inject=fsync,fdatasync:delay_enter=600s",
+    ]);
+    Ok(StalledDisk(command.spawn().context("cannot start strace")?))
+}
+
+impl Drop for StalledDisk {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn program_of(kube: &Kube, pod_uid: &str) -> Result<u32> {
+    find(kube, |group, command| {
         let uid = pod_uid.replace('-', "_");
         (group.contains(pod_uid) || group.contains(&uid)) && command.starts_with(PROGRAM)
-    })?;
-    kill(pid)
+    })
 }
 
 /// Kills the kubelet, the container runtime and all containers of a node, and keeps them stopped.
