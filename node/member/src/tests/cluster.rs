@@ -87,6 +87,8 @@ impl TestCluster {
         self.kill(slot);
         self.slots[slot].limits = limits;
         self.start(slot);
+        // Slow syncs can prolong an election beyond the time that a write waits for a leader.
+        self.await_leader();
     }
 
     fn bootstrap(self) -> Self {
