@@ -53,8 +53,8 @@ async fn memory_limit_below_the_data_is_held_back_until_the_data_fits() {
     );
 }
 
-#[tokio::test]
-async fn update_that_stops_writes_is_rolled_back_after_its_first_member() {
+/// Has an update to 256Mi rolled back, and checks that each of the `next` limits is then applied.
+async fn roll_back_and_apply(next: &[&str]) {
     let around = Around::new().await;
     let mut operator = limited(&around, "512Mi", 128).await;
     let pods = around.api.store().all("pods");
@@ -78,12 +78,21 @@ async fn update_that_stops_writes_is_rolled_back_after_its_first_member() {
     let mut operator = Operator::new(&around);
     operator.pass().await;
     operator.rests(3).await;
-    // Reverting the spec ends the rejection.
-    for memory in ["512Mi", "256Mi"] {
+    for memory in next {
         limit(&around, memory);
         operator.converged().await;
-        assert_eq!(limits(&around), [memory; 4]);
+        assert_eq!(limits(&around), [*memory; 4]);
     }
+}
+
+#[tokio::test]
+async fn update_that_stops_writes_is_rolled_back_after_its_first_member() {
+    roll_back_and_apply(&["384Mi"]).await;
+}
+
+#[tokio::test]
+async fn rolled_back_limit_is_accepted_again_after_a_revert() {
+    roll_back_and_apply(&["512Mi", "256Mi"]).await;
 }
 
 #[tokio::test]
