@@ -442,7 +442,7 @@ impl Store {
         Ok(live)
     }
 
-    /// Deletes a pod, unless it is ready and a disruption budget needs it.
+    /// Deletes a pod, unless the other ready pods are too few for a disruption budget.
     fn evict(&mut self, to: &Target, body: &Value) -> Answer {
         let name = to.name.clone().unwrap_or_default();
         for budget in self.all("poddisruptionbudgets").values() {

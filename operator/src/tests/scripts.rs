@@ -5,33 +5,36 @@
 //! |---|---|
 //! | `create N` | creates an object with N replicas |
 //! | `template [bad=yes]` | enables templates on the platform, and sets a new one |
-//! | `spec key=value…` | edits `replicas`, `size` (GiB), `paused`, `hibernate`, `retain`, `delete`
-//! | | `sizes HOW` | enables volume sizes, growing as `online`, `remounted`, `stubborn`, `refused`,
-//! … | | `forget` | deletes the StatefulSet externally and keeps its pods | | `orphans yes` or `no`
-//! | pods of a deleted StatefulSet stay orphaned; the new one adopts them | | `run` | runs passes
-//! until the planner is idle, without output | | `until STEP` | runs passes until the next step has
-//! that name, without applying it | | `plan` | prints one pass and applies nothing | | `step
-//! [times=2]` | prints one pass and applies its step, twice if the first reply was lost | | `steps
-//! N` | repeats `step` N times | | `kill S`, `wipe S [stamp=yes]`, `drop S` | kills a process;
-//! empties a directory; removes a volume | | `cut S…`, `part S…`, `heal` | isolates nodes from the
-//! operator; also from peers; reconnects all | | `lag`, `wait MS` | the learner lags; time passes |
-//! | `recover [from=S] [epoch=N] [force=yes]` | requests quorum recovery | | `ask lead slot=S
-//! token=T`, `ask replace slot=S id=N`, `ask abort id=I` | makes a one-time request | | `behind S`,
-//! `stick S` | the slot's log is shorter; its pod cannot terminate until `heal` | | `condemn S…`,
-//! `unmark S` | deletes volumes that are in use; removes labels and stamp | | `refuse STEP`,
-//! `allow` | rejects steps with that name; accepts them again | | `due NAME…` | these supporting
-//! objects differ from the spec | | `unfinalize` | removes the finalizer | | `strand S`, `jam`,
-//! `unjam` | a volume's node is lost; the leader rejects transfers; it accepts them | | `intrude
-//! [S]`, `expel S` | adds a learner externally; removes a slot's member externally | | `orphan` |
-//! deletes the StatefulSet externally and leaves its pods running | | `lead SLOT`, `shrink N` |
-//! transfers leadership; lowers the slot count externally | | `settings DIGEST`, `deaf S
-//! [says=WHY]` | changes reloadable settings; the slot ignores them until `heal` | | `provided
-//! missing\|good` | sets the state of user-provided peer certificates | | `restore [follow=yes]
-//! [empty=new]`, `restore off` | sets `spec.bootstrap.restore`; removes it | | `source DIGEST`,
-//! `source missing` | edits the restore or its Secrets; deletes a Secret | | `bucket
-//! good\|slow\|empty\|down [end=N]` | sets the state of the archive and its last revision | | `ask
-//! force` | requests a forced promotion | | `remember`, `stale`, `fresh` | saves the membership;
-//! serves the saved one; serves the current one |
+//! | `spec key=value…` | edits `replicas`, `size` (GiB), `paused`, `hibernate`, `retain`, `delete` |
+//! | `sizes HOW` | enables volume sizes, growing as `online`, `remounted`, `stubborn`, `refused`, … |
+//! | `forget` | deletes the StatefulSet externally and keeps its pods |
+//! | `orphans yes` or `no` | pods of a deleted StatefulSet stay orphaned; the new one adopts them |
+//! | `run` | runs passes until the planner is idle, without output |
+//! | `until STEP` | runs passes until the next step has that name, without applying it |
+//! | `plan` | prints one pass and applies nothing |
+//! | `step [times=2]` | prints one pass and applies its step, twice if the first reply was lost |
+//! | `steps N` | repeats `step` N times |
+//! | `kill S`, `wipe S [stamp=yes]`, `drop S` | kills a process; empties a directory; removes a volume |
+//! | `cut S…`, `part S…`, `heal` | isolates nodes from the operator; also from peers; reconnects all |
+//! | `lag`, `wait MS` | the learner lags; time passes |
+//! | `recover [from=S] [epoch=N] [force=yes]` | requests quorum recovery |
+//! | `ask lead slot=S token=T`, `ask replace slot=S id=N`, `ask abort id=I` | makes a one-time request |
+//! | `behind S`, `stick S` | the slot's log is shorter; its pod cannot terminate until `heal` |
+//! | `condemn S…`, `unmark S` | deletes volumes that are in use; removes labels and stamp |
+//! | `refuse STEP`, `allow` | rejects steps with that name; accepts them again |
+//! | `due NAME…` | these supporting objects differ from the spec |
+//! | `unfinalize` | removes the finalizer |
+//! | `strand S`, `jam`, `unjam` | a volume's node is lost; the leader rejects transfers; it accepts them |
+//! | `intrude [S]`, `expel S` | adds a learner externally; removes a slot's member externally |
+//! | `orphan` | deletes the StatefulSet externally and leaves its pods running |
+//! | `lead SLOT`, `shrink N` | transfers leadership; lowers the slot count externally |
+//! | `settings DIGEST`, `deaf S [says=WHY]` | changes reloadable settings; the slot ignores them until `heal` |
+//! | `provided missing\|good` | sets the state of user-provided peer certificates |
+//! | `restore [follow=yes] [empty=new]`, `restore off` | sets `spec.bootstrap.restore`; removes it |
+//! | `source DIGEST`, `source missing` | edits the restore or its Secrets; deletes a Secret |
+//! | `bucket good\|slow\|empty\|down [end=N]` | sets the state of the archive and its last revision |
+//! | `ask force` | requests a forced promotion |
+//! | `remember`, `stale`, `fresh` | saves the membership; serves the saved one; serves the current one |
 
 use std::error::Error;
 use std::fmt::Write as _;

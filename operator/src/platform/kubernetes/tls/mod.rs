@@ -2,11 +2,11 @@
 //!
 //! | Secret | Content | Read by |
 //! |---|---|---|
-//! | `<name>-peer-ca`, `<name>-client-ca` | the CA with its key, the next CA, the phase | the
-//! operator | | `<name>-peer-tls`, `<name>-client-tls` | bundle, leaf and key | members, as files |
-//! | `<name>-client-credentials` | the same for applications | applications | | that of
-//! `authoritySecretName` | the client CA of a pool (`pool.rs`) | the operator | | those of
-//! `spec.clientSecrets` | copies of it (`copies.rs`) | hosted control planes |
+//! | `<name>-peer-ca`, `<name>-client-ca` | the CA with its key, the next CA, the phase | the operator |
+//! | `<name>-peer-tls`, `<name>-client-tls` | bundle, leaf and key | members, as files |
+//! | `<name>-client-credentials` | the same for applications | applications |
+//! | that of `authoritySecretName` | the client CA of a pool (`pool.rs`) | the operator |
+//! | those of `spec.clientSecrets` | copies of it (`copies.rs`) | hosted control planes |
 //!
 //! `source.rs` chooses the Secret for each port, `store.rs` reads and parses Secrets, and
 //! `provided.rs` validates user-provided ones. `view.rs` converts both kinds for the planner,
