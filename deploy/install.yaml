@@ -5460,13 +5460,61 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              copies:
+                description: Volumes that are copies from an earlier time, and their adoption.
+                nullable: true
+                properties:
+                  adoption:
+                    description: Adoption in progress.
+                    nullable: true
+                    properties:
+                      newEpoch:
+                        description: Epoch that the adoption starts.
+                        minimum: 0.0
+                        type: integer
+                      ordinal:
+                        description: Ordinal of the member whose data is kept, once it is chosen.
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      token:
+                        description: Token of the request.
+                        maxLength: 128
+                        type: string
+                    required:
+                    - newEpoch
+                    - token
+                    type: object
+                  claimUIDs:
+                    description: UIDs of the volume claims.
+                    items:
+                      description: Identifies one instance of a volume, by the PVC's UID or the directory's ID.
+                      maxLength: 1024
+                      type: string
+                    maxItems: 64
+                    type: array
+                  evidence:
+                    description: Why the volumes count as copies.
+                    maxLength: 2048
+                    type: string
+                  id:
+                    description: Value for the annotation `quorate.dev/adopt-copies`.
+                    maxLength: 16
+                    type: string
+                required:
+                - claimUIDs
+                - evidence
+                - id
+                type: object
               dbSize:
                 description: Size of the stored data on the largest member, as in `1.2Gi`.
                 maxLength: 16
                 nullable: true
                 type: string
               epoch:
-                description: Number of the epoch. Each recovery from a lost quorum starts the next one.
+                description: >-
+                  Number of the epoch. A recovery from a lost quorum or from copied volumes
+                  raises it.
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -5917,6 +5965,28 @@ spec:
                     maxLength: 1024
                     nullable: true
                     type: string
+                type: object
+              revisionFloor:
+                description: A revision that the cluster has reached.
+                nullable: true
+                properties:
+                  epoch:
+                    description: Epoch in which it was read.
+                    minimum: 0.0
+                    type: integer
+                  revision:
+                    description: The revision. It is updated at most once a minute.
+                    format: int64
+                    type: integer
+                  time:
+                    description: Time at which it was read.
+                    format: date-time
+                    maxLength: 1024
+                    type: string
+                required:
+                - epoch
+                - revision
+                - time
                 type: object
               selector:
                 description: Label selector of the members' pods.

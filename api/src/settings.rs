@@ -23,6 +23,11 @@ pub const NAMES: [&str; 7] = [
     "quota-backend-bytes",
 ];
 
+/// The file beside the settings file that has the name and the UID of the pod's ServiceAccount.
+pub const ACCOUNT_FILE: &str = "account";
+/// The file beside the settings file that has a token of that ServiceAccount.
+pub const TOKEN_FILE: &str = "account-token";
+
 pub const BYTES_MAX: usize = 16 << 10;
 
 /// Why a settings file cannot be parsed. An error about a line includes its number and the remedy.

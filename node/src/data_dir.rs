@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The name prefixes of the files and directories that belong in a data directory.
-const OWN_ENTRIES: [&str; 10] = [
+const OWN_ENTRIES: [&str; 11] = [
     "member",
     "identity",
     "wal",
@@ -24,6 +24,7 @@ const OWN_ENTRIES: [&str; 10] = [
     "displaced-",
     "migration",
     "restore",
+    "quarantine",
     "lost+found",
 ];
 const NO_HARD_LINKS: &str = "is on a file system without hard links, which snapshots and backups \

@@ -25,6 +25,7 @@
 //! `server` only decodes requests and encodes responses. All API semantics are in `service`, so
 //! gRPC, HTTP and embedded callers get the same behavior.
 
+mod account_check;
 mod backup;
 mod data_dir;
 mod discovery;
@@ -263,6 +264,11 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
 /// The same as for [`run`].
 pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let mut signal = StopSignal::listen().await.map_err(RunError::Signals)?;
+    tokio::select! {
+        biased;
+        () = account_check::wait(options.config.settings_file.as_deref()) => {}
+        _ = signal.received() => return Ok(()),
+    }
     // A removed member exits, unless it has an admin port through which it can join again.
     let ends_when_removed = options.config.listen_admin.is_none();
     let (disk_timeout_ms, data_dir) = (options.disk_timeout_ms, options.config.data_dir.clone());

@@ -108,7 +108,7 @@ named! {
         StaleVolume,
         /// The operator cannot determine whether the first member acknowledged writes.
         BootstrapLost,
-        /// Volumes with cluster data exist, but the status has no record of that cluster.
+        /// The volumes hold data of a cluster that the status does not record, or are copies.
         AdoptionRequired,
         /// A member is lost, and `spec.repair` says to report it instead of replacing it.
         MemberLost,
@@ -138,6 +138,10 @@ named! {
         AuthPending,
         /// A Secret that the spec names for a user contains no usable password.
         PasswordMissing,
+        /// Restored data serves no client until its users and certificates are checked.
+        CheckingAccess,
+        /// A Secret has a CA that the restored data records as dropped.
+        AuthorityRevived,
         Recovering,
         RecoveryRefused,
         StepFailed,
@@ -246,6 +250,7 @@ impl Reason {
                 | Reason::StorageClassBlocked
                 | Reason::SettingsRefused
                 | Reason::PasswordMissing
+                | Reason::AuthorityRevived
                 | Reason::RecoveryRefused
                 | Reason::StepFailed
         )

@@ -53,6 +53,16 @@ impl Desired {
         self.once.iter().any(|request| request.asks == wanted)
     }
 
+    /// Returns the request to adopt the copies with this ID, and the ordinal that it names.
+    pub fn asks_to_adopt(&self, id: &str) -> Option<(&str, Option<Slot>)> {
+        self.once.iter().find_map(|request| match request.asks {
+            Asks::AdoptCopies { from } if request.text.split(',').next() == Some(id) => {
+                Some((request.text.as_str(), from))
+            }
+            _ => None,
+        })
+    }
+
     pub fn asks_to_abort(&self, id: &str) -> bool {
         let mut all = self.once.iter();
         all.any(|request| request.asks == Asks::Abort && request.text == id)
@@ -88,6 +98,11 @@ pub enum Asks {
     /// Promote this standby with the data that it already has. The request names the cluster's
     /// UUID, so it cannot affect a later restore if it stays in the manifest.
     ForcePromotion(ClusterUuid),
+    /// Start the cluster from the copies whose ID begins [`Once::text`]. `None` selects the one
+    /// with the most recent log.
+    AdoptCopies {
+        from: Option<Slot>,
+    },
 }
 
 /// How a cluster is created.

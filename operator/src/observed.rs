@@ -44,6 +44,8 @@ pub struct Observed {
     pub settings: String,
     pub encryption: Encryption,
     pub auth: AuthView,
+    /// The keyspaces that revoked certificates can open. Read only while a member is quarantined.
+    pub strays: Seen<Vec<String>>,
     pub restore: RestoreSource,
     pub verification: Seen<Verification>,
     pub now: UnixMs,
@@ -236,6 +238,7 @@ pub struct VolumeView {
     pub uid: VolumeUid,
     /// The cluster and member that own the volume, or `None` if it has no ownership annotations.
     pub stamp: Option<Stamp>,
+    pub origin: Origin,
     /// Whether the volume is terminating. It is deleted once no pod uses it.
     pub deleting: bool,
     /// Whether the PVC's labels and annotations are up to date. Always `true` for a directory.
@@ -254,6 +257,16 @@ pub struct VolumeView {
     /// Set if the spec names another StorageClass than the volume has.
     pub other_class: Option<OtherClass>,
     pub name: Option<String>,
+}
+
+/// Whether a volume is the one that its ownership annotations were written on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Origin {
+    Original,
+    /// Nothing shows whether it is, because it is new or an older operator has created it.
+    Unmarked,
+    /// It was restored from a backup or a snapshot, or is a clone.
+    Copy,
 }
 
 /// The StorageClass that a volume must move to.
@@ -329,6 +342,8 @@ pub struct NodeView {
     pub ready: bool,
     /// Why the node does not serve clients, if it reports that.
     pub not_serving: Option<NotServing>,
+    /// Whether the node serves no client until `Step::AdmitClients`.
+    pub is_quarantined: bool,
     pub settings: SettingsView,
     /// The active certificate of each TLS port, by port name.
     pub certificates: BTreeMap<String, PortCertificate>,
@@ -441,6 +456,12 @@ pub enum NodeState {
     },
 }
 
+impl NodeState {
+    pub const fn is_joined(&self) -> bool {
+        matches!(self, NodeState::Joined { .. })
+    }
+}
+
 /// Why a node with data does not participate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusing {
@@ -471,8 +492,19 @@ pub struct MembershipView {
     /// A configuration change is in flight (joint, or appended and not committed).
     pub changing: bool,
     pub cluster_id: ClusterId,
+    /// The store's revision, or `None` if the member's state is not open.
+    pub revision: Option<i64>,
+    /// `None` if the cluster's feature level cannot record CAs.
+    pub authorities: Option<AuthoritiesView>,
     /// The members by ID. They are never identified by their position in a list (H57).
     pub members: BTreeMap<MemberId, MemberView>,
+}
+
+/// The digests of the operator's CAs, as the cluster's data records them.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AuthoritiesView {
+    pub trusted: Vec<String>,
+    pub dropped: Vec<String>,
 }
 
 /// One member, as the leader sees it.

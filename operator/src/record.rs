@@ -35,6 +35,9 @@ pub struct Record {
     /// The operation in flight: written before its first effect, cleared after its last.
     pub operation: Option<Operation>,
     pub recovery: Option<Recovery>,
+    pub copies: Option<Copies>,
+    /// A revision that the cluster has reached, as last published.
+    pub revision_floor: Option<RevisionFloor>,
     /// Requests that were executed or canceled, oldest first.
     pub requests: Vec<PastRequest>,
     /// The delay before the next operation, if the previous one was aborted.
@@ -100,6 +103,51 @@ pub struct Recovery {
     pub token: String,
     /// Time at which the recovery started.
     pub started_at: UnixMs,
+}
+
+/// Volumes with data of an earlier time. They serve no client until they are adopted.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Copies {
+    /// Value for the annotation `quorate.dev/adopt-copies`.
+    #[schemars(length(max = 16))]
+    pub id: String,
+    /// Why the volumes count as copies.
+    #[schemars(length(max = 2048))]
+    pub evidence: String,
+    /// UIDs of the volume claims.
+    #[serde(rename = "claimUIDs")]
+    #[schemars(length(max = 64))]
+    pub volumes: Vec<VolumeUid>,
+    /// Adoption in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adoption: Option<Adoption>,
+}
+
+/// The start of a new epoch from one of the copies.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Adoption {
+    /// Token of the request.
+    #[schemars(length(max = 128))]
+    pub token: String,
+    /// Epoch that the adoption starts.
+    pub new_epoch: u64,
+    /// Ordinal of the member whose data is kept, once it is chosen.
+    #[serde(rename = "ordinal", default, skip_serializing_if = "Option::is_none")]
+    pub survivor: Option<Slot>,
+}
+
+/// A revision that the cluster has reached. Within one epoch, a lower one shows older data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RevisionFloor {
+    /// The revision. It is updated at most once a minute.
+    pub revision: i64,
+    /// Epoch in which it was read.
+    pub epoch: u64,
+    /// Time at which it was read.
+    pub time: UnixMs,
 }
 
 /// A completed request that was made through an annotation.
@@ -388,6 +436,15 @@ impl Record {
         self.requests.drain(..surplus);
     }
 
+    /// Enters a new epoch, and drops what concerned the members of the old one.
+    pub fn begin_epoch(&mut self, epoch: u64) {
+        self.epoch = epoch;
+        self.recovery = None;
+        self.operation = None;
+        self.backoff = None;
+        self.config_index_seen = 0;
+    }
+
     /// Returns the voters in the last published status, with their pod ordinals.
     pub fn last_voters(&self) -> impl Iterator<Item = (Slot, MemberId)> + '_ {
         let voters = self.last_members.iter().filter(|(_, last)| last.voter);
@@ -397,7 +454,12 @@ impl Record {
     /// Returns the epoch in which new pods must start.
     pub fn epoch_due(&self) -> u64 {
         let recovering = self.recovery.as_ref().map(|recovery| recovery.new_epoch);
-        recovering.unwrap_or(self.epoch).max(1)
+        let adopting = self.adoption().map(|adoption| adoption.new_epoch);
+        adopting.or(recovering).unwrap_or(self.epoch).max(1)
+    }
+
+    pub fn adoption(&self) -> Option<&Adoption> {
+        self.copies.as_ref()?.adoption.as_ref()
     }
 
     /// Returns whether the cluster was bootstrapped and has confirmed it.

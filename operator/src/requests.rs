@@ -4,8 +4,8 @@
 //! correct syntax.
 
 use crate::crd::{
-    ANNOTATION_ABORT_OPERATION, ANNOTATION_FORCE_PROMOTION, ANNOTATION_RECOVER_QUORUM,
-    ANNOTATION_REPLACE_MEMBER, ANNOTATION_TRANSFER_LEADER,
+    ANNOTATION_ABORT_OPERATION, ANNOTATION_ADOPT_COPIES, ANNOTATION_FORCE_PROMOTION,
+    ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER, ANNOTATION_TRANSFER_LEADER,
 };
 use crate::desired::{Asks, Once, RecoverRequest, ReplaceRequest};
 use crate::ids::{MemberId, Slot};
@@ -38,6 +38,11 @@ const KINDS: &[(&str, Read, &str)] = &[
         ANNOTATION_FORCE_PROMOTION,
         force_promotion,
         "the UUID in status.clusterUUID",
+    ),
+    (
+        ANNOTATION_ADOPT_COPIES,
+        adopt_copies,
+        "the ID in status.copies, optionally followed by ,from=<ordinal>",
     ),
 ];
 
@@ -91,6 +96,14 @@ fn abort(text: &str) -> Option<Asks> {
 
 fn force_promotion(text: &str) -> Option<Asks> {
     text.parse().ok().map(Asks::ForcePromotion)
+}
+
+fn adopt_copies(text: &str) -> Option<Asks> {
+    let (id, from) = match text.split_once(',') {
+        Some((id, from)) => (id, Some(Slot(from.strip_prefix("from=")?.parse().ok()?))),
+        None => (text, None),
+    };
+    (!id.is_empty()).then_some(Asks::AdoptCopies { from })
 }
 
 /// `from=<ordinal>|auto,epoch=<n>[,force=true]`
@@ -173,6 +186,7 @@ mod tests {
             (ANNOTATION_TRANSFER_LEADER, "to=2,token=", "is ignored"),
             (ANNOTATION_TRANSFER_LEADER, "to=-1,token=a", "is ignored"),
             (ANNOTATION_ABORT_OPERATION, "", "the ID in status.operation"),
+            (ANNOTATION_ADOPT_COPIES, "a1b2,1", ",from=<ordinal>"),
         ] {
             let said = read(annotation, text).unwrap_err();
             assert!(

@@ -40,7 +40,7 @@ pub struct IdentityResponse {
     #[prost(message, repeated, tag = "13")]
     pub certificates: ::prost::alloc::vec::Vec<PortCertificate>,
     /// The term and index of the last log entry, the commit index, and the applied index. All four are
-    /// 0 unless the node runs as a member.
+    /// 0 unless the node runs as a member. A fenced voter with an intact log reports the first two.
     #[prost(uint64, tag = "14")]
     pub last_log_term: u64,
     #[prost(uint64, tag = "15")]
@@ -70,6 +70,9 @@ pub struct IdentityResponse {
     /// Why the node does not serve clients. Empty if it does.
     #[prost(string, tag = "24")]
     pub serving_problem: ::prost::alloc::string::String,
+    /// Whether the member serves no client until it receives AdmitClients.
+    #[prost(bool, tag = "25")]
+    pub quarantined: bool,
 }
 /// The storage usage and limits of a node. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -191,7 +194,31 @@ pub struct MembershipResponse {
     /// members. If this is not the leader, query the leader before relying on those fields.
     #[prost(fixed64, tag = "11")]
     pub answered_by: u64,
+    /// Absent below feature level 5.
+    #[prost(message, optional, tag = "12")]
+    pub authorities: ::core::option::Option<Authorities>,
 }
+/// The CAs that TrustAuthorities has recorded, each by a digest that the caller has chosen.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Authorities {
+    #[prost(string, repeated, tag = "1")]
+    pub trusted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The latest CAs that this cluster, or one that it was restored from, no longer trusts.
+    #[prost(string, repeated, tag = "2")]
+    pub dropped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrustAuthoritiesRequest {
+    /// At most 16 digests of at most 128 bytes.
+    #[prost(string, repeated, tag = "1")]
+    pub trusted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrustAuthoritiesResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdmitClientsRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdmitClientsResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BootstrapRequest {
     #[prost(string, tag = "1")]
@@ -212,6 +239,9 @@ pub struct BootstrapRestoredRequest {
     /// The `position` of the finished restore. The call fails unless the node has exactly that data.
     #[prost(string, tag = "2")]
     pub position: ::prost::alloc::string::String,
+    /// Serve no client until AdmitClients. Versions before 0.3.0 ignore this.
+    #[prost(bool, tag = "3")]
+    pub quarantine: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreRequest {
@@ -321,6 +351,12 @@ pub struct RecoverRequest {
     /// The new epoch. The node must have been started with it.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
+    /// Serve no client until AdmitClients. Versions before 0.3.0 ignore this and the next field.
+    #[prost(bool, tag = "3")]
+    pub quarantine: bool,
+    /// The data directory is a copy. This implies `quarantine`.
+    #[prost(bool, tag = "4")]
+    pub is_copy: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverResponse {
@@ -996,6 +1032,57 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "Recover"));
             self.inner.unary(req, path, codec).await
         }
+        /// Ends the quarantine of this member, if it has one, so that it serves clients. The member of a
+        /// copied data directory first raises the revision and compacts, as a restore does.
+        pub async fn admit_clients(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdmitClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AdmitClientsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/AdmitClients",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "AdmitClients"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Records which CAs the members trust. Those that are no longer listed count as dropped.
+        pub async fn trust_authorities(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TrustAuthoritiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TrustAuthoritiesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/TrustAuthorities",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "TrustAuthorities"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Adds a learner under an ID that was never used.
         pub async fn member_add(
             &mut self,
@@ -1362,6 +1449,23 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status>;
+        /// Ends the quarantine of this member, if it has one, so that it serves clients. The member of a
+        /// copied data directory first raises the revision and compacts, as a restore does.
+        async fn admit_clients(
+            &self,
+            request: tonic::Request<super::AdmitClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AdmitClientsResponse>,
+            tonic::Status,
+        >;
+        /// Records which CAs the members trust. Those that are no longer listed count as dropped.
+        async fn trust_authorities(
+            &self,
+            request: tonic::Request<super::TrustAuthoritiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TrustAuthoritiesResponse>,
+            tonic::Status,
+        >;
         /// Adds a learner under an ID that was never used.
         async fn member_add(
             &self,
@@ -1811,6 +1915,96 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RecoverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/AdmitClients" => {
+                    #[allow(non_camel_case_types)]
+                    struct AdmitClientsSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::AdmitClientsRequest>
+                    for AdmitClientsSvc<T> {
+                        type Response = super::AdmitClientsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AdmitClientsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::admit_clients(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AdmitClientsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/TrustAuthorities" => {
+                    #[allow(non_camel_case_types)]
+                    struct TrustAuthoritiesSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::TrustAuthoritiesRequest>
+                    for TrustAuthoritiesSvc<T> {
+                        type Response = super::TrustAuthoritiesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TrustAuthoritiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::trust_authorities(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TrustAuthoritiesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -163,13 +163,15 @@
           commands: ["kubectl quorate member remove ID -k {name} {-n}"]
     - reasons: [RecoveryRefused]
       kind: Problem
-      meaning: The operator has rejected the annotation `quorate.dev/recover-quorum` and changed nothing. The cluster has a quorum, the epoch differs from `status.epoch`, the chosen member has no data or does not respond, or the annotation is malformed.
+      meaning: The operator has rejected the annotation `quorate.dev/recover-quorum` and changed nothing. The cluster has a quorum, the epoch differs from `status.epoch`, the chosen member has no data or does not respond, or the annotation is malformed. It also reports copied volumes from which no cluster can start.
       remedies:
+        - when: copies
+          text: Name another copy as the message says, or restore the cluster from its archive (docs/restore.md).
         - text: Remove the request. Make a new one if you still need it.
           commands: ["kubectl annotate kvc {name} {-n} quorate.dev/recover-quorum-", "kubectl quorate recover-quorum {name} {-n}"]
     - reasons: [Recovering]
       kind: Pending
-      meaning: A [quorum recovery](operations/quorum-loss.md) is in progress. It waits for `spec.recovery.minOutage`, for old pods to terminate, and for the survivor. `status.recovery` shows what each voter holds.
+      meaning: A [quorum recovery](operations/quorum-loss.md) is in progress. It waits for `spec.recovery.minOutage`, for old pods to terminate, and for the survivor. `status.recovery` shows what each voter holds. An adoption of copied volumes has this reason too.
       remedies:
         - text: Wait. If a pod on a lost node blocks the recovery, make sure that the node is off, and delete its Node object.
 
@@ -200,12 +202,24 @@
         - text: Do NOT restart these pods. The operator replaces them one at a time. If there is only one member, first set spec.replicas to 3.
     - reasons: [AdoptionRequired]
       kind: Problem
-      meaning: Volumes of an earlier cluster with this name exist, or `spec.bootstrap.adopt` does not match the volumes. The operator neither formats nor adopts data unless you request it. See [Storage on Kubernetes](storage.md).
+      meaning: Volumes of an earlier cluster with this name exist, the volumes are [copies from an earlier time](storage.md#start-from-copies-of-the-volumes), or `spec.bootstrap.adopt` does not match the volumes. The operator neither formats nor adopts data unless you request it. See [Storage on Kubernetes](storage.md).
       remedies:
+        - when: copies
+          text: To adopt the copies, run the command in the message of Ready. Writes that were made after the copies are lost.
         - when: delete pvc
           text: Run one of the two commands in the message, to adopt the existing data or to delete it.
         - text: Bind the earlier cluster's volumes to PVCs with their original names, and check spec.bootstrap.adopt (docs/storage.md).
           commands: ["kubectl get pvc {-n}"]
+    - reasons: [CheckingAccess]
+      kind: Pending
+      meaning: The data is from an earlier time, and serves no client until the operator has [checked its users and certificates](restore.md#access-after-a-restore).
+      remedies:
+        - text: Wait. If that takes more than a few minutes, fix what the message names.
+    - reasons: [AuthorityRevived]
+      kind: Problem
+      meaning: A CA Secret is older than the restored data, and has a CA that the cluster has dropped. Certificates of that CA would work again, so no client is served.
+      remedies:
+        - text: Restore the Secrets from a later backup, or run the command in the message to replace the CAs. Clients then need new certificates.
     - reasons: [BootstrapLost]
       kind: Problem
       meaning: The first member's volume was lost during bootstrap, or the volumes to adopt are empty. The operator stops, because that member may have acknowledged writes.

@@ -7,6 +7,7 @@ mod backup;
 mod browsing;
 mod client;
 mod coordination;
+mod copied_volumes;
 mod directories;
 mod etcdctl;
 mod export;

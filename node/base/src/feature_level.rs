@@ -25,6 +25,8 @@ impl FeatureLevel {
     pub const BOUNDED_COPIES: Self = Self(5);
     /// A keyspace that moves into the cluster brings the credentials of its clients.
     pub const MOVED_CREDENTIALS: Self = Self(5);
+    /// The store records which CAs the members trust, and which they have dropped.
+    pub const AUTHORITIES: Self = Self(5);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::BOUNDED_COPIES;
 }

@@ -97,6 +97,8 @@ pub enum Op {
     CorrectTime,
     /// Raises the revision above this value without changing a key. Needs feature level 4.
     RaiseRevision(Revision),
+    /// Declares the CAs that the members trust. See [`crate::Authorities`]. Needs feature level 5.
+    TrustAuthorities(Vec<String>),
     /// Raises the feature level. The leader proposes it when every member supports the level.
     RaiseFeatureLevel(FeatureLevel),
     /// Grants, renews, revokes or checkpoints leases.
@@ -198,6 +200,7 @@ impl Op {
             | Self::BackupRecord(_)
             | Self::CorrectTime
             | Self::RaiseRevision(_)
+            | Self::TrustAuthorities(_)
             | Self::RaiseFeatureLevel(_)
             | Self::Lease(_)
             | Self::Auth(_)
@@ -368,6 +371,7 @@ codec! {
         12 = Keyspace(op),
         13 = CorrectTime,
         14 = RaiseRevision(revision),
+        15 = TrustAuthorities(trusted),
     }
 
     struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }

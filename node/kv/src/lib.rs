@@ -44,6 +44,7 @@
 mod access;
 mod alarms;
 pub mod auth;
+mod authorities;
 mod backup;
 mod browse;
 mod change;
@@ -86,6 +87,7 @@ mod tests;
 
 pub use access::{Access, Granted};
 pub use alarms::{Alarm, AlarmKind};
+pub use authorities::Authorities;
 pub use backup::{Backup, Import, Imported, changed_at_ms, dated_at_ms, recovered_at_ms};
 pub use browse::{Browse, CHILDREN_MAX, Child, Page};
 pub use command::{Applied, Command, Compact, MemberOp, Op, OpKind, RequestId, Response};

@@ -40,6 +40,7 @@ pub fn cost(op: &Op) -> u64 {
         | Op::RaiseFeatureLevel(_)
         | Op::RaiseRevision(_)
         | Op::CorrectTime
+        | Op::TrustAuthorities(_)
         | Op::BackupRecord(_) => 0,
     }
 }
@@ -132,6 +133,7 @@ fn is_forbidden_when_corrupt(op: &Op) -> bool {
         | Op::Noop
         | Op::Member(_)
         | Op::CorrectTime
+        | Op::TrustAuthorities(_)
         | Op::BackupRecord(_)
         | Op::RaiseFeatureLevel(_)
         | Op::Auth(_)

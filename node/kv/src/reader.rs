@@ -50,6 +50,11 @@ impl Reader {
         self.shared.state.read().awaits_leap
     }
 
+    /// Returns the CAs that the operator has declared, and those that were dropped.
+    pub fn authorities(&self) -> Arc<crate::Authorities> {
+        Arc::clone(&self.shared.state.read().authorities)
+    }
+
     /// The compacted revision; -1 if there never was a compaction.
     pub fn compact_revision(&self) -> Revision {
         Revision(self.compacted_in(&self.shared.state.read()))

@@ -10,6 +10,7 @@
 
 use super::alarms::{self, Alarm};
 use super::auth::{Auth, Row};
+use super::authorities::{AUTHORITIES_ROW, Authorities};
 use super::error::Fatal;
 use super::index::{Index, Version, Want};
 use super::journal::Journal;
@@ -49,6 +50,7 @@ pub(super) struct Rebuild {
     auth: Auth,
     keyspaces: Rows,
     awaits_leap: bool,
+    authorities: Authorities,
     /// Why a metadata record could not be decoded.
     unreadable: Option<DecodeError>,
     batch: Batch,
@@ -116,6 +118,7 @@ impl Rebuild {
             auth: Auth::default(),
             keyspaces: Rows::default(),
             awaits_leap: false,
+            authorities: Authorities::default(),
             unreadable: None,
             batch: Batch::default(),
             revision: FIRST_REVISION,
@@ -223,6 +226,7 @@ impl Rebuild {
             },
             (MetaKind::Keyspace, _) => self.keyspaces.add(key, bytes)?,
             (MetaKind::Cluster, RESTORED_ROW) => self.awaits_leap = !bytes.is_empty(),
+            (MetaKind::Cluster, AUTHORITIES_ROW) => self.authorities = decode_row(bytes)?,
             // Unknown metadata records stay in the log, and are ignored here.
             _ => {}
         }
@@ -346,6 +350,7 @@ impl Rebuild {
             responses_from: i64::MIN,
             writing: false,
             awaits_leap: self.awaits_leap,
+            authorities: Arc::new(self.authorities),
         };
         let tables = Tables {
             members,

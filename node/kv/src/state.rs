@@ -8,6 +8,7 @@
 
 use super::alarms::Alarm;
 use super::auth::{Auth, Sessions};
+use super::authorities::Authorities;
 use super::counts::Counts;
 use super::error::Error;
 use super::index::Index;
@@ -51,6 +52,7 @@ pub(super) struct State {
     pub(super) writing: bool,
     /// The store was restored, and its first command will raise the revision.
     pub(super) awaits_leap: bool,
+    pub(super) authorities: Arc<Authorities>,
 }
 
 pub(super) struct Shared {
@@ -97,6 +99,7 @@ impl State {
             leases: Leases::default(),
             alarms: self.alarms.clone(),
             timeline: Timeline::default(),
+            authorities: Arc::clone(&self.authorities),
             ..*self
         }
     }

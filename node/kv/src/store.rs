@@ -15,6 +15,7 @@ mod provenance;
 use super::access::{Access, authorize};
 use super::alarms::{self, Alarm};
 use super::auth::{AuthOp, Row, SessionTime};
+use super::authorities::AUTHORITIES_ROW;
 use super::change::{Change, RangeDeletion};
 use super::command::{Applied, Command, Op, OpKind, RequestId, Response};
 use super::compactor::Compactor;
@@ -415,6 +416,11 @@ impl Store {
                 self.raise_revision(*revision, command);
                 Ok((self.revision(), Response::Done))
             }
+            Op::TrustAuthorities(trusted) => {
+                self.trust_authorities(trusted);
+                self.save_time(command);
+                Ok((self.revision(), Response::Done))
+            }
             Op::Alarm { alarm, raised } => {
                 let was_raised = self.set_alarm(*alarm, *raised);
                 Ok((self.revision(), Response::Alarm { was_raised }))
@@ -488,6 +494,17 @@ impl Store {
             made,
             self.range_deletion,
         )
+    }
+
+    fn trust_authorities(&mut self, trusted: &[String]) {
+        let cluster = self.shared.members.load().cluster.uuid;
+        let authorities = self.reader().authorities().after(cluster, trusted);
+        self.record(&Record::Meta {
+            kind: MetaKind::Cluster,
+            key: AUTHORITIES_ROW,
+            bytes: &encoded(&authorities),
+        });
+        self.shared.state.write().authorities = Arc::new(authorities);
     }
 
     fn set_alarm(&mut self, alarm: Alarm, raised: bool) -> bool {

@@ -26,6 +26,17 @@ pub fn revision_by(unix_ms: u64) -> Revision {
     Revision(micros.min(REVISION_MAX))
 }
 
+/// A timestamp below this one, in the year 2001, comes from a clock that was never set.
+const PLAUSIBLE_MS_MIN: u64 = 1_000_000_000_000;
+
+/// Returns a revision above any that the cluster can have reached since it was at `restored`.
+pub fn revision_after_restore(restored: Revision, now_ms: u64) -> Revision {
+    let by_clock = revision_by(now_ms);
+    let is_clock_wrong = by_clock <= restored || now_ms < PLAUSIBLE_MS_MIN;
+    let by_margin = Revision(restored.0 + RESTORE_MARGIN.cast_signed());
+    if is_clock_wrong { by_margin } else { by_clock }
+}
+
 /// Identity of a lease; 0 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub i64);

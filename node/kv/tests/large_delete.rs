@@ -27,7 +27,7 @@ pub fn open(directory: &Path) -> Store {
 }
 
 /// Applies a command as the next entry, and returns its response.
-fn apply(store: &mut Store, op: Op) -> Response {
+pub fn apply(store: &mut Store, op: Op) -> Response {
     let counter = store.applied().index.0 + 1;
     let entry = EntryId {
         term: Term(1),
@@ -60,7 +60,7 @@ fn count(store: &Store, revision: i64) -> i64 {
 }
 
 /// Makes the store durable, and reopens it as after a crash.
-fn restart(store: Store, directory: &Path) -> Store {
+pub fn restart(store: Store, directory: &Path) -> Store {
     store.log().allow_durable(store.applied().index);
     while store.log().flush_step().expect("a good disk") == Flushed::Worked {}
     let digest = store.digest();

@@ -1,5 +1,6 @@
 //! Tests of the state machine on real files, in one binary.
 
+mod authorities;
 mod gate;
 mod keyspaces;
 mod large_delete;

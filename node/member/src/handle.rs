@@ -176,6 +176,16 @@ impl Handle {
         self.shared.resized_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    /// Returns why this member must serve no client yet, if it must not.
+    pub fn quarantine(&self) -> Option<crate::Quarantined> {
+        self.shared.quarantine.reason()
+    }
+
+    /// Lets this member serve clients. It blocks until that is durable.
+    pub fn end_quarantine(&self) -> std::io::Result<()> {
+        self.shared.quarantine.end()
+    }
+
     /// Returns the budgets for the present memory limit, if that has changed since the start.
     pub fn resized(&self) -> Option<crate::Limits> {
         self.shared.resized()

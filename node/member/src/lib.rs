@@ -36,6 +36,7 @@ mod lifecycle;
 mod limits;
 pub mod metrics;
 pub mod peer;
+mod quarantine;
 mod reply;
 mod serving;
 #[cfg(any(test, feature = "testing"))]
@@ -55,6 +56,7 @@ pub use lifecycle::genesis::{WAL_DIR, from_static_list};
 pub use lifecycle::restore::adopt_history;
 pub use lifecycle::running::Running;
 pub use limits::Limits;
+pub use quarantine::Quarantined;
 pub use quorate_base::feature_level::FeatureLevel;
 pub use quorate_kv::Member;
 pub use serving::{Clients, Serving};

@@ -7,7 +7,7 @@
 pub enum Serving {
     /// The member serves every request. A short election does not change that.
     Serving,
-    /// The member is opening its data, or has not caught up since it started.
+    /// The member is opening its data, has not caught up since it started, or is quarantined.
     Starting,
     /// The member lags behind a quorum.
     Behind,

@@ -416,8 +416,8 @@ pub struct Bootstrap {
 pub enum Origin {
     /// No data.
     Empty,
-    /// The revision log in [`RESTORE_DIR`](crate::RESTORE_DIR).
-    Restored(Handover),
+    /// The revision log in [`RESTORE_DIR`](crate::RESTORE_DIR), and whether it is quarantined.
+    Restored(Handover, Option<crate::Quarantined>),
 }
 
 /// How restored data changes when a new cluster takes it over.
@@ -451,6 +451,8 @@ pub struct Recover {
     pub cluster_uuid: [u8; 16],
     /// The epoch to start. It must be the one that this node was started with.
     pub epoch: u64,
+    /// If set, the member serves no client until its quarantine is ended.
+    pub quarantine: Option<crate::Quarantined>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use quorate_backup::restore::{self, Progress, Restorer};
 use quorate_backup::upload::{Archiver, Health, Keeping, Report};
 use quorate_base::env::threads::offload;
 use quorate_kv::Op;
-use quorate_member::{AdminError, Bootstrap, Origin, Phase, RequestError};
+use quorate_member::{AdminError, Bootstrap, Origin, Phase, Quarantined, RequestError};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,6 +98,7 @@ impl Call<'_> {
         self,
         bootstrap: Bootstrap,
         position: String,
+        quarantine: Option<Quarantined>,
     ) -> Result<bool, AdminError> {
         let service = &self.client.service;
         if service.is_member(bootstrap.cluster_uuid, bootstrap.member_id) {
@@ -108,7 +109,7 @@ impl Call<'_> {
         let how = offload(move || taker.take(&position))
             .await
             .ok_or(RequestError::Stopped)?;
-        let origin = Origin::Restored(how.map_err(invalid)?);
+        let origin = Origin::Restored(how.map_err(invalid)?, quarantine);
         let result = service.handle.bootstrap_from(bootstrap, origin).await;
         // A failed bootstrap may have moved the restored files, so reset the restore's state.
         result.inspect_err(|_| restorer.abort())?;

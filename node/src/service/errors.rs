@@ -178,6 +178,12 @@ pub const AWAITS_AUTH: Status = Status::fixed(
     "quorate: this cluster is new and rejects requests until its users are set up",
 );
 
+/// The error of a member whose restored data the operator has not checked yet.
+pub const QUARANTINED: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this cluster was restored, and rejects requests until the operator has checked it",
+);
+
 /// The error for a write through a read-only console.
 pub const READ_ONLY: Status = Status::fixed(
     Code::PermissionDenied,

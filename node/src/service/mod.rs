@@ -43,6 +43,7 @@ mod maintenance;
 mod metrics;
 mod overload;
 mod permissions;
+mod quarantine;
 mod range_stream;
 mod response;
 mod samples;
@@ -72,6 +73,6 @@ pub use watch::stream::WatchStream;
 pub use watch::types::{SharedEvent, Watch, WatchPayload, WatchResponse};
 
 pub use quorate_member::{
-    AdminError, Bootstrap, Clients, Join, Member, MemberStatus, MembershipView, Phase, Recover,
-    RequestError, Role, Serving,
+    AdminError, Bootstrap, Clients, Join, Member, MemberStatus, MembershipView, Phase, Quarantined,
+    Recover, RequestError, Role, Serving,
 };

@@ -394,6 +394,9 @@ impl<'a> Call<'a> {
         if !is_serving && served_by != ServedBy::Nodes {
             return Err(service.phase_error(&member));
         }
+        if service.is_quarantined() && self.client.caller.identity != Identity::Node {
+            return Err(errors::QUARANTINED);
+        }
         if member.is_standby && served_by == ServedBy::Voters {
             return Err(errors::NOT_SUPPORTED_FOR_LEARNER);
         }

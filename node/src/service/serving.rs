@@ -38,6 +38,7 @@ impl Service {
     /// Returns why this member does not serve clients, or `None` if it does.
     pub fn why_not_serving(&self, member: &MemberStatus) -> Option<Status> {
         match member.phase {
+            Phase::Joined if self.is_quarantined() => Some(errors::QUARANTINED),
             Phase::Joined => obstacle(member.serving),
             _ => Some(self.phase_error(member)),
         }

@@ -127,6 +127,14 @@ pub struct Facts {
     pub request: Option<Request>,
 }
 
+impl Facts {
+    /// Returns the digests of the current CA and of the next one, as far as they exist.
+    pub fn authorities(&self) -> impl Iterator<Item = &String> {
+        let [current, _, next] = &self.hashes;
+        [current, next].into_iter().filter(|it| !it.is_empty())
+    }
+}
+
 /// The next step of issuing or rotating certificates. Every step is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {

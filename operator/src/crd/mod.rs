@@ -44,6 +44,8 @@ pub const ANNOTATION_ABORT_OPERATION: &str = "quorate.dev/abort-operation";
 pub const ANNOTATION_TRANSFER_LEADER: &str = "quorate.dev/transfer-leader";
 /// Annotation: recover from a lost quorum, `from=<ordinal>|auto,epoch=<n>[,force=true]`.
 pub const ANNOTATION_RECOVER_QUORUM: &str = "quorate.dev/recover-quorum";
+/// Annotation: start the cluster from copied volumes, `<status.copies.id>[,from=<ordinal>]`.
+pub const ANNOTATION_ADOPT_COPIES: &str = "quorate.dev/adopt-copies";
 /// Annotation: promote a standby without contacting the bucket. The value is the cluster's UUID.
 pub const ANNOTATION_FORCE_PROMOTION: &str = "quorate.dev/force-promotion";
 /// Annotation: if `true`, the cluster can be deleted for replacement although keyspaces use it.

@@ -12,7 +12,10 @@ use super::backup_status::{BackupStatus, RestoreStatus};
 pub use super::operation::OperationStatus;
 use crate::condition::{Truth, Type};
 use crate::ids::{ClusterId, ClusterUuid, MemberId, Slot, UnixMs};
-use crate::record::{Backoff, BootstrapRecord, LastMember, PastRequest, Record, Recovery, Usage};
+use crate::record::{
+    Backoff, BootstrapRecord, Copies, LastMember, PastRequest, Record, Recovery, RevisionFloor,
+    Usage,
+};
 
 /// The state of a cluster as last read, and the operator's records.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -33,7 +36,7 @@ pub struct KvClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub cluster_id: Option<ClusterId>,
-    /// Number of the epoch. Each recovery from a lost quorum starts the next one.
+    /// Number of the epoch. A recovery from a lost quorum or from copied volumes raises it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epoch: Option<u64>,
     /// Progress of the creation of the cluster.
@@ -82,6 +85,12 @@ pub struct KvClusterStatus {
     /// Recovery from a lost quorum in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Recovery>,
+    /// Volumes that are copies from an earlier time, and their adoption.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<Copies>,
+    /// A revision that the cluster has reached.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision_floor: Option<RevisionFloor>,
     /// Versions of the members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<VersionStatus>,
@@ -129,6 +138,8 @@ impl KvClusterStatus {
             bootstrap: self.bootstrap.clone(),
             operation: operation.map(|status| status.operation.clone()),
             recovery: self.recovery.clone(),
+            copies: self.copies.clone(),
+            revision_floor: self.revision_floor,
             requests: self.last_requests.clone(),
             backoff: self.backoff.clone(),
             quorum_absent_since: quorum.since.filter(|_| quorum.state != "True"),
@@ -146,6 +157,7 @@ impl KvClusterStatus {
         self.bootstrap.clone_from(&record.bootstrap);
         self.operation = record.operation.clone().map(OperationStatus::from);
         self.recovery.clone_from(&record.recovery);
+        self.copies.clone_from(&record.copies);
         self.last_requests.clone_from(&record.requests);
         self.backoff.clone_from(&record.backoff);
     }

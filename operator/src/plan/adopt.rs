@@ -7,7 +7,7 @@
 
 use super::{Facts, Latch, Note, Reason, Step, note};
 use crate::desired::Bootstrap;
-use crate::ids::{ClusterUuid, Slot};
+use crate::ids::{ClusterUuid, MemberId, Slot};
 use crate::observed::{NodeState, Seen, Stamp};
 use crate::record::{BootstrapRecord, BootstrapState};
 
@@ -61,20 +61,25 @@ pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, N
     };
     Ok(Step::Latch(Latch::Done {
         cluster_uuid,
-        bootstrap: BootstrapRecord {
-            state: BootstrapState::Done,
-            slot,
-            member,
-            incarnation: facts.next_incarnation(slot).saturating_sub(1),
-            volume: None,
-            directory: None,
-            completed_at: Some(facts.observed.now),
-            from_backup: false,
-            restored: None,
-        },
+        bootstrap: bootstrap(facts, slot, member),
         cluster_id: membership.cluster_id,
         epoch: membership.epoch,
     }))
+}
+
+/// Returns the bootstrap record of a cluster that was found, with this first member.
+pub(super) fn bootstrap(facts: &Facts, slot: Slot, member: MemberId) -> BootstrapRecord {
+    BootstrapRecord {
+        state: BootstrapState::Done,
+        slot,
+        member,
+        incarnation: facts.next_incarnation(slot).saturating_sub(1),
+        volume: None,
+        directory: None,
+        completed_at: Some(facts.observed.now),
+        from_backup: false,
+        restored: None,
+    }
 }
 
 /// Starts a pod on each volume, so that the members can report which cluster they belong to.

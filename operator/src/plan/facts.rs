@@ -11,8 +11,8 @@ use super::step::{Failed, Step};
 use crate::desired::{Bootstrap, Desired};
 use crate::ids::{ClusterUuid, MemberId, Slot};
 use crate::observed::{
-    InstanceView, LifeState, MemberView, MembershipView, NodeState, Observed, Role, Seen, Stamp,
-    VolumeView,
+    InstanceView, LifeState, MemberView, MembershipView, NodeState, Observed, Origin, Role, Seen,
+    Stamp, VolumeView,
 };
 use crate::record::Operation;
 
@@ -94,7 +94,23 @@ impl<'a> Facts<'a> {
     /// being adopted whose cluster only a running member can identify.
     pub fn may_start_pods(&self) -> bool {
         let adopts = matches!(self.desired.bootstrap, Bootstrap::Adopt(_));
-        self.cluster().is_some() || (adopts && self.unstamped().next().is_some())
+        self.cluster().is_some()
+            || self.observed.record.adoption().is_some()
+            || (adopts && self.unstamped().next().is_some())
+    }
+
+    /// Returns the ordinal of a member that serves no client until it is admitted.
+    pub fn quarantined(&self) -> Option<Slot> {
+        let mut members = self.membership?.members.iter();
+        members.find_map(|(id, member)| {
+            let slot = member.slot.filter(|slot| self.is_joined(*slot, *id))?;
+            let node = self.observed.nodes.get(&slot)?.known()?;
+            node.is_quarantined.then_some(slot)
+        })
+    }
+
+    pub fn is_copy(&self, slot: Slot) -> bool {
+        matches!(self.volume(slot), Ok(Some(volume)) if volume.origin == Origin::Copy)
     }
 
     /// Returns the volumes that may hold data but have no ownership annotations.

@@ -8,7 +8,7 @@
 
 use super::{Decision, Facts, Step, Verdict};
 use crate::ids::{ClusterUuid, MemberId, Slot};
-use crate::observed::{Role, Stamp, VolumeView};
+use crate::observed::{Origin, Role, Stamp, VolumeView};
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.object.finalizer {
@@ -25,7 +25,9 @@ fn of_volumes(facts: &Facts) -> Option<Step> {
     let kept = volumes.filter(|(_, volume)| !volume.deleting);
     let mut due = kept.filter_map(|(slot, volume)| {
         let stamp = stamp(facts, cluster, *slot, volume)?;
-        let is_marked = volume.labelled && volume.stamp.as_ref() == Some(&stamp);
+        let is_marked = volume.labelled
+            && volume.origin == Origin::Original
+            && volume.stamp.as_ref() == Some(&stamp);
         (!is_marked).then(|| Step::EnsureVolume {
             stamp,
             adopt: Some(volume.uid.clone()),
@@ -37,7 +39,12 @@ fn of_volumes(facts: &Facts) -> Option<Step> {
 /// Returns the ownership annotations for a volume, or `None` if it is not known to be ours.
 fn stamp(facts: &Facts, cluster: ClusterUuid, slot: Slot, volume: &VolumeView) -> Option<Stamp> {
     let written = volume.stamp.as_ref();
-    if let Some(member) = facts.tenant(slot, volume) {
+    let tenant = facts.tenant(slot, volume);
+    // The annotations would make a copy an original, which it is only once it has caught up.
+    if volume.origin == Origin::Copy && tenant.is_none_or(|id| !facts.healthy.contains(&id)) {
+        return None;
+    }
+    if let Some(member) = tenant {
         let same = written.filter(|stamp| stamp.member == member && stamp.slot == slot);
         let life = same.map_or_else(|| last_life(facts, slot, member), |stamp| stamp.incarnation);
         return Some(facts.stamp(cluster, slot, member, life));

@@ -22,11 +22,14 @@
 //!
 //! Must not know: clients, clocks, randomness, files, pods, processes.
 
+mod admission;
 mod adopt;
 mod auth;
 mod bootstrap;
 mod certificates;
 mod clients;
+mod copies;
+mod copy_adoption;
 mod decision;
 mod delete;
 mod expand;
@@ -131,6 +134,7 @@ const fn rule(
 /// waiting for a dead voter.
 const RULES: &[Rule] = &[
     rule("deletion", RunWhen::Idle, delete::decide),
+    rule("copies", RunWhen::Idle, copies::decide),
     rule("identity", RunWhen::Idle, identity::decide),
     rule("paused", RunWhen::Idle, paused),
     rule("clients", RunWhen::DespiteConflict, clients::decide),
@@ -138,6 +142,7 @@ const RULES: &[Rule] = &[
     rule("marks", RunWhen::Waiting, marks::decide),
     rule("auth", RunWhen::Waiting, auth::decide),
     rule("recover", RunWhen::Idle, recover::decide),
+    rule("admission", RunWhen::Waiting, admission::decide),
     rule("operation", RunWhen::Idle, operation::decide),
     rule("requests", RunWhen::Idle, requests::decide),
     rule("certificates", RunWhen::Waiting, certificates::decide),
@@ -234,7 +239,7 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
 ///
 /// They may run once the cluster is bootstrapped, unless the failed rule is `RunWhen::Idle`. Before
 /// bootstrap they wait, so that the cluster starts with everything in its spec. During deletion or
-/// quorum recovery, no other rule runs.
+/// quorum recovery, and while the volumes are copies, no other rule runs.
 fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
     let record = &facts.observed.record;
     let why = failed.why.trim_end_matches('.');
@@ -242,7 +247,7 @@ fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
         "{why}. It is retried automatically; everything that does not depend on it continues."
     );
     let note = note(Reason::StepFailed, text);
-    if facts.observed.object.deleting || record.recovery.is_some() {
+    if facts.observed.object.deleting || record.recovery.is_some() || record.copies.is_some() {
         Decision::Halt(note)
     } else if record.is_bootstrapped() && rule.run_when != RunWhen::Idle {
         Decision::Mention(note)

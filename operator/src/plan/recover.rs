@@ -374,6 +374,7 @@ fn tell(facts: &Facts, recovery: &Recovery, node: &NodeView) -> Decision {
             slot: recovery.slot,
             cluster_uuid,
             epoch: recovery.new_epoch,
+            is_copy: facts.is_copy(recovery.slot),
         }),
         NodeState::Joined { member, .. }
             if *member == recovery.member && node.epoch >= recovery.new_epoch =>

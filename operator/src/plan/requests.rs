@@ -75,6 +75,10 @@ fn result(facts: &Facts, request: &Once) -> Option<String> {
             let exists = facts.observed.record.is_bootstrapped();
             exists.then(|| "The cluster is no longer a standby.".to_owned())
         }
+        // The rule for copies halts the plan while it has any.
+        Asks::AdoptCopies { .. } => {
+            Some("No copies with that ID await adoption. Nothing was changed.".to_owned())
+        }
         Asks::Replace(ReplaceRequest { slot, member }) => {
             match facts.membership?.members.get(&member).map(|row| row.slot) {
                 Some(Some(at)) if at == slot => None,

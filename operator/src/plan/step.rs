@@ -7,10 +7,10 @@
 //! Must not know: how a platform applies a step.
 
 use crate::certificates::{self, Use};
-use crate::crd::ANNOTATION_RECOVER_QUORUM;
+use crate::crd::{ANNOTATION_ADOPT_COPIES, ANNOTATION_RECOVER_QUORUM};
 use crate::ids::{ClusterId, ClusterUuid, MemberId, Slot, SlotUid, UnixMs, VolumeUid};
 use crate::observed::{Role, Stamp};
-use crate::record::{Backoff, BootstrapRecord, Operation, Record, Recovery};
+use crate::record::{Backoff, BootstrapRecord, Copies, Operation, Record, Recovery};
 
 /// One effect that a platform applies.
 ///
@@ -40,6 +40,8 @@ pub enum Step {
         token: String,
         at: UnixMs,
     },
+    /// Record copied volumes and their adoption, or clear that record, compare-and-set.
+    WriteCopies(Option<Copies>),
     /// Record the result of a request, compare-and-set.
     NoteRequest {
         annotation: &'static str,
@@ -148,6 +150,20 @@ pub enum Step {
         slot: Slot,
         cluster_uuid: ClusterUuid,
         epoch: u64,
+        /// Whether its volume is a copy, so that the revision must be raised.
+        is_copy: bool,
+    },
+    /// Revoke the certificates that a restore has revived in these keyspaces.
+    RevokeStrays {
+        keyspaces: Vec<String>,
+    },
+    /// End the quarantine of a member, which then serves clients.
+    AdmitClients {
+        slot: Slot,
+    },
+    /// Record the digests of the operator's CAs in the cluster's data.
+    TrustAuthorities {
+        trusted: Vec<String>,
     },
     /// Add a learner with the peer address of this pod ordinal.
     MemberAdd {
@@ -221,6 +237,73 @@ pub enum Latch {
     },
     /// A recovery has started the new epoch. Any operation in progress is dropped.
     Recovered { epoch: u64, at: UnixMs },
+    /// One of the copies has started the new epoch. Any operation in progress is dropped.
+    CopiesAdopted {
+        cluster_uuid: ClusterUuid,
+        /// The bootstrap record for a cluster that has none.
+        bootstrap: BootstrapRecord,
+        cluster_id: ClusterId,
+        epoch: u64,
+        at: UnixMs,
+    },
+}
+
+impl Latch {
+    fn apply(&self, record: &mut Record) {
+        match self {
+            Latch::Identity {
+                cluster_uuid,
+                bootstrap,
+            } => {
+                record.cluster_uuid = Some(*cluster_uuid);
+                record.bootstrap = Some(bootstrap.clone());
+            }
+            Latch::Adopting { cluster_uuid } => record.cluster_uuid = Some(*cluster_uuid),
+            Latch::Issued(bootstrap) => record.bootstrap = Some(bootstrap.clone()),
+            Latch::Done {
+                cluster_uuid,
+                bootstrap,
+                cluster_id,
+                epoch,
+            } => {
+                record.cluster_uuid = Some(*cluster_uuid);
+                record.bootstrap = Some(bootstrap.clone());
+                record.cluster_id = Some(*cluster_id);
+                record.epoch = *epoch;
+            }
+            Latch::Recovered { epoch, at } => {
+                if let Some(done) = record.recovery.take() {
+                    let result = format!(
+                        "Epoch {epoch} started from member {}. Writes that were acknowledged \
+                         after entry {} of its log are lost.",
+                        done.member, done.last_index
+                    );
+                    record.remember(ANNOTATION_RECOVER_QUORUM, &done.token, result, *at);
+                }
+                record.begin_epoch(*epoch);
+            }
+            Latch::CopiesAdopted {
+                cluster_uuid,
+                bootstrap,
+                cluster_id,
+                epoch,
+                at,
+            } => {
+                if let Some(done) = record.copies.take().and_then(|copies| copies.adoption) {
+                    let result = format!(
+                        "Epoch {epoch} started from the copy of ordinal {}. Writes that were \
+                         acknowledged after that copy was made are lost.",
+                        bootstrap.slot
+                    );
+                    record.remember(ANNOTATION_ADOPT_COPIES, &done.token, result, *at);
+                }
+                record.cluster_uuid = Some(*cluster_uuid);
+                record.cluster_id = Some(*cluster_id);
+                record.bootstrap.get_or_insert_with(|| bootstrap.clone());
+                record.begin_epoch(*epoch);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -251,6 +334,10 @@ impl Step {
             Step::ClearIntent { .. } => "clear-intent",
             Step::WriteRecovery(_) => "write-recovery",
             Step::ClearRecovery { .. } => "clear-recovery",
+            Step::WriteCopies(_) => "write-copies",
+            Step::RevokeStrays { .. } => "revoke-strays",
+            Step::AdmitClients { .. } => "admit-clients",
+            Step::TrustAuthorities { .. } => "trust-authorities",
             Step::NoteRequest { .. } => "note-request",
             Step::DropRequest { .. } => "drop-request",
             Step::Recover { .. } => "recover",
@@ -283,43 +370,8 @@ impl Step {
     pub fn recorded(&self, record: &Record) -> Option<Record> {
         let mut next = record.clone();
         match self {
-            Step::Latch(Latch::Identity {
-                cluster_uuid,
-                bootstrap,
-            }) => {
-                next.cluster_uuid = Some(*cluster_uuid);
-                next.bootstrap = Some(bootstrap.clone());
-            }
-            Step::Latch(Latch::Adopting { cluster_uuid }) => {
-                next.cluster_uuid = Some(*cluster_uuid);
-            }
-            Step::Latch(Latch::Issued(bootstrap)) => next.bootstrap = Some(bootstrap.clone()),
-            Step::Latch(Latch::Done {
-                cluster_uuid,
-                bootstrap,
-                cluster_id,
-                epoch,
-            }) => {
-                next.cluster_uuid = Some(*cluster_uuid);
-                next.bootstrap = Some(bootstrap.clone());
-                next.cluster_id = Some(*cluster_id);
-                next.epoch = *epoch;
-            }
-            Step::Latch(Latch::Recovered { epoch, at }) => {
-                next.epoch = *epoch;
-                // An operation in progress concerned members of the old epoch, so it is dropped.
-                if let Some(done) = next.recovery.take() {
-                    let result = format!(
-                        "Epoch {epoch} started from member {}. Writes that were acknowledged \
-                         after entry {} of its log are lost.",
-                        done.member, done.last_index
-                    );
-                    next.remember(ANNOTATION_RECOVER_QUORUM, &done.token, result, *at);
-                }
-                next.operation = None;
-                next.backoff = None;
-                next.config_index_seen = 0;
-            }
+            Step::Latch(latch) => latch.apply(&mut next),
+            Step::WriteCopies(copies) => next.copies.clone_from(copies),
             Step::WriteRecovery(recovery) => next.recovery = Some(recovery.bounded()),
             Step::ClearRecovery { token, at } => {
                 let same = |recovery: &mut Recovery| recovery.token == *token;

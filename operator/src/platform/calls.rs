@@ -12,9 +12,7 @@ use quorate_api::admin::v1::change_response::Outcome;
 use quorate_api::admin::v1::transfer_leader_response::Outcome as Transfer;
 
 use crate::ids::{MemberId, Slot};
-use crate::observed::{
-    AuthView, MembershipView, NodeState, NodeView, Observed, RestoreSource, Seen,
-};
+use crate::observed::{AuthView, MembershipView, NodeView, Observed, RestoreSource, Seen};
 use crate::plan::{RestoreMode, Step};
 use crate::record::{BootstrapState, Record};
 
@@ -40,7 +38,7 @@ pub(super) fn who_can_say(
     }
     let joined = |slot: &&Slot| {
         let node = nodes.get(slot).and_then(Seen::known);
-        node.is_some_and(|node| matches!(node.state, NodeState::Joined { .. }))
+        node.is_some_and(|node| node.state.is_joined())
     };
     let mut members: Vec<Slot> = nodes.keys().filter(joined).copied().collect();
     members.sort_by_key(|slot| Some(*slot) != leader);
@@ -84,10 +82,13 @@ impl<A: Addresses> Members<A> {
                 slot,
                 cluster_uuid,
                 epoch,
+                is_copy,
             } => {
                 let request = pb::RecoverRequest {
                     cluster_uuid: cluster_uuid.to_string(),
                     epoch: *epoch,
+                    quarantine: true,
+                    is_copy: *is_copy,
                 };
                 let call = async |mut client: Client| client.recover(request).await;
                 self.ask(*slot, CHANGE_TIMEOUT, call).await.map(drop)
@@ -109,15 +110,30 @@ impl<A: Addresses> Members<A> {
                 let call = async |mut client: Client| client.join(request).await;
                 self.ask(*slot, CHANGE_TIMEOUT, call).await.map(drop)
             }
+            Step::AdmitClients { slot } => {
+                let request = pb::AdmitClientsRequest {};
+                let call = async |mut client: Client| client.admit_clients(request).await;
+                self.ask(*slot, CHANGE_TIMEOUT, call).await.map(drop)
+            }
             Step::DeclareAuth { changes: _ } => {
                 let declared = self.declare_auth(&observed.membership, false);
                 declared.await.map(drop)
+            }
+            Step::TrustAuthorities { trusted } => {
+                self.trust(through(&observed.membership)?, trusted).await
             }
             change => {
                 self.change(through(&observed.membership)?, change, name)
                     .await
             }
         }
+    }
+
+    async fn trust(&mut self, through: Slot, trusted: &[String]) -> Result<(), Error> {
+        let trusted = trusted.to_vec();
+        let request = pb::TrustAuthoritiesRequest { trusted };
+        let call = async |mut client: Client| client.trust_authorities(request).await;
+        self.ask(through, CHANGE_TIMEOUT, call).await.map(drop)
     }
 
     async fn bootstrap(
@@ -132,6 +148,7 @@ impl<A: Addresses> Members<A> {
                 let request = pb::BootstrapRestoredRequest {
                     bootstrap: Some(request),
                     position,
+                    quarantine: true,
                 };
                 client.bootstrap_restored(request).await
             }

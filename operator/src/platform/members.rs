@@ -20,8 +20,8 @@ use tonic::{Code, Response, Status};
 use crate::crd::KvClusterStatus;
 use crate::ids::{ClusterId, ClusterUuid, DirectoryId, MemberId, Slot};
 use crate::observed::{
-    LogEnd, MemberView, MembershipView, MemoryView, NodeState, NodeView, NotServing,
-    PortCertificate, Refusing, Role, Seen, SettingsView, Shortage, StorageView,
+    AuthoritiesView, LogEnd, MemberView, MembershipView, MemoryView, NodeState, NodeView,
+    NotServing, PortCertificate, Refusing, Role, Seen, SettingsView, Shortage, StorageView,
 };
 use crate::platform::auth::Declaration;
 use crate::platform::io::{self, Connection, now};
@@ -355,6 +355,7 @@ async fn identity(mut client: Client) -> Result<Answer, Status> {
             is_cluster_stalled: answer.serving == "stalled",
             reason: (answer.serving_problem.trim_start_matches("quorate: ")).to_owned(),
         }),
+        is_quarantined: answer.quarantined,
         settings: SettingsView {
             digest: Some(answer.config_hash).filter(|digest| !digest.is_empty()),
             problem: Some(answer.config_problem).filter(|problem| !problem.is_empty()),
@@ -482,6 +483,11 @@ fn view(
         leader,
         changing: !answer.settled,
         cluster_id: ClusterId(answer.cluster_id),
+        revision: Some(answer.revision).filter(|revision| *revision > 0),
+        authorities: answer.authorities.clone().map(|recorded| AuthoritiesView {
+            trusted: recorded.trusted,
+            dropped: recorded.dropped,
+        }),
         members,
     })
 }

@@ -24,6 +24,7 @@ use crate::keyspace::Reason;
 use crate::plan::Requeue;
 use crate::platform::keyspace_pass::{Applied, Pass};
 use crate::platform::kubernetes::Error;
+use crate::platform::kubernetes::events::{self, Notice};
 use crate::platform::kubernetes::keyspace::{Keyspaces, Turns};
 
 /// The prefix of a queue key that names a cluster to check for tenants revived by a restore.
@@ -131,21 +132,10 @@ async fn revoke_strays(
         return Ok(Ended::Gone);
     };
     if !revoked.is_empty() {
-        let note = format!(
-            "Revoked certificates that no KvKeyspace has any more, perhaps after a restore. The \
-             keys stay. Keyspaces: {}.",
-            revoked.join(", ")
-        );
+        let Notice { reason, note, .. } = events::revoked(&revoked);
         tracing::warn!(namespace = keyspaces.namespace, cluster, "{note}");
         let regarding = ObjectRef::<KvCluster>::new(cluster).within(&keyspaces.namespace);
-        publish(
-            tools,
-            &regarding.into(),
-            EventType::Warning,
-            "TenantsRevoked",
-            &note,
-        )
-        .await;
+        publish(tools, &regarding.into(), EventType::Warning, reason, &note).await;
     }
     Ok(Ended::Again(requeue))
 }

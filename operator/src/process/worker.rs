@@ -232,6 +232,7 @@ fn brief(step: &Step) -> String {
             crate::plan::Latch::Issued(_) => "issued".to_owned(),
             crate::plan::Latch::Done { .. } => "done".to_owned(),
             crate::plan::Latch::Recovered { epoch, .. } => format!("recovered, epoch {epoch}"),
+            crate::plan::Latch::CopiesAdopted { epoch, .. } => format!("adopted, epoch {epoch}"),
         },
         other => format!("{other:?}"),
     }

@@ -31,7 +31,7 @@ pub fn settings_of(store: &Store, pod: &Value) -> Option<String> {
     let mut volumes = pod["spec"]["volumes"].as_array()?.iter();
     let volume = volumes.find(|volume| volume["name"] == mount["name"])?;
     let map = store.all("configmaps");
-    let map = map.get(volume["configMap"]["name"].as_str()?)?;
+    let map = map.get(volume["projected"]["sources"][0]["configMap"]["name"].as_str()?)?;
     Some(map["data"][file].as_str()?.to_owned())
 }
 

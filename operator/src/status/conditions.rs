@@ -121,6 +121,14 @@ fn available(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(note) = noted(inputs, &[Reason::Hibernated]) {
         return of_note(Truth::False, note);
     }
+    if inputs.record.copies.is_some() {
+        let message = "The volumes are copies, which serve no clients until they are adopted.";
+        return finding(Truth::False, Reason::AdoptionRequired, message);
+    }
+    if facts.quarantined().is_some() {
+        let message = "The restored data serves no clients until it is checked.";
+        return finding(Truth::False, Reason::CheckingAccess, message);
+    }
     if restore::is_standby(inputs) {
         let message = "A standby serves no clients until it is promoted.";
         return finding(Truth::False, Reason::Standby, message);

@@ -25,7 +25,8 @@ pub(super) fn lost_quorum(facts: &Facts, inputs: &Inputs) -> Option<String> {
     let asleep = operation.is_some_and(|operation| {
         matches!(operation.kind, OperationKind::Hibernate(_)) && inputs.desired.hibernate
     });
-    if facts.membership.is_some() || asleep || inputs.observed.object.deleting {
+    let is_stopped = asleep || inputs.record.copies.is_some();
+    if facts.membership.is_some() || is_stopped || inputs.observed.object.deleting {
         return None;
     }
     let voters: Vec<(Slot, MemberId)> = inputs.record.last_voters().collect();

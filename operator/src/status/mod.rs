@@ -32,7 +32,7 @@ use crate::ids::UnixMs;
 use crate::observed::{Observed, Seen};
 use crate::plan::{Facts, Failed, Plan, Reason, is_move, quorum};
 use crate::quantity::show_bytes;
-use crate::record::{OperationKind, Record, Usage};
+use crate::record::{OperationKind, Record, RevisionFloor, Usage};
 
 impl KvClusterStatus {
     /// Returns the conditions that tools display. The remaining ones repeat parts of these.
@@ -80,6 +80,7 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
     status.observed_generation = Some(inputs.observed.object.generation);
     status.members = members::rows(&facts, inputs, &previous);
     status.quorum = Some(quorum_status(&facts, inputs, &previous));
+    status.revision_floor = revision_floor(&facts, inputs);
     status.leader = facts
         .membership
         .and_then(|membership| membership.leader)
@@ -124,6 +125,25 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
         operation.message = inputs.plan.notes.first().map(|note| note.message.clone());
     }
     status
+}
+
+/// Returns the floor for the revision. It is exact when a cluster hibernates.
+fn revision_floor(facts: &Facts, inputs: &Inputs) -> Option<RevisionFloor> {
+    let last = inputs.record.revision_floor;
+    let seen = facts.membership.and_then(|membership| {
+        Some(RevisionFloor {
+            revision: membership.revision?,
+            epoch: membership.epoch,
+            time: inputs.observed.now,
+        })
+    });
+    let is_due = |seen: &RevisionFloor| {
+        last.is_none_or(|last| {
+            let can_wait = is_fresh(inputs, Some(last.time)) && !inputs.desired.hibernate;
+            seen.epoch != last.epoch || seen.revision > last.revision && !can_wait
+        })
+    };
+    seen.filter(is_due).or(last)
 }
 
 /// Returns whether the member runs the desired version with the latest template.
@@ -253,7 +273,8 @@ fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
         _ if inputs.observed.object.deleting => "Deleting",
         _ if asleep => "Hibernated",
         _ if inputs.desired.paused => "Paused",
-        _ if inputs.record.recovery.is_some() => "Recovering",
+        _ if inputs.record.copies.is_some() && stalled => "Stalled",
+        _ if inputs.record.recovery.is_some() || inputs.record.copies.is_some() => "Recovering",
         Truth::False if exists => "QuorumLost",
         Truth::Unknown if exists && !stops_pods => "Unknown",
         _ if exists && room::shortage(facts, inputs).is_some() => "NoSpace",

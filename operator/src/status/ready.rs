@@ -33,6 +33,9 @@ pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
             (None, None) => of_note(Truth::True, note),
         };
     }
+    if let Some((reason, message)) = unchecked(facts, inputs) {
+        return finding(Truth::False, reason, message);
+    }
     let operation = inputs.record.operation.as_ref().map(|it| &it.kind);
     if matches!(operation, Some(OperationKind::Hibernate(_))) && inputs.desired.hibernate {
         let message = "The pods are being stopped.";
@@ -59,6 +62,22 @@ pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
             finding(Truth::True, Reason::AllReady, message)
         }
     }
+}
+
+/// Explains why data of an earlier time serves no client yet.
+fn unchecked(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
+    let reason = match (&inputs.record.copies, inputs.record.adoption()) {
+        (Some(_), Some(_)) => Reason::Recovering,
+        (Some(_), None) => Reason::AdoptionRequired,
+        (None, _) => facts.quarantined().map(|_| Reason::CheckingAccess)?,
+    };
+    let doing = || Some((reason, under_way(facts, inputs)?.1));
+    let waiting = || (reason, "The restored data is not checked yet.".to_owned());
+    Some(
+        refusal(facts, inputs)
+            .or_else(doing)
+            .unwrap_or_else(waiting),
+    )
 }
 
 /// Returns the most severe problem that keeps the cluster from being ready.
@@ -300,6 +319,7 @@ fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     };
     let record = inputs.record;
     let reason = match record.operation.as_ref().map(|operation| &operation.kind) {
+        _ if record.copies.is_some() => Reason::Recovering,
         _ if !record.is_bootstrapped() => restore::activity(inputs),
         _ if record.recovery.is_some() => Reason::Recovering,
         Some(kind) => doing(kind),

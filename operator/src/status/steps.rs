@@ -17,6 +17,7 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
         | Step::ClearIntent { .. }
         | Step::WriteRecovery(_)
         | Step::ClearRecovery { .. }
+        | Step::WriteCopies(_)
         | Step::NoteRequest { .. } => "Recording the operation in the status".to_owned(),
         Step::DropRequest { annotation, .. } => format!("Removing the annotation {annotation}"),
         Step::EnsureObject { name } => format!("Applying {name}"),
@@ -55,6 +56,9 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
         Step::Restore { slot, .. } => format!("Sending the restore request to {}", pod(*slot)),
         Step::Bootstrap { slot, .. } => format!("Creating the cluster on {}", pod(*slot)),
         Step::Recover { slot, .. } => format!("Recovering the quorum from {}", pod(*slot)),
+        Step::RevokeStrays { .. } => "Revoking certificates that the restore revived".to_owned(),
+        Step::AdmitClients { .. } => "Admitting clients to the restored data".to_owned(),
+        Step::TrustAuthorities { .. } => "Recording the CAs in the cluster's data".to_owned(),
         Step::MemberAdd { slot, .. } => format!("Adding {} to the cluster", pod(*slot)),
         Step::Join { slot, .. } => format!("Joining {} to the cluster", pod(*slot)),
         Step::Promote { member, .. } => format!("Promoting member {member} to voter"),

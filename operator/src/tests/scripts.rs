@@ -109,6 +109,7 @@ fn show_latch(latch: &Latch) -> String {
                 restored.unwrap_or_default()
             )
         }
+        Latch::CopiesAdopted { epoch, .. } => format!("latch adopted epoch={epoch}"),
         Latch::Recovered { epoch, .. } => format!("latch recovered epoch={epoch}"),
         Latch::Done { epoch, .. } => format!("latch done epoch={epoch}"),
     }

@@ -8,7 +8,7 @@ use crate::provenance::Made;
 use crate::state::ResponsePin;
 use crate::txn::{self, Check, Run};
 use crate::types::{
-    DeleteRange, Put, RESTORE_MARGIN, REVISION_MAX, Revision, Txn, TxnOpResult, revision_by,
+    DeleteRange, Put, REVISION_MAX, Revision, Txn, TxnOpResult, revision_after_restore,
 };
 use crate::unread::Unread;
 use crate::walk::View;
@@ -17,8 +17,6 @@ use quorate_storage::revision_log::Record;
 
 /// A dummy key that is written and then deleted to make a raised store revision durable.
 const LEAP_KEY: &[u8] = b"\0quorate/revision";
-/// A timestamp below this one, in the year 2001, comes from a clock that was never set.
-const PLAUSIBLE_MS_MIN: u64 = 1_000_000_000_000;
 
 impl Store {
     pub(super) fn put(
@@ -116,10 +114,7 @@ impl Store {
     /// Raises a restored store's revision above any that the original cluster can have reached, and
     /// compacts so that watchers start over.
     pub(super) fn leap_after_restore(&mut self, command: &Command) {
-        let (before, by_clock) = (self.revision(), revision_by(command.stamp_ms));
-        let is_clock_wrong = by_clock.0 <= before || command.stamp_ms < PLAUSIBLE_MS_MIN;
-        let by_margin = Revision(before + RESTORE_MARGIN.cast_signed());
-        let above = if is_clock_wrong { by_margin } else { by_clock };
+        let above = revision_after_restore(Revision(self.revision()), command.stamp_ms);
         self.leap(&Bytes::from_static(LEAP_KEY), above, command);
         let compact = Compact {
             revision: Revision(self.revision()),

@@ -27,6 +27,8 @@ struct Facts {
     /// The disk is stalled, and the other voters are a quorum with healthy disks.
     has_lone_stalled_disk: bool,
     is_leaving: bool,
+    /// The operator has not checked the restored data yet.
+    is_quarantined: bool,
     has_leader: bool,
     /// How long the member has been waiting for a quorum to confirm a read round.
     unconfirmed_ms: u64,
@@ -55,6 +57,8 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
         Serving::Out
     } else if facts.is_leaving {
         Serving::Leaving
+    } else if facts.is_quarantined {
+        Serving::Starting
     } else if facts.unconfirmed_ms >= UNCONFIRMED_ELECTIONS * election_ms {
         // After an election, the others report their quorum just before this member notices it.
         match facts.others_viable_ms {
@@ -84,6 +88,7 @@ fn serving(facts: &Facts, before: Serving, election_ms: u64) -> Serving {
 
 pub struct ServingWatch {
     state: Serving,
+    is_quarantined: bool,
     /// Since when clients have had to use another member.
     without_clients_since_ms: Option<u64>,
     /// The peers whose hosts respond, but on which no member runs.
@@ -100,6 +105,7 @@ impl ServingWatch {
     pub fn new(state: Serving) -> Self {
         Self {
             state,
+            is_quarantined: false,
             without_clients_since_ms: None,
             refusing: BTreeSet::new(),
             reports: BTreeMap::new(),
@@ -118,6 +124,10 @@ impl Core {
     /// Sets the peers whose hosts respond, but on which no member runs.
     pub fn set_refusing(&mut self, refusing: BTreeSet<u64>) {
         self.serving.refusing = refusing;
+    }
+
+    pub const fn set_quarantined(&mut self, is_quarantined: bool) {
+        self.serving.is_quarantined = is_quarantined;
     }
 
     pub(super) fn hear_serving(&mut self, from: u64, report: ServingReport) {
@@ -225,6 +235,7 @@ impl Core {
             is_out: !is_member || self.resources.published.sheds_clients,
             has_lone_stalled_disk: self.resources.is_dispensable,
             is_leaving: self.is_leaving() || self.expects_removal(),
+            is_quarantined: self.serving.is_quarantined,
             has_leader: self.raft.leader().is_some(),
             unconfirmed_ms: self.reads.unconfirmed_ms(now_ms).unwrap_or(0),
             others_viable_ms: self.serving.others_viable_since_ms.map(|ms| now_ms - ms),

@@ -328,6 +328,8 @@ impl Driver {
         self.shared.observe_syncs(&self.metrics);
         self.core
             .take_turns(self.shared.wants_turn.load(Ordering::Relaxed));
+        self.core
+            .set_quarantined(self.shared.quarantine.reason().is_some());
         if let Some(resized) = self.shared.resized() {
             self.core.resize_memory(resized);
         }

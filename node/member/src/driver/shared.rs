@@ -7,6 +7,7 @@ use crate::driver::pace::{Pace, Syncs};
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
 use crate::metrics::Metrics;
+use crate::quarantine::Quarantine;
 use crate::serving::Serving;
 use crate::types::MemberStatus;
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -48,6 +49,7 @@ pub struct Shared {
     pub time: Mutex<ClusterClock>,
     pub backup_reports: Mutex<BackupReports>,
     pub volume: Volume,
+    pub quarantine: Quarantine,
     pub pace: Mutex<Pace>,
     /// Whether the compaction thread needs the leader's permission to rewrite segments.
     pub wants_turn: AtomicBool,

@@ -52,11 +52,16 @@ fn in_force(recovered: &Recovered) -> Option<&Membership> {
     }
 }
 
+/// Returns the ID of the last entry in the log, or of its base.
+pub fn last_entry(recovered: &Recovered) -> EntryId {
+    let base = recovered.base.as_ref().map(|base| base.last);
+    let last = recovered.entries.last().map(|entry| entry.id);
+    last.or(base).unwrap_or_default()
+}
+
 /// Builds the write that appends `membership` after all other entries, in a new term.
 fn epoch_entry(recovered: &Recovered, membership: Membership) -> Persist {
-    let base = recovered.base.as_ref().map(|base| base.last);
-    let last = recovered.entries.last().map(|entry| entry.id).or(base);
-    let last = last.unwrap_or_default();
+    let last = last_entry(recovered);
     let term = Term(recovered.hard_state.term.max(last.term).0 + 1);
     let index = LogIndex(last.index.0 + 1);
     let payload = Payload::Membership {

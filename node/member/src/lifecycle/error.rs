@@ -52,6 +52,9 @@ pub enum LifecycleError {
     /// A member thread or a transport thread could not be spawned.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
+    /// The file that marks a quarantine could not be read or written.
+    #[error("cannot access the quarantine file in the data directory: {0}")]
+    Quarantine(io::Error),
     /// Any other fatal failure, with a message for the user.
     #[error("{0}")]
     Failed(String),
@@ -68,7 +71,11 @@ impl LifecycleError {
             | Self::SingleVoterDamaged { .. }
             | Self::SingleVoterWithoutState { .. }
             | Self::Contradiction(_) => true,
-            Self::Genesis(_) | Self::State(_) | Self::Thread(_) | Self::Failed(_) => false,
+            Self::Genesis(_)
+            | Self::State(_)
+            | Self::Thread(_)
+            | Self::Quarantine(_)
+            | Self::Failed(_) => false,
         }
     }
 }

@@ -228,11 +228,16 @@ impl Lifecycle {
     }
 
     fn create_member(&mut self, new: &NewMember, origin: Origin) -> Result<(), LifecycleError> {
+        let quarantined = match origin {
+            Origin::Restored(_, Some(reason)) => self.shared.quarantine.begin(reason),
+            Origin::Restored(_, None) | Origin::Empty => self.shared.quarantine.end(),
+        };
+        quarantined.map_err(LifecycleError::Quarantine)?;
         let mut seen = self.seen.lock();
         let (disk, dir) = (&self.env.disk, &mut self.dir);
         let opened = match origin {
             Origin::Empty => genesis::create_member(disk, dir, &mut seen, new)?,
-            Origin::Restored(how) => restore::adopt_restored(disk, dir, &mut seen, new, &how)?,
+            Origin::Restored(how, _) => restore::adopt_restored(disk, dir, &mut seen, new, &how)?,
         };
         // Publish the new member ID before unlocking `seen`, so that peers are recorded under that
         // ID. Requests wait until the member runs.
@@ -294,8 +299,7 @@ impl Lifecycle {
                             continue;
                         }
                         mark!("life: begins an epoch");
-                        // This begins the irreversible quorum recovery, which startup completes.
-                        self.dir.begin_recovery(recover.epoch)?;
+                        self.begin_recovery(recover)?;
                         reply.send(Ok(()));
                         return Ok(Idle::Initialized);
                     }

@@ -2,8 +2,8 @@
 //! start the next epoch alone.
 //!
 //! `--epoch` tells a node which epoch of the cluster to participate in. A node with a data
-//! directory from an earlier epoch does not open its log. It does not vote, campaign, serve reads
-//! or contact peers.
+//! directory from an earlier epoch only reports where its log ends. It does not vote, campaign,
+//! serve reads or contact peers.
 //!
 //! `Recover` makes such a node the only member of the new epoch. It keeps every entry in its log,
 //! committed or not. It appends a membership with itself as the only voter, which takes effect
@@ -17,11 +17,13 @@
 //! This module does not decide whether quorum is lost.
 
 use crate::lifecycle::directory::newest_voters;
+use crate::lifecycle::epoch::last_entry;
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::WAL_DIR;
 use crate::lifecycle::history::{Candidates, Found, LogStart};
 use crate::lifecycle::{Idle, Lifecycle};
-use crate::types::{AdminError, Recover, RequestError};
+use crate::types::{AdminError, MemberStatus, Recover, RequestError};
+use quorate_raft::EntryId;
 use quorate_storage::{Identity, Verdict, Wal};
 use std::sync::Arc;
 
@@ -37,7 +39,32 @@ impl Lifecycle {
              campaign or serve requests. Send it Recover to recover the cluster from its data, or \
              replace it"
         );
+        if let Some(last) = self.end_of_voters_log(identity) {
+            self.shared.publish(MemberStatus {
+                last: last.index.0,
+                last_term: last.term.0,
+                ..MemberStatus::clone(&self.shared.status.load())
+            });
+        }
         self.wait(&RequestError::Fenced { epoch, told })
+    }
+
+    /// Returns the last entry if the log is intact and this member is a voter. It changes nothing.
+    fn end_of_voters_log(&self, identity: Identity) -> Option<EntryId> {
+        let options = self.directory(identity).log_options();
+        let examined = Wal::examine(Arc::clone(&self.env.disk), WAL_DIR, options).ok()?;
+        let recovered = examined.recovered();
+        let is_voter = newest_voters(&*self.env.disk, recovered)?.contains(&identity.member_id);
+        (is_voter && recovered.verdict != Verdict::Corrupt).then(|| last_entry(recovered))
+    }
+
+    /// Begins the irreversible quorum recovery, which startup completes.
+    pub(super) fn begin_recovery(&mut self, recover: Recover) -> Result<(), LifecycleError> {
+        if let Some(reason) = recover.quarantine {
+            let quarantined = self.shared.quarantine.begin(reason);
+            quarantined.map_err(LifecycleError::Quarantine)?;
+        }
+        Ok(self.dir.begin_recovery(recover.epoch)?)
     }
 
     /// etcd's `--force-new-cluster`: begins the next epoch without waiting for `Recover`.
@@ -54,12 +81,14 @@ impl Lifecycle {
             self.config.epoch.max(identity.epoch + 1),
         );
         self.config.epoch = epoch;
-        self.check_recovery(Recover {
+        let recover = Recover {
             cluster_uuid,
             epoch,
-        })
-        .map_err(|error| refused(error.to_string()))?;
-        Ok(self.dir.begin_recovery(epoch)?)
+            quarantine: None,
+        };
+        let checked = self.check_recovery(recover);
+        checked.map_err(|error| refused(error.to_string()))?;
+        self.begin_recovery(recover)
     }
 
     /// Checks that this directory can start the epoch alone. It leaves the log open, and changes

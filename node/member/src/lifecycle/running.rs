@@ -12,6 +12,7 @@ use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::{Lifecycle, idle_status};
 use crate::limits::Limits;
 use crate::metrics::Metrics;
+use crate::quarantine::Quarantine;
 use crate::reply::Reply;
 use crate::transport::{PeerPort, Transport};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -81,6 +82,8 @@ impl Running {
             request_bytes_max: config.max_request_bytes.min(REQUEST_BYTES_MAX),
             clock: Arc::clone(&env.clock),
             volume: Volume::new(Arc::clone(&env.disk), Arc::clone(&env.clock)),
+            quarantine: Quarantine::open(Arc::clone(&env.disk))
+                .map_err(LifecycleError::Quarantine)?,
             backup_hold: (config.backup.is_some())
                 .then(|| Arc::new(Hold::new(config.hot.quota_backend_bytes))),
             installed: ArcSwap::default(),

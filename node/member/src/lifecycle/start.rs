@@ -51,7 +51,8 @@ impl Lifecycle {
         let seed = self.env.rng.next_u64();
         let raft = Node::new(self.raft_config(&identity, seed), restored)
             .map_err(LifecycleError::Contradiction)?;
-        let core = Core::new(self.core_config(&identity), raft, store);
+        let mut core = Core::new(self.core_config(&identity), raft, store);
+        core.set_quarantined(self.shared.quarantine.reason().is_some());
         let local = self.local(&identity);
         self.transport.identify(Some(local.clone()));
         let (shared, metrics) = (Arc::clone(&self.shared), Arc::clone(&self.metrics));

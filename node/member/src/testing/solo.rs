@@ -132,6 +132,7 @@ impl Solo {
                     .inbox_refused
                     .clone(),
                 clock: Arc::clone(&clock),
+                quarantine: crate::quarantine::Quarantine::open(volume.door()).expect("a disk"),
                 volume: Volume::new(volume.door(), clock),
             }),
         };

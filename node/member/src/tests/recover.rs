@@ -19,6 +19,7 @@ fn recover(cluster: &TestCluster, slot: usize, epoch: u64) -> Result<(), AdminEr
     let recover = Recover {
         cluster_uuid: CLUSTER,
         epoch,
+        quarantine: None,
     };
     cluster.block_on(cluster.handle(slot).recover(recover))
 }
@@ -149,6 +150,7 @@ fn p39_invalid_quorum_recovery_is_rejected_and_changes_nothing() {
     let stranger = Recover {
         cluster_uuid: [8; 16],
         epoch: 2,
+        quarantine: None,
     };
     let stranger = cluster
         .block_on(cluster.handle(1).recover(stranger))

@@ -220,6 +220,7 @@ fn quorum_recovery_rejects_a_revision_log_that_a_start_would_reject() {
     let recover = crate::types::Recover {
         cluster_uuid,
         epoch: 2,
+        quarantine: None,
     };
     let rejected = cluster.block_on(cluster.handle(0).recover(recover));
     let text = rejected.unwrap_err().to_string();

@@ -6,8 +6,8 @@
 use super::{backup, keyspace, keyspace_moves};
 use crate::config::REQUEST_BYTES_MAX;
 use crate::service::{
-    AdminError, Bootstrap, Call, Changed, Client, Join, MembershipView, Phase, Recover,
-    RequestError, Service, Shortage, Standing, Status, Terms,
+    AdminError, Bootstrap, Call, Changed, Client, Join, MembershipView, Phase, Quarantined,
+    Recover, RequestError, Service, Shortage, Standing, Status, Terms,
 };
 use quorate_api::admin::v1 as pb;
 use quorate_api::admin::v1::admin_server::{Admin, AdminServer};
@@ -88,8 +88,9 @@ impl Admin for AdminService {
     ) -> Answer<pb::BootstrapResponse> {
         let asked = request.get_ref().clone();
         let bootstrap = bootstrap(&asked.bootstrap.unwrap_or_default())?;
+        let quarantine = asked.quarantine.then_some(Quarantined::Rewound);
         let already = call(&request)
-            .bootstrap_restored(bootstrap, asked.position)
+            .bootstrap_restored(bootstrap, asked.position, quarantine)
             .await;
         Ok(bootstrapped(self, already.map_err(failed)?))
     }
@@ -117,9 +118,31 @@ impl Admin for AdminService {
         let recover = Recover {
             cluster_uuid: uuid_of("cluster_uuid", &asked.cluster_uuid)?,
             epoch: asked.epoch,
+            quarantine: match asked.is_copy {
+                true => Some(Quarantined::Copied),
+                false => asked.quarantine.then_some(Quarantined::Rewound),
+            },
         };
         let already = call(&request).recover(recover).await.map_err(failed)?;
         Ok(Response::new(pb::RecoverResponse { already }))
+    }
+
+    async fn admit_clients(
+        &self,
+        request: Request<pb::AdmitClientsRequest>,
+    ) -> Answer<pb::AdmitClientsResponse> {
+        call(&request).admit_clients().await.map_err(wire)?;
+        Ok(Response::new(pb::AdmitClientsResponse {}))
+    }
+
+    async fn trust_authorities(
+        &self,
+        request: Request<pb::TrustAuthoritiesRequest>,
+    ) -> Answer<pb::TrustAuthoritiesResponse> {
+        let trusted = request.get_ref().trusted.clone();
+        let recorded = call(&request).trust_authorities(trusted).await;
+        recorded.map_err(wire)?;
+        Ok(Response::new(pb::TrustAuthoritiesResponse {}))
     }
 
     async fn member_add(
@@ -399,6 +422,7 @@ fn identity(admin: &AdminService) -> pb::IdentityResponse {
         serving_problem: problem
             .map(|why| why.message.into_owned())
             .unwrap_or_default(),
+        quarantined: service.is_quarantined(),
         certificates: admin.tls.all().map(certificate).collect(),
         last_log_term: member.last_term,
         last_log_index: member.last,
@@ -482,6 +506,13 @@ fn membership(admin: &AdminService, view: &MembershipView) -> pb::MembershipResp
         commit: view.commit,
         revision: standing.stored.map_or(0, |stored| stored.revision.0),
         answered_by: own.member_id,
+        authorities: admin.service.authorities().map(|recorded| {
+            let is_own = own.cluster_uuid == Some(recorded.cluster);
+            pb::Authorities {
+                trusted: is_own.then(|| recorded.trusted.clone()).unwrap_or_default(),
+                dropped: recorded.dropped.clone(),
+            }
+        }),
     }
 }
 

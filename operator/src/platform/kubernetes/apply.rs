@@ -15,7 +15,7 @@ use super::Error;
 use super::access::{call, failed};
 use super::claim_metadata;
 use super::claims::{self, RETAINED_FROM};
-use super::names::{FIELD_MANAGER, Names, PodAddresses};
+use super::names::{ANNOTATION_OWN_UID, FIELD_MANAGER, Names, PodAddresses};
 use super::objects::{ISSUER_GROUP, Object};
 use super::platform::{Kubernetes, LiveObjects, Observation};
 use crate::crd::StorageSpec;
@@ -92,6 +92,7 @@ impl Kubernetes {
             | Step::ClearIntent { .. }
             | Step::WriteRecovery(_)
             | Step::ClearRecovery { .. }
+            | Step::WriteCopies(_)
             | Step::NoteRequest { .. } => self.write_record(observation, step).await,
             Step::DropRequest { annotation, value } => {
                 self.drop_request(cluster, annotation, value).await
@@ -138,7 +139,10 @@ impl Kubernetes {
                 uid,
                 selected,
             } => self.select_pod(observation, *slot, uid, *selected).await,
+            Step::RevokeStrays { .. } => self.revoke_revived(live).await,
             Step::Restore { .. }
+            | Step::AdmitClients { .. }
+            | Step::TrustAuthorities { .. }
             | Step::Bootstrap { .. }
             | Step::Recover { .. }
             | Step::MemberAdd { .. }
@@ -312,7 +316,7 @@ impl Kubernetes {
     }
 
     /// Writes the ownership annotations to a PVC that lost them, or that another client such as the
-    /// StatefulSet controller created. The PVC then no longer counts as retained.
+    /// StatefulSet controller created. The PVC then counts as an original, and not as retained.
     async fn adopt_volume(
         &self,
         live: &LiveObjects,
@@ -327,6 +331,7 @@ impl Kubernetes {
         for (key, value) in claims::annotations(stamp) {
             annotations[key] = json!(value);
         }
+        annotations[ANNOTATION_OWN_UID] = json!(uid.0);
         annotations[RETAINED_FROM] = Value::Null;
         self.change_claim(live, stamp.slot, uid, change).await
     }

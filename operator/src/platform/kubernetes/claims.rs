@@ -13,10 +13,10 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::claim_metadata;
-use super::names::Names;
+use super::names::{self, Names};
 use crate::crd::{AccessMode, StorageSpec};
 use crate::ids::{ObjectUid, Slot, UnixMs, VolumeUid};
-use crate::observed::{Growth, Stamp, VolumeView};
+use crate::observed::{Growth, Origin, Stamp, VolumeView};
 use crate::quantity;
 
 const CLUSTER_UUID: &str = "quorate.dev/cluster-uuid";
@@ -122,9 +122,24 @@ fn growth(claim: &PersistentVolumeClaim) -> Growth {
     Growth::Possible
 }
 
+fn has_data_source(claim: &PersistentVolumeClaim) -> bool {
+    let spec = claim.spec.as_ref();
+    spec.is_some_and(|spec| spec.data_source.is_some() || spec.data_source_ref.is_some())
+}
+
+/// Returns whether a PVC is a copy. One that was filled from a snapshot or another PVC is, unless
+/// an older operator has already used it for the KvCluster `owner`.
+fn origin(claim: &PersistentVolumeClaim, owner: &ObjectUid) -> Origin {
+    let is_in_use = stamp(claim).is_some_and(|stamp| stamp.is_owned_by(owner));
+    match names::origin(&claim.metadata) {
+        Origin::Unmarked if has_data_source(claim) && !is_in_use => Origin::Copy,
+        origin => origin,
+    }
+}
+
 /// Returns the planner's view of a PVC. The caller fills in `node_gone` and `labelled`, which
 /// depend on the Nodes and on the desired labels.
-pub(super) fn view(claim: &PersistentVolumeClaim) -> VolumeView {
+pub(super) fn view(claim: &PersistentVolumeClaim, owner: &ObjectUid) -> VolumeView {
     let meta = &claim.metadata;
     let status = claim.status.as_ref();
     let capacity = status
@@ -140,9 +155,10 @@ pub(super) fn view(claim: &PersistentVolumeClaim) -> VolumeView {
     VolumeView {
         uid: VolumeUid(meta.uid.clone().unwrap_or_default()),
         stamp: stamp(claim),
+        origin: origin(claim, owner),
         deleting: meta.deletion_timestamp.is_some(),
         labelled: true,
-        never_provided: !bound && !has_volume,
+        never_provided: !bound && !has_volume && !has_data_source(claim),
         released,
         capacity_bytes: capacity.and_then(|quantity| quantity::bytes(&quantity.0)),
         // The requested size cannot be changed until the PVC is bound.
@@ -225,12 +241,16 @@ mod tests {
             }
             let (_, mut claim) = stamped();
             claim.status = Some(serde_json::from_value(status).unwrap());
-            assert_eq!(view(&claim).growth, expected, "{type_} {stage}");
+            assert_eq!(
+                view(&claim, &"owner".into()).growth,
+                expected,
+                "{type_} {stage}"
+            );
             // The PVC requests the default size of 8Gi, which is reported only once it is bound.
-            assert_eq!(view(&claim).requested_bytes, Some(8 << 30));
+            assert_eq!(view(&claim, &"owner".into()).requested_bytes, Some(8 << 30));
         }
         let (_, unbound) = stamped();
-        assert_eq!(view(&unbound).requested_bytes, None);
+        assert_eq!(view(&unbound, &"owner".into()).requested_bytes, None);
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use k8s_openapi::api::core::v1::Secret;
-use kube::{Client, ResourceExt as _};
+use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
+use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
 
 use super::access::call;
@@ -79,9 +79,9 @@ impl Kubernetes {
                     .to_owned(),
             );
         }
-        let (mut rendered, set) = match render(cluster, &live.names, in_force) {
+        let (mut rendered, set) = match self.render(cluster, &live.names, in_force).await {
             Ok(both) => both,
-            Err(why) => return Seen::Unknown(format!("they cannot be rendered: {why}")),
+            Err(why) => return Seen::Unknown(why),
         };
         rendered.extend(self.unused_settings(live, &rendered, pods).await);
         // Only a spec change can make a Certificate obsolete, so check once per generation.
@@ -123,6 +123,23 @@ impl Kubernetes {
         live.rendered = rendered;
         live.rendered_set = Some(set);
         Seen::Known(due)
+    }
+
+    /// Reads the UID of the members' ServiceAccount, and renders the objects with it.
+    async fn render(
+        &self,
+        cluster: &KvCluster,
+        names: &Names,
+        in_force: &InForce<'_>,
+    ) -> Result<(Vec<Object>, Set), String> {
+        let accounts: Api<ServiceAccount> = Api::namespaced(self.client.clone(), &self.namespace);
+        let name = objects::account_name(names, &cluster.spec);
+        let doing = format!("ServiceAccount {name} cannot be read");
+        let account = call(&doing, accounts.get_opt(name)).await;
+        let account = account.map_err(|error| error.to_string())?;
+        let uid = account.and_then(|account| account.metadata.uid);
+        render(cluster, names, in_force, uid.as_deref())
+            .map_err(|why| format!("they cannot be rendered: {why}"))
     }
 
     /// Returns the IDs of the supporting objects that differ, in the order of rendering.
@@ -172,6 +189,7 @@ fn render(
     cluster: &KvCluster,
     names: &Names,
     in_force: &InForce,
+    account_uid: Option<&str>,
 ) -> Result<(Vec<Object>, Set), String> {
     let restarted_at = cluster.annotations().get(ANNOTATION_RESTARTED_AT);
     let inputs = Inputs {
@@ -181,6 +199,7 @@ fn render(
         voters: in_force.voters,
         grows: in_force.grows,
         quota_bytes: in_force.quota.bytes,
+        account_uid,
         restarted_at: restarted_at.map(String::as_str),
         exists: in_force.record.is_bootstrapped(),
     };

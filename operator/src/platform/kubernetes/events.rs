@@ -8,7 +8,7 @@ use crate::condition::{Reason, Truth, Type};
 use crate::crd::{BackupHealth, ConditionStatus, KvClusterStatus, RestoreState};
 use crate::ids::{MemberId, Slot};
 use crate::plan::{Latch, Outcome, RestoreMode, Step};
-use crate::record::{BootstrapRecord, BootstrapState, OperationKind, Recovery};
+use crate::record::{BootstrapRecord, BootstrapState, Copies, OperationKind, Recovery};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Notice {
@@ -73,6 +73,8 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Notice> {
             "RecoveryCancelled",
             "The recovery was canceled and caused no data loss.",
         ),
+        Step::WriteCopies(copies) => of_copies(copies.as_ref()?, before)?,
+        Step::RevokeStrays { keyspaces } => revoked(keyspaces),
         Step::WriteIntent(intent) => of_intent(&intent.kind, before)?,
         Step::ClearIntent { outcome, .. } => of_end(*outcome, before)?,
         Step::MemberAdd { slot, member, .. } => {
@@ -111,6 +113,8 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Notice> {
         | Step::NoteRequest { .. }
         | Step::DropRequest { .. }
         | Step::Recover { .. }
+        | Step::AdmitClients { .. }
+        | Step::TrustAuthorities { .. }
         | Step::EnsureObject { .. }
         | Step::EnsureVolume { .. }
         | Step::DeleteVolume { .. }
@@ -168,7 +172,26 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Notice> {
             );
             Some(Notice::warning("QuorumRecovered", note))
         }
+        Latch::CopiesAdopted { bootstrap, .. } => {
+            let note = "The cluster continues from this copy. Later writes are lost.";
+            Some(Notice::warning("CopiesAdopted", note).about(bootstrap.slot))
+        }
     }
+}
+
+fn of_copies(copies: &Copies, before: &KvClusterStatus) -> Option<Notice> {
+    let is_new = before.copies.is_none();
+    is_new.then(|| Notice::warning("CopiesFound", &copies.evidence))
+}
+
+/// Returns the event for keyspaces that have lost revoked certificates.
+pub fn revoked(keyspaces: &[String]) -> Notice {
+    let note = format!(
+        "Revoked certificates that no KvKeyspace has any more, perhaps after a restore. The keys \
+         stay. Keyspaces: {}.",
+        keyspaces.join(", ")
+    );
+    Notice::warning("TenantsRevoked", note)
 }
 
 fn of_restore(mode: RestoreMode, before: &KvClusterStatus) -> Notice {

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 pub use crate::arguments::{PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
 use crate::crd::{API_VERSION, KIND};
 use crate::ids::{ObjectUid, Slot};
-use crate::observed::Role;
+use crate::observed::{Origin, Role};
 use crate::platform::members::Addresses;
 
 pub const FIELD_MANAGER: &str = "quorate-operator";
@@ -21,6 +21,8 @@ pub const LABEL_ROLE: &str = "quorate.dev/role";
 pub const LABEL_EPOCH: &str = "quorate.dev/epoch";
 /// Pod annotation: when the operator withdrew the pod from the Services.
 pub const ANNOTATION_WITHDRAWN_AT: &str = "quorate.dev/withdrawn-at";
+/// Annotation of a PVC or a Secret: its own UID. A restore keeps it, but assigns another UID.
+pub const ANNOTATION_OWN_UID: &str = "quorate.dev/own-uid";
 /// Node label: the zone.
 pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 
@@ -159,6 +161,16 @@ impl Names {
             controller: Some(true),
             block_owner_deletion: Some(true),
         }
+    }
+}
+
+/// Returns whether an object is the one that the operator has annotated with its own UID.
+pub(super) fn origin(metadata: &ObjectMeta) -> Origin {
+    let annotations = metadata.annotations.as_ref();
+    match annotations.and_then(|all| all.get(ANNOTATION_OWN_UID)) {
+        None => Origin::Unmarked,
+        uid if uid == metadata.uid.as_ref() => Origin::Original,
+        Some(_) => Origin::Copy,
     }
 }
 

@@ -81,6 +81,7 @@ impl Kubernetes {
         template::note_rollback(&live, &mut slots);
         let verification = self.read_verification(&cluster, &record, &mut live, &mut objects_due);
         let verification = verification.await;
+        let strays = self.read_strays(&cluster, &nodes, &mut live).await;
         let observed = Observed {
             object: object_view(&cluster, left, self.blocking_keyspaces(&cluster).await),
             record,
@@ -94,6 +95,7 @@ impl Kubernetes {
             quota,
             encryption,
             auth,
+            strays,
             restore,
             verification,
             now,

@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::Error;
 use super::clock::{Clock, ReadySince};
 use super::crashes::Crashes;
+use super::keyspace::Revocations;
 use super::lives;
 use super::names::{Names, PodAddresses};
 use super::objects::{Object, Set};
@@ -66,6 +67,7 @@ pub struct LiveObjects {
     pub(super) around: BTreeMap<String, Value>,
     /// The certificate Secrets, if they could be read.
     pub(super) secrets: Option<Secrets>,
+    pub(super) revocations: Revocations,
     pub(super) now_s: i64,
 }
 
@@ -91,6 +93,7 @@ impl LiveObjects {
             rendered_set: None,
             around: BTreeMap::new(),
             secrets,
+            revocations: Revocations::default(),
             now_s,
         }
     }

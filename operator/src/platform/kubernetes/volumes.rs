@@ -34,7 +34,7 @@ impl Kubernetes {
         };
         let wanted = quantity::bytes(&storage.size);
         let views = claims.iter().map(|(slot, claim)| async move {
-            let mut view = claims::view(claim);
+            let mut view = claims::view(claim, &names.uid);
             view.labelled = claim_metadata::patch(names, storage, &claim.metadata).is_none();
             view.other_class = self.other_class(claim, storage).await;
             // Check for expansion support only if the PVC must grow and is not being resized.

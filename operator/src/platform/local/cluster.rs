@@ -17,6 +17,7 @@ use serde_json::json;
 use crate::crd::{ANNOTATION_RESTARTED_AT, KvCluster, KvClusterStatus};
 use crate::desired::Sizes;
 use crate::ids::{ObjectUid, Slot, UnixMs};
+use crate::observed::Origin;
 use crate::quantity;
 use crate::record::Record;
 use crate::settings;
@@ -73,6 +74,8 @@ pub struct Local {
     pub(super) keepers: BTreeMap<Slot, Keeper>,
     /// The ordinal of the last known leader, which is queried first.
     pub(super) leader: Option<Slot>,
+    /// Whether this process has completed a pass, which has then examined the volumes.
+    pub(super) has_passed: bool,
 }
 
 impl Local {
@@ -128,6 +131,7 @@ impl Local {
             state,
             keepers: BTreeMap::new(),
             leader: None,
+            has_passed: false,
             dir,
         };
         if let Ok(cluster) = &local.manifest.content
@@ -343,6 +347,7 @@ impl Local {
         let now = now();
         self.restore_settings()?;
         self.push_secrets()?;
+        let may_start = self.may_start()?;
         for slot in (0..SLOTS_MAX).map(Slot) {
             let wanted = self.state.slots.is_some_and(|count| slot.0 < count);
             let volume = Volume::of(&self.slot_dir(slot));
@@ -359,11 +364,20 @@ impl Local {
                     volume.collect()?;
                 }
             }
-            if wanted && self.keeper(slot)?.life().is_none() && volume.view()?.is_some() {
+            let is_due = wanted && may_start && self.keeper(slot)?.life().is_none();
+            if is_due && volume.view()?.is_some() {
                 self.start(slot, now)?;
             }
         }
         Ok(())
+    }
+
+    /// Returns whether members may start. Copies wait for the planner, and then for their adoption.
+    fn may_start(&self) -> Result<bool, Error> {
+        if let Some(copies) = &self.state.status.copies {
+            return Ok(copies.adoption.is_some());
+        }
+        Ok(self.has_passed || self.volumes()?.values().all(|it| it.origin != Origin::Copy))
     }
 
     pub(super) fn start(&mut self, slot: Slot, now: UnixMs) -> Result<(), Error> {

@@ -19,8 +19,8 @@ use crate::desired::Sizes;
 use crate::ids::{Slot, SlotUid};
 use crate::manifest;
 use crate::observed::{
-    AuthView, InstanceView, LifeState, MembershipView, NodeState, NodeView, ObjectView, Observed,
-    Pending, RestoreSource, Seen, SlotsView, Verification, VolumeView,
+    AuthView, InstanceView, LifeState, MembershipView, NodeView, ObjectView, Observed, Pending,
+    RestoreSource, Seen, SlotsView, Verification, VolumeView,
 };
 use crate::plan::Step;
 use crate::platform::auth::declaration;
@@ -87,7 +87,7 @@ impl Local {
         lives
     }
 
-    fn volumes(&self) -> Result<BTreeMap<Slot, VolumeView>, Error> {
+    pub(super) fn volumes(&self) -> Result<BTreeMap<Slot, VolumeView>, Error> {
         let mut volumes = BTreeMap::new();
         for slot in (0..SLOTS_MAX).map(Slot) {
             if let Some(view) = Volume::of(&self.slot_dir(slot)).view()? {
@@ -131,7 +131,7 @@ impl Local {
         for (slot, answer) in answers {
             let joined = answer
                 .known()
-                .is_some_and(|answer| matches!(answer.node.state, NodeState::Joined { .. }));
+                .is_some_and(|answer| answer.node.state.is_joined());
             if joined {
                 let (slot, address) = (*slot, self.ports.client(*slot));
                 asked.spawn(async move { (slot, serves(address).await) });
@@ -293,6 +293,7 @@ impl Platform for Local {
             quota,
             encryption: Encryption::NotOffered,
             auth,
+            strays: Seen::Known(Vec::new()),
             restore,
             verification: Seen::Known(Verification::Off),
             budget_due: false,
@@ -316,6 +317,7 @@ impl Platform for Local {
             Step::AddFinalizer
             | Step::DropFinalizer
             | Step::Certify { .. }
+            | Step::RevokeStrays { .. }
             | Step::LabelSlot { .. }
             | Step::SelectSlot { .. } => Ok(()),
             // The settings file is the only supporting object.
@@ -327,6 +329,7 @@ impl Platform for Local {
             | Step::ClearIntent { .. }
             | Step::WriteRecovery(_)
             | Step::ClearRecovery { .. }
+            | Step::WriteCopies(_)
             | Step::NoteRequest { .. } => self.record(step),
             Step::EnsureVolume { stamp, adopt } => {
                 let dir = self.slot_dir(stamp.slot);
@@ -357,6 +360,8 @@ impl Platform for Local {
             Step::Restore { .. }
             | Step::Bootstrap { .. }
             | Step::Recover { .. }
+            | Step::AdmitClients { .. }
+            | Step::TrustAuthorities { .. }
             | Step::MemberAdd { .. }
             | Step::Join { .. }
             | Step::Promote { .. }
@@ -375,6 +380,7 @@ impl Platform for Local {
         _seen: &Observation<()>,
         status: &KvClusterStatus,
     ) -> Result<(), Error> {
+        self.has_passed = true;
         let mut status = status.clone();
         // Keep the stored operator records, because `status` was built from an earlier observation
         // and must not undo what a step of this pass has written.

@@ -1,7 +1,8 @@
 //! A local member's volume: a directory with a file that identifies its owner.
 //!
 //! `slot-N/volume/` holds that file, `stamp.json`, and `data/`, the node's data directory. A single
-//! rename creates the volume together with the file, and another removes it.
+//! rename creates the volume together with the file, and another removes it. `place.json` shows
+//! whether the directory has been replaced by a copy.
 //!
 //! Must not know: processes.
 
@@ -9,11 +10,12 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::VolumeUid;
-use crate::observed::{Growth, Stamp, VolumeView};
+use crate::observed::{Growth, Origin, Stamp, VolumeView};
 
 use super::{Error, files};
 
@@ -22,6 +24,17 @@ use super::{Error, files};
 struct StampFile {
     uid: VolumeUid,
     stamp: Stamp,
+}
+
+/// The inode and the creation time of a directory. A copy has others.
+type DirectoryId = (u64, Option<SystemTime>);
+
+/// Where a volume was when it was marked. If both directories have changed, the whole cluster has
+/// moved together with its status, which makes the volume no copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Place {
+    slot: DirectoryId,
+    volume: DirectoryId,
 }
 
 /// The location of a local member's volume, which may not exist.
@@ -61,6 +74,7 @@ impl Volume {
         Ok(Some(VolumeView {
             uid,
             stamp,
+            origin: self.origin()?,
             deleting: self.deleting_path().exists(),
             labelled: true,
             never_provided: false,
@@ -72,6 +86,30 @@ impl Volume {
             other_class: None,
             name: None,
         }))
+    }
+
+    fn place(&self) -> Result<Place, Error> {
+        let id = |path: &Path| match fs::metadata(path) {
+            Ok(metadata) => Ok((metadata.ino(), metadata.created().ok())),
+            Err(error) => Err(Error::io("cannot read", path, error)),
+        };
+        Ok(Place {
+            slot: id(&self.path.with_file_name(""))?,
+            volume: id(&self.path)?,
+        })
+    }
+
+    fn origin(&self) -> Result<Origin, Error> {
+        let marked = match files::read_json::<Place>(&self.place_path()) {
+            Err(Error::Damaged { .. }) => None,
+            marked => marked?,
+        };
+        let place = self.place()?;
+        Ok(match marked.filter(|marked| marked.slot == place.slot) {
+            None => Origin::Unmarked,
+            Some(marked) if marked == place => Origin::Original,
+            Some(_) => Origin::Copy,
+        })
     }
 
     /// Atomically creates the volume with this owner, unless it exists. A different volume in its
@@ -97,10 +135,9 @@ impl Volume {
         files::sync_parent(&self.path)
     }
 
-    /// Records a new owner for the volume with this UID, and keeps its content.
+    /// Records a new owner for the volume with this UID, and marks it as an original.
     pub fn adopt(&self, wanted: &VolumeUid, stamp: &Stamp) -> Result<(), Error> {
         match self.view()? {
-            Some(view) if view.stamp.as_ref() == Some(stamp) => Ok(()),
             Some(view) if view.uid == *wanted => {
                 // Keep the UID, so that steps that were planned for this volume remain valid.
                 let file = StampFile {
@@ -108,6 +145,7 @@ impl Volume {
                     stamp: stamp.clone(),
                 };
                 files::write_json(&self.stamp_path(), &file)?;
+                files::write_json(&self.place_path(), &self.place()?)?;
                 files::remove(&self.released_path())
             }
             _ => Err(Error::Conflict(format!(
@@ -150,6 +188,10 @@ impl Volume {
         self.path.join("stamp.json")
     }
 
+    fn place_path(&self) -> PathBuf {
+        self.path.join("place.json")
+    }
+
     fn released_path(&self) -> PathBuf {
         self.path.join("released.json")
     }
@@ -186,6 +228,33 @@ mod tests {
         assert_eq!(volume.view().unwrap().unwrap(), first);
         assert!(matches!(volume.ensure(&stamp(2)), Err(Error::Conflict(_))));
         assert_eq!(volume.view().unwrap().unwrap(), first);
+    }
+
+    #[test]
+    fn volume_is_a_copy_if_it_was_replaced_but_not_if_the_whole_cluster_was() {
+        let dir = tempfile::tempdir().unwrap();
+        let slot = dir.path().join("slot");
+        let copy = |from: &Path, to: &Path| {
+            fs::create_dir_all(to).unwrap();
+            for name in ["stamp.json", "place.json"] {
+                fs::copy(from.join(name), to.join(name)).unwrap();
+            }
+        };
+        let view = |slot: &Path| Volume::of(slot).view().unwrap().unwrap();
+        fs::create_dir(&slot).unwrap();
+        let volume = Volume::of(&slot);
+        volume.ensure(&stamp(1)).unwrap();
+        assert_eq!(view(&slot).origin, Origin::Unmarked);
+        volume.adopt(&view(&slot).uid, &stamp(1)).unwrap();
+        assert_eq!(view(&slot).origin, Origin::Original);
+
+        let moved = dir.path().join("moved");
+        copy(&volume.path, &moved.join("volume"));
+        assert_eq!(view(&moved).origin, Origin::Unmarked);
+
+        fs::rename(&volume.path, dir.path().join("original")).unwrap();
+        copy(&dir.path().join("original"), &volume.path);
+        assert_eq!(view(&slot).origin, Origin::Copy);
     }
 
     #[test]

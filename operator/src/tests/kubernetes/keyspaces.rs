@@ -25,11 +25,11 @@ async fn serving<'a>(around: &'a Around, client_tls: Value) -> Operator<'a> {
     operator
 }
 
-async fn pool(around: &Around) -> Operator<'_> {
+pub(super) async fn pool(around: &Around) -> Operator<'_> {
     serving(around, json!({"authoritySecretName": "pool-ca"})).await
 }
 
-fn apply(around: &Around, more: Value) {
+pub(super) fn apply(around: &Around, more: Value) {
     let mut spec = json!({"partitions": [{"name": "main", "cluster": "orders", "quota": "1Mi"}]});
     merge(&mut spec, &more);
     let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "KvKeyspace",
@@ -37,12 +37,12 @@ fn apply(around: &Around, more: Value) {
     make(&mut around.api.store(), "kvkeyspaces", object);
 }
 
-fn change(around: &Around, spec: Value) {
+pub(super) fn change(around: &Around, spec: Value) {
     let change = json!({"spec": spec});
     around.api.store().edit("kvkeyspaces", "shop", &change);
 }
 
-fn delete(around: &Around, resource: &str, name: &str) {
+pub(super) fn delete(around: &Around, resource: &str, name: &str) {
     let mut store = around.api.store();
     let path = format!("{}/{name}", collection(resource));
     let live = store.objects[&path].clone();
@@ -61,7 +61,7 @@ fn keyspaces(around: &Around) -> Keyspaces {
 }
 
 /// Runs enough passes for any change, and returns the last reason, or `None` after the deletion.
-async fn settle(around: &Around) -> Option<Reason> {
+pub(super) async fn settle(around: &Around) -> Option<Reason> {
     let keyspaces = keyspaces(around);
     let mut reason = None;
     for _ in 0..8 {
@@ -84,7 +84,7 @@ fn collect_garbage(around: &Around) -> Option<Reason> {
     None
 }
 
-fn clients(around: &Around) -> Option<Vec<String>> {
+pub(super) fn clients(around: &Around) -> Option<Vec<String>> {
     let settings = around.group().keyspaces.get("shop")?.settings.clone();
     Some(settings?.clients)
 }

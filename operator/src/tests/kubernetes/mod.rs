@@ -3,11 +3,13 @@
 
 use crate::sim::api;
 
+mod admission;
 mod auth;
 mod backup;
 mod certificates;
 mod clients;
 mod clocks;
+mod copies;
 mod hazards;
 mod histories;
 mod keyspaces;

@@ -23,6 +23,8 @@ use crate::sim::controllers::{self, settings_of, slot_of};
 
 /// The number of pod ordinals for which a model node listens.
 const SLOTS: u8 = 6;
+/// By how much the member of a copy raises the revision.
+pub const LEAP: i64 = 1_000_000;
 
 /// A fault to inject into one member call, such as a membership change, a bootstrap, a join, a
 /// leader transfer or the check before a stop.
@@ -49,6 +51,8 @@ struct Directory {
     joined: Option<(String, u64)>,
     /// The epoch of the member's data, or 0 before it has joined.
     epoch: u64,
+    /// Whether the member is quarantined, and if so, whether it must raise the revision.
+    quarantine: Option<bool>,
 }
 
 /// The shared state of the model members.
@@ -124,6 +128,10 @@ pub struct Group {
     pub restore: Option<(String, pb::RestoreRequest)>,
     /// The restored revision that the cluster started with.
     pub created_with: Option<i64>,
+    /// The store's revision, or 0 if the members report none.
+    pub revision: i64,
+    /// The recorded CAs, or `None` for members that cannot record any.
+    pub authorities: Option<pb::Authorities>,
     /// By ordinal: the UID of the running pod.
     pod_uids: BTreeMap<u8, String>,
 }
@@ -217,6 +225,24 @@ impl Group {
             unix_ms: 1_500,
             ..pb::RestoreProgress::default()
         })
+    }
+
+    /// Returns whether the member with this ordinal runs, and would answer a client.
+    pub fn admits_clients(&self, slot: u8) -> bool {
+        let directory = self.of(slot).filter(|_| !self.fenced(slot));
+        directory.is_some_and(|it| it.joined.is_some() && it.quarantine.is_none())
+    }
+
+    /// Gives the PVC with the UID `to` the content of the one with the UID `from`.
+    pub fn copy_directory(&mut self, from: &str, to: &str) {
+        if let Some(directory) = self.directories.get(from).cloned() {
+            self.directories.insert(to.to_owned(), directory);
+        }
+    }
+
+    fn set_quarantine(&mut self, slot: u8, quarantine: Option<bool>) -> Option<bool> {
+        let directory = self.directories.get_mut(&self.running[&slot].1)?;
+        std::mem::replace(&mut directory.quarantine, quarantine)
     }
 
     /// Lets all terminating pods exit the next time the simulated kubelet runs.
@@ -352,7 +378,7 @@ impl Admin for Node {
             (Some(_), false) => pb::State::Joined,
         };
         let last = match state {
-            pb::State::Joined => 100 + u64::from(self.slot),
+            pb::State::Joined | pb::State::Fenced => 100 + u64::from(self.slot),
             _ => 0,
         };
         let (cluster_uuid, member_id) = joined.unwrap_or_default();
@@ -362,6 +388,7 @@ impl Admin for Node {
             member_id,
             directory_id: directory.id,
             epoch: directory.epoch,
+            quarantined: directory.quarantine.is_some(),
             last_log_term: 3,
             last_log_index: last,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -419,6 +446,8 @@ impl Admin for Node {
             leader: group.leader,
             members,
             commit: 100,
+            revision: group.revision,
+            authorities: group.authorities.clone(),
             ..pb::MembershipResponse::default()
         }))
     }
@@ -477,6 +506,7 @@ impl Admin for Node {
         let answer = self.bootstrap(bootstrap).await;
         let mut group = self.group()?;
         group.created_with = (group.bootstraps > 0).then_some(progress.revision);
+        group.set_quarantine(self.slot, request.quarantine.then_some(false));
         answer
     }
 
@@ -498,6 +528,7 @@ impl Admin for Node {
             let epoch = group.epoch;
             if let Some(directory) = group.directories.get_mut(&claim) {
                 directory.joined = Some(wanted);
+                directory.quarantine = None;
                 directory.epoch = epoch;
             }
             Ok(Response::new(pb::JoinResponse::default()))
@@ -506,7 +537,8 @@ impl Admin for Node {
 
     async fn recover(&self, request: Request<pb::RecoverRequest>) -> Answer<pb::RecoverResponse> {
         self.faulty(|| {
-            let epoch = request.into_inner().epoch;
+            let request = request.into_inner();
+            let epoch = request.epoch;
             let mut group = self.group()?;
             let directory = group.of(self.slot).cloned().unwrap_or_default();
             if directory.epoch == epoch {
@@ -533,6 +565,7 @@ impl Admin for Node {
             if let Some(directory) = group.directories.get_mut(&claim) {
                 directory.epoch = epoch;
             }
+            group.set_quarantine(self.slot, request.quarantine.then_some(request.is_copy));
             let old = std::mem::take(&mut group.members);
             let others = old.into_keys().filter(|id| *id != survivor);
             group.removed.extend(others);
@@ -545,6 +578,31 @@ impl Admin for Node {
         })
     }
 
+    async fn admit_clients(
+        &self,
+        _: Request<pb::AdmitClientsRequest>,
+    ) -> Answer<pb::AdmitClientsResponse> {
+        self.faulty(|| {
+            let mut group = self.quorum()?;
+            if group.set_quarantine(self.slot, None) == Some(true) {
+                group.revision += LEAP;
+            }
+            Ok(Response::new(pb::AdmitClientsResponse {}))
+        })
+    }
+
+    async fn trust_authorities(
+        &self,
+        request: Request<pb::TrustAuthoritiesRequest>,
+    ) -> Answer<pb::TrustAuthoritiesResponse> {
+        let mut group = self.quorum()?;
+        let recorded = group.authorities.as_mut().expect("the feature level");
+        let before = std::mem::replace(&mut recorded.trusted, request.into_inner().trusted);
+        recorded.dropped.extend(before);
+        recorded.dropped.retain(|it| !recorded.trusted.contains(it));
+        Ok(Response::new(pb::TrustAuthoritiesResponse {}))
+    }
+
     async fn member_add(
         &self,
         request: Request<pb::MemberAddRequest>,
@@ -552,6 +610,8 @@ impl Admin for Node {
         let request = request.into_inner();
         self.settle(|group| {
             let id = request.member_id;
+            let is_admitted = group.admits_clients(self.slot);
+            assert!(is_admitted, "a member is added during the quarantine");
             if group.members.contains_key(&id) {
                 return changed(group.config_index, true);
             }
@@ -824,6 +884,7 @@ impl Around {
         let deleting = store.all("kvclusters").get(CLUSTER).is_none_or(|cluster| {
             !cluster["metadata"]["deletionTimestamp"].is_null()
                 || cluster["status"]["operation"]["type"] == "Hibernate"
+                || !cluster["status"]["copies"].is_null()
         });
         let top = group
             .members
@@ -873,6 +934,9 @@ impl Around {
                 continue;
             };
             let began = !group.running.contains_key(&slot);
+            if began && has_recreated_account(store) {
+                continue;
+            }
             // Updated files arrive with a delay, and at a different time in each pod.
             let due = store.clock % 3 == i64::from(slot % 3) && !group.stale.contains(&slot);
             if !bound || began || due {
@@ -892,8 +956,7 @@ impl Around {
                 .insert(slot, pod["metadata"]["uid"].to_string());
             let fresh = Directory {
                 id: format!("directory-of-{uid}"),
-                joined: None,
-                epoch: 0,
+                ..Directory::default()
             };
             group.directories.entry(uid).or_insert(fresh);
             if !bound {
@@ -929,7 +992,7 @@ impl Around {
                 .and_then(|directory| directory.joined.clone());
             let serves = joined.is_some_and(|(_, id)| {
                 let voter = group.members.get(&id).is_some_and(|(_, voter)| *voter);
-                group.has_quorum() && voter && group.alive(id)
+                group.has_quorum() && voter && group.alive(id) && group.admits_clients(slot)
             });
             let serves = serves && !group.failing_sidecars.contains(&pod["metadata"]["uid"]);
             let at = store.time();
@@ -950,6 +1013,17 @@ impl Around {
             }
         }
     }
+}
+
+/// Returns whether the settings name another UID than the ServiceAccount has.
+fn has_recreated_account(store: &Store) -> bool {
+    let settings = store.object("configmaps", &format!("{CLUSTER}-settings"));
+    let named = settings.and_then(|map| map["data"]["account"].as_str());
+    let named = named.and_then(|text| text.split_once(' '));
+    named.is_some_and(|(name, uid)| {
+        let account = store.object("serviceaccounts", name);
+        account.is_none_or(|account| account["metadata"]["uid"] != uid)
+    })
 }
 
 pub fn now_s() -> i64 {

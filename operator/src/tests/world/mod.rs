@@ -369,6 +369,8 @@ impl World {
             leader: Some(group.leader),
             changing: false,
             cluster_id: ClusterId(77),
+            revision: None,
+            authorities: None,
             members: group.members.iter().map(view).collect(),
         })
     }
@@ -419,6 +421,7 @@ impl World {
             let view = VolumeView {
                 uid: VolumeUid(format!("v{}", volume.uid)),
                 stamp: volume.stamp.clone(),
+                origin: crate::observed::Origin::Original,
                 deleting: volume.deleting,
                 labelled: volume.labelled,
                 never_provided: false,
@@ -459,6 +462,7 @@ impl World {
             quota: self.desired.sizes.quota(None, []),
             settings: self.settings.clone(),
             auth: crate::observed::AuthView::Undeclared,
+            strays: Seen::Known(Vec::new()),
             restore: self.restore_source(),
             verification: Seen::Known(Verification::Off),
             encryption: self.encryption.clone(),
@@ -549,6 +553,7 @@ impl World {
             feature_level: 1,
             ready: true,
             not_serving: self.not_serving.get(&slot).cloned(),
+            is_quarantined: false,
             settings: life.map(|life| life.settings.clone()).unwrap_or_default(),
             certificates: BTreeMap::new(),
             shortage: self.short.get(&slot).copied(),
@@ -837,6 +842,7 @@ impl World {
                 slot,
                 cluster_uuid,
                 epoch,
+                is_copy: _,
             } => Some(self.recover(*slot, *cluster_uuid, *epoch)),
             Step::Restore { slot, token, mode } => {
                 self.lives.get_mut(slot)?.restore = Some(restore::Request {

@@ -1,3 +1,27 @@
+# serviceaccount/orders
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  annotations:
+    quorate.dev/rendered: 1abb86d7fa4e0731
+  labels:
+    app.kubernetes.io/component: node
+    app.kubernetes.io/instance: orders
+    app.kubernetes.io/managed-by: quorate-operator
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/part-of: quorate
+    quorate.dev/cluster: orders
+  name: orders
+  namespace: data
+  ownerReferences:
+  - apiVersion: quorate.dev/v1alpha1
+    blockOwnerDeletion: true
+    controller: true
+    kind: KvCluster
+    name: orders
+    uid: 11111111-2222-3333-4444-555555555555
+---
 # networkpolicy/orders
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -267,30 +291,6 @@ spec:
       quorate.dev/epoch: "1"
   unhealthyPodEvictionPolicy: IfHealthyBudget
 ---
-# serviceaccount/orders
-apiVersion: v1
-automountServiceAccountToken: false
-kind: ServiceAccount
-metadata:
-  annotations:
-    quorate.dev/rendered: 1abb86d7fa4e0731
-  labels:
-    app.kubernetes.io/component: node
-    app.kubernetes.io/instance: orders
-    app.kubernetes.io/managed-by: quorate-operator
-    app.kubernetes.io/name: quorate
-    app.kubernetes.io/part-of: quorate
-    quorate.dev/cluster: orders
-  name: orders
-  namespace: data
-  ownerReferences:
-  - apiVersion: quorate.dev/v1alpha1
-    blockOwnerDeletion: true
-    controller: true
-    kind: KvCluster
-    name: orders
-    uid: 11111111-2222-3333-4444-555555555555
----
 # networkpolicy/orders-verify
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -495,7 +495,7 @@ kind: StatefulSet
 metadata:
   annotations:
     quorate.dev/inputs: 58c27c3560b2603c
-    quorate.dev/rendered: 583a43d2e5d4cef9
+    quorate.dev/rendered: c3ca8a92e4fe729d
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -669,9 +669,15 @@ spec:
         topologyKey: topology.kubernetes.io/zone
         whenUnsatisfiable: ScheduleAnyway
       volumes:
-      - configMap:
-          name: orders-settings
-        name: quorate-settings
+      - name: quorate-settings
+        projected:
+          sources:
+          - configMap:
+              name: orders-settings
+          - serviceAccountToken:
+              audience: quorate.dev/account-check
+              expirationSeconds: 86400
+              path: account-token
       - name: quorate-backup-encryption
         secret:
           defaultMode: 288

@@ -1,3 +1,27 @@
+# serviceaccount/orders
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  annotations:
+    quorate.dev/rendered: 1abb86d7fa4e0731
+  labels:
+    app.kubernetes.io/component: node
+    app.kubernetes.io/instance: orders
+    app.kubernetes.io/managed-by: quorate-operator
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/part-of: quorate
+    quorate.dev/cluster: orders
+  name: orders
+  namespace: data
+  ownerReferences:
+  - apiVersion: quorate.dev/v1alpha1
+    blockOwnerDeletion: true
+    controller: true
+    kind: KvCluster
+    name: orders
+    uid: 11111111-2222-3333-4444-555555555555
+---
 # networkpolicy/orders
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -236,37 +260,13 @@ spec:
       quorate.dev/epoch: "1"
   unhealthyPodEvictionPolicy: IfHealthyBudget
 ---
-# serviceaccount/orders
-apiVersion: v1
-automountServiceAccountToken: false
-kind: ServiceAccount
-metadata:
-  annotations:
-    quorate.dev/rendered: 1abb86d7fa4e0731
-  labels:
-    app.kubernetes.io/component: node
-    app.kubernetes.io/instance: orders
-    app.kubernetes.io/managed-by: quorate-operator
-    app.kubernetes.io/name: quorate
-    app.kubernetes.io/part-of: quorate
-    quorate.dev/cluster: orders
-  name: orders
-  namespace: data
-  ownerReferences:
-  - apiVersion: quorate.dev/v1alpha1
-    blockOwnerDeletion: true
-    controller: true
-    kind: KvCluster
-    name: orders
-    uid: 11111111-2222-3333-4444-555555555555
----
 # the set
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
     quorate.dev/inputs: 1a91fa21c4967749
-    quorate.dev/rendered: 49a582163afd823b
+    quorate.dev/rendered: 173f40358569b172
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -456,9 +456,15 @@ spec:
         secret:
           defaultMode: 288
           secretName: orders-client-tls
-      - configMap:
-          name: orders-settings
-        name: quorate-settings
+      - name: quorate-settings
+        projected:
+          sources:
+          - configMap:
+              name: orders-settings
+          - serviceAccountToken:
+              audience: quorate.dev/account-check
+              expirationSeconds: 86400
+              path: account-token
   updateStrategy:
     type: OnDelete
   volumeClaimTemplates:

@@ -220,7 +220,7 @@ kind: StatefulSet
 metadata:
   annotations:
     quorate.dev/inputs: 8236be4125226cb7
-    quorate.dev/rendered: b30667d99ada5ec8
+    quorate.dev/rendered: 3af3d9bce80f9c9d
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -425,9 +425,15 @@ spec:
         secret:
           defaultMode: 288
           secretName: orders-client-tls
-      - configMap:
-          name: orders-settings
-        name: quorate-settings
+      - name: quorate-settings
+        projected:
+          sources:
+          - configMap:
+              name: orders-settings
+          - serviceAccountToken:
+              audience: quorate.dev/account-check
+              expirationSeconds: 86400
+              path: account-token
       - emptyDir: {}
         name: tmp
   updateStrategy:

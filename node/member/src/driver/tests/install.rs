@@ -242,6 +242,7 @@ pub fn running<T>(
         request_bytes_max: 1 << 20,
         inbox_refused: Metrics::default().server.inbox_refused.clone(),
         clock: Arc::clone(&clock),
+        quarantine: crate::quarantine::Quarantine::open(disk.door()).unwrap(),
         volume: Volume::new(disk.door(), Arc::clone(&clock)),
     });
     let seen = Arc::new(Mutex::new(introduced_peers(disk, new, &core)));

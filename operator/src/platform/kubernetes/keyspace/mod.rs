@@ -12,6 +12,7 @@ mod strays;
 mod tenants;
 mod turns;
 
+pub(super) use strays::Revocations;
 pub use turns::Turns;
 
 use std::collections::{BTreeMap, BTreeSet};

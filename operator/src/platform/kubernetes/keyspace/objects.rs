@@ -133,7 +133,8 @@ impl Keyspaces {
                 surplus.insert(name.clone());
             }
         }
-        let original = render::credentials(keyspace, wanted, &(&copies | &surplus));
+        let own_uid = stored.and_then(|secret| secret.uid());
+        let original = render::credentials(keyspace, wanted, &(&copies | &surplus), own_uid);
         let mut objects = vec![original.map_err(Error::Refused)?];
         if TenantCredentials::stored(stored).as_ref() == Some(wanted) && copies.is_subset(&listed) {
             objects.extend(render::copies(keyspace, wanted, surplus).map_err(Error::Refused)?);

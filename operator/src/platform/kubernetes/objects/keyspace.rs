@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Secret, Service, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{Resource as _, ResourceExt as _};
 
-use super::super::names::{FIELD_MANAGER, PORT_CLIENT};
+use super::super::names::{ANNOTATION_OWN_UID, FIELD_MANAGER, PORT_CLIENT};
 use super::super::tls::{BUNDLE, KEY, LEAF, TenantCredentials};
 use super::copies::{COPIES, Credentials};
 use super::{Object, absent, present, services};
@@ -75,11 +75,12 @@ pub(in super::super) fn service(
     present(&service, name)
 }
 
-/// The credentials Secret, which lists the names of its copies.
+/// The credentials Secret, which lists the names of its copies, and its own UID once it has one.
 pub(in super::super) fn credentials(
     keyspace: &KvKeyspace,
     content: &TenantCredentials,
     copies: &BTreeSet<String>,
+    own_uid: Option<String>,
 ) -> Result<Object, String> {
     let name = credentials_name(keyspace);
     let entries = [
@@ -89,9 +90,11 @@ pub(in super::super) fn credentials(
     ];
     let data = entries.map(|(key, pem)| (key.to_owned(), ByteString(pem.clone())));
     let copies = Vec::from_iter(copies.iter().map(String::as_str)).join(",");
+    let mut annotations = BTreeMap::from([(COPIES.to_owned(), copies)]);
+    annotations.extend(own_uid.map(|uid| (ANNOTATION_OWN_UID.to_owned(), uid)));
     let secret = Secret {
         metadata: ObjectMeta {
-            annotations: Some([(COPIES.to_owned(), copies)].into()),
+            annotations: Some(annotations),
             ..metadata(keyspace, name.clone())
         },
         data: Some(data.into()),

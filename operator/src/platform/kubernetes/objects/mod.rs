@@ -20,6 +20,7 @@ mod settings;
 mod tls;
 mod verify;
 
+pub use account::name as account_name;
 pub use config::{read_by, unused};
 
 use k8s_openapi::Resource;
@@ -51,6 +52,8 @@ pub struct Inputs<'a> {
     pub grows: bool,
     /// The quota that the members should have now. See `fit.rs`.
     pub quota_bytes: u64,
+    /// The UID of the members' ServiceAccount, if that exists.
+    pub account_uid: Option<&'a str>,
     /// The time of the last manual request to restart all pods.
     pub restarted_at: Option<&'a str>,
     /// The cluster has been created, so it needs no access to the source of a restore.
@@ -78,17 +81,18 @@ impl Object {
 /// Renders every object except the StatefulSet, in the order in which they are applied. The objects
 /// that a pod needs or that protect it are applied before the first pod is created.
 pub fn render(inputs: &Inputs) -> Result<Vec<Object>, String> {
-    let mut objects = vec![
+    let mut objects = Vec::new();
+    if inputs.spec.service_account_name.is_none() {
+        objects.push(account::render(inputs)?);
+    }
+    objects.extend([
         policy::render(inputs)?,
         services::peers(inputs)?,
         services::client(inputs)?,
         config::render(inputs)?,
         settings::render(inputs)?,
         budget::render(inputs)?,
-    ];
-    if inputs.spec.service_account_name.is_none() {
-        objects.push(account::render(inputs)?);
-    }
+    ]);
     objects.extend(issuer::render(inputs));
     Ok(objects)
 }

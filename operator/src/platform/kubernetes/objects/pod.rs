@@ -19,7 +19,7 @@ use super::super::names::{
     LABEL_EPOCH, LABEL_ZONE, PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER,
 };
 use super::super::tls::cluster_names;
-use super::{Inputs, backup, config, policy, settings, tls};
+use super::{Inputs, account, backup, config, policy, settings, tls};
 use crate::arguments::{MOUNT, of_pod};
 use crate::crd::{
     ANNOTATION_RESTARTED_AT, ImageSpec, KvClusterSpec, MEMBER_CONTAINER, PullPolicy, Spread,
@@ -69,13 +69,12 @@ pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
 /// Returns the pod spec fields that member pods and backup verification pods share.
 pub(super) fn common_spec(inputs: &Inputs) -> PodSpec {
     let (spec, scheduling) = (inputs.spec, &inputs.spec.scheduling);
-    let account = spec.service_account_name.as_ref();
     let secrets = spec.image.pull_secrets.iter();
     let secrets = secrets.map(|secret| LocalObjectReference {
         name: secret.name.clone(),
     });
     PodSpec {
-        service_account_name: Some(account.unwrap_or(&inputs.names.cluster).clone()),
+        service_account_name: Some(account::name(inputs.names, spec).clone()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         security_context: Some(pod_security(spec)),

@@ -3,16 +3,25 @@
 //! It is mounted as a directory, because a `subPath` mount is never updated and an environment
 //! variable changes only on restart. The pod template does not depend on its content, so a change
 //! restarts no pod.
+//!
+//! It also names the ServiceAccount, and the volume has a token of it. A member does not start
+//! while their UIDs differ, as they do in a restored namespace.
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{ConfigMap, ConfigMapVolumeSource, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, ConfigMapProjection, ProjectedVolumeSource, ServiceAccountTokenProjection, Volume,
+    VolumeMount, VolumeProjection,
+};
+use quorate_api::settings::{ACCOUNT_FILE, TOKEN_FILE};
 
-use super::{Inputs, Object, present};
+use super::{Inputs, Object, account, present};
 use crate::arguments::{SETTINGS_FILE, SETTINGS_FOLDER};
 use crate::settings::file;
 
 const VOLUME: &str = "quorate-settings";
+/// The audience of the token. Nothing accepts it, so the token grants no access.
+const AUDIENCE: &str = "quorate.dev/account-check";
 
 fn name(inputs: &Inputs) -> String {
     format!("{}-settings", inputs.names.cluster)
@@ -25,23 +34,41 @@ pub fn id(inputs: &Inputs) -> String {
 
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     let (names, name) = (inputs.names, name(inputs));
+    let settings = file(inputs.spec, inputs.quota_bytes);
+    let mut data = BTreeMap::from([(SETTINGS_FILE.to_owned(), settings)]);
+    if let Some(uid) = inputs.account_uid {
+        let account = account::name(names, inputs.spec);
+        data.insert(ACCOUNT_FILE.to_owned(), format!("{account} {uid}"));
+    }
     let map = ConfigMap {
         metadata: names.metadata(name.clone()),
-        data: Some(BTreeMap::from([(
-            SETTINGS_FILE.to_owned(),
-            file(inputs.spec, inputs.quota_bytes),
-        )])),
+        data: Some(data),
         ..ConfigMap::default()
     };
     present(&map, name)
 }
 
 pub(super) fn volume(inputs: &Inputs) -> Volume {
+    let settings = VolumeProjection {
+        config_map: Some(ConfigMapProjection {
+            name: name(inputs),
+            ..ConfigMapProjection::default()
+        }),
+        ..VolumeProjection::default()
+    };
+    let token = VolumeProjection {
+        service_account_token: Some(ServiceAccountTokenProjection {
+            audience: Some(AUDIENCE.to_owned()),
+            expiration_seconds: Some(86_400),
+            path: TOKEN_FILE.to_owned(),
+        }),
+        ..VolumeProjection::default()
+    };
     Volume {
         name: VOLUME.to_owned(),
-        config_map: Some(ConfigMapVolumeSource {
-            name: name(inputs),
-            ..ConfigMapVolumeSource::default()
+        projected: Some(ProjectedVolumeSource {
+            sources: Some(vec![settings, token]),
+            default_mode: None,
         }),
         ..Volume::default()
     }

@@ -1,0 +1,105 @@
+//! Admits clients to data of an earlier time, once no revoked credential can open it.
+//!
+//! A restore, a quorum recovery and an adoption of copies all start with one quarantined member.
+//! Its data can have users and certificates that were revoked later. The CA Secrets can also be
+//! older than the data, so the data records which CAs the cluster has dropped. No member is added
+//! during the quarantine, because it would serve at once.
+
+use std::collections::BTreeMap;
+
+use super::{Decision, Facts, Note, Reason, Step, Verdict, note};
+use crate::certificates::{Encryption, Use, UseView};
+use crate::crd::ANNOTATION_ROTATE_CERTIFICATES;
+use crate::ids::Slot;
+use crate::observed::{AuthView, AuthoritiesView, Seen};
+
+pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
+    let membership = facts.membership;
+    let Some(membership) = membership.filter(|_| facts.observed.record.is_bootstrapped()) else {
+        return Decision::Pass;
+    };
+    let recorded = membership.authorities.as_ref();
+    match facts.quarantined() {
+        Some(slot) => admit(facts, slot, recorded).map_or_else(Decision::Wait, Decision::Act),
+        None => record_authorities(facts, recorded).map_or(Decision::Pass, Decision::Act),
+    }
+}
+
+fn checking(what: &str) -> Note {
+    let message = format!("The restored data serves no client until it is checked: {what}.");
+    note(Reason::CheckingAccess, message)
+}
+
+fn admit(facts: &Facts, slot: Slot, recorded: Option<&AuthoritiesView>) -> Result<Step, Note> {
+    match &facts.observed.auth {
+        // A missing Secret must not block the repair of a quorum.
+        AuthView::Undeclared | AuthView::PasswordMissing(_) => {}
+        AuthView::Differences(Seen::Known(changes)) if changes.is_empty() => {}
+        AuthView::Differences(_) => return Err(checking("its users do not match spec.auth yet")),
+    }
+    match &facts.observed.encryption {
+        Encryption::NotOffered => {}
+        Encryption::Offered(Seen::Unknown(why)) => return Err(checking(why)),
+        Encryption::Offered(Seen::Known(uses)) => check_authorities(facts, slot, uses, recorded)?,
+    }
+    match &facts.observed.strays {
+        Seen::Unknown(why) => Err(checking(why)),
+        Seen::Known(keyspaces) if keyspaces.is_empty() => Ok(Step::AdmitClients { slot }),
+        Seen::Known(keyspaces) => Ok(Step::RevokeStrays {
+            keyspaces: keyspaces.clone(),
+        }),
+    }
+}
+
+/// Checks that the member trusts no CA that its data records as dropped.
+fn check_authorities(
+    facts: &Facts,
+    slot: Slot,
+    uses: &BTreeMap<Use, UseView>,
+    recorded: Option<&AuthoritiesView>,
+) -> Result<(), Note> {
+    let dropped = recorded.map_or(&[][..], |recorded| &recorded.dropped);
+    let pod = facts.pod(slot);
+    for (of, view) in uses.iter().filter(|_| !dropped.is_empty()) {
+        let Some(managed) = &view.managed else {
+            continue;
+        };
+        if managed.authorities().any(|digest| dropped.contains(digest)) {
+            return Err(revived(facts, *of));
+        }
+        let member = managed.members.iter().find(|member| member.name == pod);
+        let loaded = member.and_then(|member| member.report.as_ref());
+        let uses_secret = !view.elsewhere.contains(&pod) && !view.in_the_clear.contains(&pod);
+        if uses_secret && loaded.is_none_or(|(_, bundle)| *bundle != managed.bundle) {
+            return Err(checking(&format!(
+                "{pod} has not loaded the latest CAs yet"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn revived(facts: &Facts, of: Use) -> Note {
+    let object = &facts.observed.object;
+    let name = &object.name;
+    let namespace = object.namespace.as_deref().unwrap_or_default();
+    let message = format!(
+        "Secret {name}-{}-ca has a CA that this cluster has dropped, so no client is served. \
+         Restore the Secrets from a later backup, or replace the CAs: kubectl -n {namespace} \
+         annotate --overwrite kvc {name} {ANNOTATION_ROTATE_CERTIFICATES}=ca,token={},grace=0s",
+        of.label(),
+        object.uid,
+    );
+    note(Reason::AuthorityRevived, message)
+}
+
+/// Returns the step that records the operator's CAs, if they have changed.
+fn record_authorities(facts: &Facts, recorded: Option<&AuthoritiesView>) -> Option<Step> {
+    let Encryption::Offered(Seen::Known(uses)) = &facts.observed.encryption else {
+        return None;
+    };
+    let managed = uses.values().filter_map(|view| view.managed.as_ref());
+    let is_known = managed.clone().all(|it| it.current.is_some());
+    let trusted = Vec::from_iter(managed.flat_map(|it| it.authorities()).cloned());
+    (is_known && recorded?.trusted != trusted).then_some(Step::TrustAuthorities { trusted })
+}

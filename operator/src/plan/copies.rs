@@ -1,0 +1,159 @@
+//! Detects volumes that are copies from an earlier time, and keeps them from serving clients.
+//!
+//! Peers notice a single old copy. If the originals are no majority, the members could agree on a
+//! lower revision than clients have seen, and may even have forgotten their votes. The finding is
+//! recorded, and no other rule runs until the user adopts the copies or replaces them.
+//!
+//! A restored pod does not start by itself, because the settings name the ServiceAccount's old UID
+//! until the rule `objects` runs. This rule stops only members that have started anyway. A waiting
+//! pod stays, because a backup tool may still be filling its volume through it.
+
+use std::collections::BTreeSet;
+
+use super::{Decision, Facts, Note, Reason, Step, Verdict, copy_adoption, note};
+use crate::crd::ANNOTATION_ADOPT_COPIES;
+use crate::ids::{Slot, VolumeUid};
+use crate::observed::{LifeState, NodeState, Origin, Seen, VolumeView};
+use crate::record::Copies;
+
+pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
+    let Some(copies) = &facts.observed.record.copies else {
+        let evidence = replaced_volumes(facts).or_else(|| fallen_revision(facts));
+        return evidence.map_or(Decision::Pass, |evidence| record(facts, evidence));
+    };
+    let request = facts.desired.asks_to_adopt(&copies.id);
+    if facts.desired.paused {
+        let mut held = held(facts, copies);
+        held.message += " Also set spec.paused to false.";
+        return Decision::Halt(held);
+    }
+    if request.is_some() || copies.adoption.is_some() {
+        return copy_adoption::decide(facts, copies, verdicts);
+    }
+    if is_outdated(facts, copies) {
+        return Decision::Act(Step::WriteCopies(None));
+    }
+    let step = must_stop(facts).then(|| stop_all(facts)).flatten();
+    step.map_or_else(|| Decision::Halt(held(facts, copies)), Decision::Act)
+}
+
+/// Returns the volumes that may hold a voter of this cluster.
+pub(super) fn volumes<'a>(facts: &Facts<'a>) -> Vec<(Slot, &'a VolumeView)> {
+    let voters = BTreeSet::from_iter(facts.observed.record.last_voters().map(|(slot, _)| slot));
+    let is_ours = |volume: &VolumeView| match (&volume.stamp, facts.cluster()) {
+        (Some(stamp), Some(cluster)) => stamp.cluster_uuid == cluster,
+        (Some(_), None) => true,
+        (None, _) => volume.origin == Origin::Copy,
+    };
+    let all = facts.observed.volumes.known().into_iter().flatten();
+    all.filter(|(slot, volume)| (voters.is_empty() || voters.contains(slot)) && is_ours(volume))
+        .map(|(slot, volume)| (*slot, volume))
+        .collect()
+}
+
+/// Names the copies, unless the original volumes are a majority.
+fn replaced_volumes(facts: &Facts) -> Option<String> {
+    let record = &facts.observed.record;
+    if record.bootstrap.is_some() && !record.is_bootstrapped() {
+        return None;
+    }
+    let volumes = volumes(facts);
+    let copies = volumes.iter().filter(|(_, it)| it.origin == Origin::Copy);
+    let pods = Vec::from_iter(copies.map(|(slot, _)| facts.pod(*slot)));
+    let originals = volumes.len() - pods.len();
+    let voters = record.last_voters().count().max(volumes.len());
+    (!pods.is_empty() && 2 * originals <= voters).then(|| {
+        format!(
+            "These members have copies of their volumes: {}.",
+            pods.join(", ")
+        )
+    })
+}
+
+/// Detects volumes whose content was rolled back in place, which shows only once they run.
+fn fallen_revision(facts: &Facts) -> Option<String> {
+    let membership = facts.membership?;
+    let revision = membership.revision?;
+    let floor = facts.observed.record.revision_floor?;
+    (membership.epoch == floor.epoch && revision < floor.revision).then(|| {
+        format!(
+            "The revision has fallen from at least {} to {revision}, so the volumes hold copies.",
+            floor.revision
+        )
+    })
+}
+
+fn record(facts: &Facts, evidence: String) -> Decision {
+    let volumes = volumes(facts).into_iter();
+    Decision::Act(Step::WriteCopies(Some(Copies {
+        id: facts.fresh_operation_id(),
+        evidence,
+        volumes: volumes.map(|(_, volume)| volume.uid.clone()).collect(),
+        adoption: None,
+    })))
+}
+
+/// Returns whether the volumes must be examined again, because one is gone or the user says so.
+fn is_outdated(facts: &Facts, copies: &Copies) -> bool {
+    let Seen::Known(volumes) = &facts.observed.volumes else {
+        return false;
+    };
+    let exists = |uid: &VolumeUid| volumes.values().any(|volume| volume.uid == *uid);
+    facts.desired.asks_to_abort(&copies.id) || !copies.volumes.iter().all(exists)
+}
+
+/// Returns whether a member runs, or a pod keeps the user from deleting its volume.
+fn must_stop(facts: &Facts) -> bool {
+    let slots = facts.observed.slots.known();
+    let mut lives = slots.into_iter().flat_map(|slots| &slots.lives);
+    lives.any(|(slot, life)| {
+        life.ready
+            || facts.node(*slot).is_some_and(NodeState::is_joined)
+            || matches!(facts.volume(*slot), Ok(Some(volume)) if volume.deleting)
+    })
+}
+
+/// Returns the next step toward stopping every pod, or `None` if they all stop or have stopped.
+pub(super) fn stop_all(facts: &Facts) -> Option<Step> {
+    let slots = facts.observed.slots.known()?;
+    if slots.count.is_some_and(|count| count > 0) {
+        return Some(Step::SetSlots {
+            count: 0,
+            was: slots.count,
+        });
+    }
+    let mut lives = slots.lives.iter();
+    let (slot, life) = lives.find(|(_, life)| life.orphan && life.state != LifeState::Stopping)?;
+    Some(Step::StopSlot {
+        slot: *slot,
+        uid: life.uid.clone(),
+        asking: None,
+    })
+}
+
+fn held(facts: &Facts, copies: &Copies) -> Note {
+    let message = format!(
+        "{} They serve no client until you adopt them, which raises the revision. Writes that \
+         were made after the copies are lost. To adopt them, {}. To discard them, delete the \
+         volumes.",
+        copies.evidence,
+        request(facts, &copies.id),
+    );
+    note(Reason::AdoptionRequired, message)
+}
+
+/// Describes how to set the annotation to this value.
+pub(super) fn request(facts: &Facts, value: &str) -> String {
+    let object = &facts.observed.object;
+    match &object.namespace {
+        Some(namespace) => format!(
+            "run: kubectl -n {namespace} annotate --overwrite kvc {} \
+             {ANNOTATION_ADOPT_COPIES}={value}",
+            object.name
+        ),
+        None => format!(
+            "add this to metadata.annotations in the manifest: {ANNOTATION_ADOPT_COPIES}: \
+             \"{value}\""
+        ),
+    }
+}

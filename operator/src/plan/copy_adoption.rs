@@ -1,0 +1,224 @@
+//! Starts a cluster from copies of its volumes, once the user has asked for it.
+//!
+//! Copies are made at different times, so they cannot continue as one Raft group. The adoption is a
+//! quorum recovery from the most recent of them:
+//!
+//! 1. Every pod stops, and the new epoch is recorded.
+//! 2. The pods start in that epoch. Each is fenced, and reports where its log ends.
+//! 3. The survivor is recorded, and then starts the epoch alone, in quarantine.
+//! 4. The volumes are marked as originals, and the cluster's identity is recorded.
+//!
+//! The rule `admission` then has the revision raised, and the scale-up rules replace the other
+//! members. No client is served before that, so a changed request can safely start over.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Decision, Facts, Latch, Reason, Step, Verdict, adopt, certificates, copies, note, objects,
+    restart,
+};
+use crate::desired::Bootstrap;
+use crate::ids::{ClusterUuid, MemberId, Slot};
+use crate::observed::{
+    InstanceView, MembershipView, NodeState, NodeView, Origin, Refusing, Seen, Stamp,
+};
+use crate::record::{Adoption, Copies};
+
+pub(super) fn decide(facts: &Facts, copies: &Copies, verdicts: &mut Vec<Verdict>) -> Decision {
+    let Seen::Known(slots) = &facts.observed.slots else {
+        return waiting("The pods could not be read.");
+    };
+    let request = facts.desired.asks_to_adopt(&copies.id);
+    let is_current = |it: &&Adoption| request.is_none_or(|(token, _)| token == it.token);
+    let adoption = copies.adoption.as_ref().filter(is_current);
+    // No process of an earlier epoch may run once the settings let members start.
+    let is_old = |(slot, life): (&Slot, &InstanceView)| {
+        facts.is_occupied(*slot) && adoption.is_none_or(|it| life.epoch != Some(it.new_epoch))
+    };
+    if slots.lives.iter().any(is_old) || adoption.is_none() && slots.count > Some(0) {
+        let step = copies::stop_all(facts);
+        return step.map_or_else(|| waiting("The pods are stopping."), Decision::Act);
+    }
+    let Some(adoption) = adoption else {
+        return request.map_or(Decision::Pass, |request| begin(facts, copies, request));
+    };
+    if let Some(membership) = facts.membership.filter(|it| it.epoch == adoption.new_epoch) {
+        return finish(facts, membership);
+    }
+    for rule in [
+        certificates::decide,
+        objects::decide,
+        start_pods,
+        restart_pods,
+    ] {
+        match rule(facts, verdicts) {
+            Decision::Act(step) => return Decision::Act(step),
+            Decision::Wait(why) => return Decision::Halt(why),
+            _ => {}
+        }
+    }
+    match adoption.survivor {
+        Some(slot) => recover(facts, copies, adoption, slot),
+        None => choose(facts, copies, adoption),
+    }
+}
+
+fn waiting(what: &str) -> Decision {
+    let message = format!("The copies are being adopted. {what}");
+    Decision::Halt(note(Reason::Recovering, message))
+}
+
+fn write(copies: &Copies, adoption: Adoption) -> Decision {
+    Decision::Act(Step::WriteCopies(Some(Copies {
+        adoption: Some(adoption),
+        ..copies.clone()
+    })))
+}
+
+/// Records the new epoch. It must exceed that of the copies, which only a running member could
+/// tell. The Unix time does, and also exceeds any that the originals have reached since.
+fn begin(facts: &Facts, copies: &Copies, (token, from): (&str, Option<Slot>)) -> Decision {
+    let now_s = u64::try_from(facts.observed.now.0 / 1000).unwrap_or(0);
+    let adoption = Adoption {
+        token: token.to_owned(),
+        new_epoch: now_s.max(facts.observed.record.epoch_due() + 1),
+        survivor: from,
+    };
+    write(copies, adoption)
+}
+
+fn start_pods(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
+    let last = copies::volumes(facts).last().map(|(slot, _)| *slot);
+    let step = last.and_then(|slot| objects::raise_to(facts, slot));
+    step.map_or(Decision::Pass, Decision::Act)
+}
+
+/// Restarts a process that has exited. One that keeps exiting must not block the others.
+fn restart_pods(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
+    match restart::decide(facts, verdicts) {
+        Decision::Act(step) => Decision::Act(step),
+        _ => Decision::Pass,
+    }
+}
+
+/// Returns the cluster and the member whose data a fenced node has, and the node's report.
+fn fenced<'a>(facts: &Facts<'a>, slot: Slot) -> Option<(ClusterUuid, MemberId, &'a NodeView)> {
+    let node = facts.observed.nodes.get(&slot)?.known()?;
+    let NodeState::Refusing {
+        why: Refusing::Fenced,
+        cluster_uuid: Some(cluster),
+        member: Some(member),
+        ..
+    } = node.state
+    else {
+        return None;
+    };
+    let named = match facts.desired.bootstrap {
+        Bootstrap::Adopt(named) => named,
+        Bootstrap::New | Bootstrap::Restore(_) => None,
+    };
+    let wanted = facts.cluster().or(named);
+    (wanted.is_none_or(|it| it == cluster)).then_some((cluster, member, node))
+}
+
+/// Like [`fenced`], if the node can start the new epoch. An older version reports no log, and
+/// would serve without raising the revision.
+fn candidate<'a>(facts: &Facts<'a>, slot: Slot) -> Option<(ClusterUuid, MemberId, &'a NodeView)> {
+    fenced(facts, slot).filter(|(_, _, node)| node.log.index > 0)
+}
+
+/// Chooses the copy with the most recent log, once all of them have reported theirs.
+fn choose(facts: &Facts, copies: &Copies, adoption: &Adoption) -> Decision {
+    let slots = Vec::from_iter(copies::volumes(facts).into_iter().map(|(slot, _)| slot));
+    if let Some(silent) = slots.iter().find(|slot| facts.node(**slot).is_none()) {
+        return waiting(&format!(
+            "{} has not reported its log yet. If it cannot start, {}.",
+            facts.pod(*silent),
+            another(facts, copies)
+        ));
+    }
+    let found = slots.iter().filter_map(|slot| {
+        let (cluster, _, node) = candidate(facts, *slot)?;
+        Some((*slot, cluster, node))
+    });
+    let clusters = BTreeSet::from_iter(found.clone().map(|(_, cluster, _)| cluster));
+    if clusters.len() > 1 {
+        let why = "The copies belong to different clusters. To choose one";
+        return refuse(format!("{why}, {}.", another(facts, copies)));
+    }
+    // The lowest pod ordinal wins a tie.
+    let best = found.max_by_key(|(slot, _, node)| (node.epoch, node.log, std::cmp::Reverse(*slot)));
+    let Some((slot, ..)) = best else {
+        return refuse(format!("None of the copies {UNUSABLE}."));
+    };
+    let adoption = Adoption {
+        survivor: Some(slot),
+        ..adoption.clone()
+    };
+    write(copies, adoption)
+}
+
+const UNUSABLE: &str = "reports an intact log of a voter of this cluster. That also needs \
+    spec.version 0.3.0 or later";
+
+fn refuse(message: String) -> Decision {
+    Decision::Halt(note(Reason::RecoveryRefused, message))
+}
+
+fn another(facts: &Facts, copies: &Copies) -> String {
+    copies::request(facts, &format!("{},from=ORDINAL", copies.id))
+}
+
+fn recover(facts: &Facts, copies: &Copies, adoption: &Adoption, slot: Slot) -> Decision {
+    let pod = facts.pod(slot);
+    if let Some((cluster_uuid, ..)) = candidate(facts, slot) {
+        return Decision::Act(Step::Recover {
+            slot,
+            cluster_uuid,
+            epoch: adoption.new_epoch,
+            is_copy: true,
+        });
+    }
+    let another = another(facts, copies);
+    match facts.node(slot) {
+        None | Some(NodeState::Joined { .. }) => waiting(&format!(
+            "Waiting for {pod} to start the cluster. If it cannot, {another}."
+        )),
+        Some(_) => refuse(format!(
+            "Nothing in {pod} {UNUSABLE}. To use another of the copies, {another}."
+        )),
+    }
+}
+
+/// Marks the copies as originals, and then records the cluster that the survivor has started.
+fn finish(facts: &Facts, membership: &MembershipView) -> Decision {
+    let mut members = membership.members.iter();
+    let Some((slot, member)) = members.find_map(|(id, member)| Some((member.slot?, *id))) else {
+        return refuse("The copies are from a KvCluster with another name or namespace.".into());
+    };
+    let cluster_uuid = membership.cluster_uuid;
+    let volumes = facts.observed.volumes.known().into_iter().flatten();
+    let mut unmarked = volumes.filter(|(_, volume)| volume.origin == Origin::Copy);
+    let step = unmarked.find_map(|(at, volume)| {
+        let written = volume.stamp.as_ref();
+        let written = written.filter(|stamp| stamp.cluster_uuid == cluster_uuid);
+        let reported = fenced(facts, *at).filter(|(cluster, ..)| *cluster == cluster_uuid);
+        let owner = (*at == slot).then_some(member);
+        let owner = owner.or(reported.map(|(_, member, _)| member));
+        let owner = owner.or(written.map(|stamp| stamp.member))?;
+        let incarnation = written.map_or(1, |stamp: &Stamp| stamp.incarnation);
+        Some(Step::EnsureVolume {
+            stamp: facts.stamp(cluster_uuid, *at, owner, incarnation),
+            adopt: Some(volume.uid.clone()),
+        })
+    });
+    Decision::Act(step.unwrap_or_else(|| {
+        Step::Latch(Latch::CopiesAdopted {
+            cluster_uuid,
+            bootstrap: adopt::bootstrap(facts, slot, member),
+            cluster_id: membership.cluster_id,
+            epoch: membership.epoch,
+            at: facts.observed.now,
+        })
+    }))
+}
