@@ -1,7 +1,7 @@
 //! The list of scenarios, and the suite that each belongs to.
 
 use super::{
-    backup, cel, chaos, cleanup, diagnostics, drain, fields, fleet, full, hosted, install,
+    backup, cel, chaos, cleanup, copies, diagnostics, drain, fields, fleet, full, hosted, install,
     keyspaces, kubeadm, leave, life, manifests, manual, mishaps, namespace, nodes, objects,
     platforms, plugin, pool_restore, production, recover, release, rewind, store, switch, tls,
     upgrade, users,
@@ -266,6 +266,13 @@ pub const SCENARIOS: &[Scenario] = &[
         shows: "node ports, extra names, sidecars and PVC labels work, and a cluster without memory hibernates",
         needs: Needs::Operator,
         run: fields::in_effect,
+    },
+    Scenario {
+        name: "copies",
+        suite: Suite::Faults,
+        shows: "a namespace that is restored with its volumes serves only after the documented adoption",
+        needs: Needs::Operator,
+        run: copies::adopted,
     },
     Scenario {
         name: "namespace",

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use quorate_support::etcd;
 use std::io::{BufRead, BufReader, Lines};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Child, ChildStdout, Stdio};
 
 /// The process of the clients. It ends when its standard input is closed.
@@ -17,10 +18,16 @@ pub struct EtcdClients {
 
 impl EtcdClients {
     /// Starts the clients, and waits until all have their watches and leases.
-    pub fn start(kube: &Kube, service: SocketAddr) -> Result<Self> {
+    /// `certificates` is a directory with `ca.crt`, `client.crt` and `client.key`.
+    pub fn start(kube: &Kube, service: SocketAddr, certificates: Option<&Path>) -> Result<Self> {
         let mut command = kube.command(&etcd::outage()?.to_string_lossy());
         command.arg(format!("--endpoints={service}"));
         command.args(["--clients=20", "--rate=100"]);
+        if let Some(folder) = certificates {
+            command.arg("--certificates").arg(folder);
+            // The certificates of all ports are valid for this name.
+            command.arg("--server-name=localhost");
+        }
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().context("cannot start etcd's clients")?;
         let output = process.stdout.take().context("no output")?;

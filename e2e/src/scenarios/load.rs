@@ -145,7 +145,7 @@ impl UnderLoad {
     }
 
     fn start_clients(&self) -> Result<EtcdClients> {
-        EtcdClients::start(self.cluster.kube(), self.cluster.client_address()?)
+        EtcdClients::start(self.cluster.kube(), self.cluster.client_address()?, None)
     }
 
     /// Checks that `member list` shows `replicas` members, and that the identity is unchanged.

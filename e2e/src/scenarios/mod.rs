@@ -14,6 +14,7 @@ mod chart;
 mod cleanup;
 mod clients;
 mod cluster;
+mod copies;
 mod diagnostics;
 mod drain;
 mod fields;

@@ -5,10 +5,10 @@ use super::{Kube, chart};
 use anyhow::{Context, Result, ensure};
 use quorate_support::{shell, wait};
 
-const MANIFEST: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {name: demo}\n\
+pub(super) const MANIFEST: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {name: demo}\n\
                         spec:\n  storage: {size: 1Gi, storageClassName: retained}\n  \
                         tls: {client: {mode: Disabled}}\n";
-const NAMESPACE: &str = "shop";
+pub(super) const NAMESPACE: &str = "shop";
 const MANUAL: &str = "docs/storage.md";
 
 pub fn deleted(kube: &Kube) -> Result<()> {
@@ -40,14 +40,7 @@ fn protect_and_recover(kube: &Kube) -> Result<()> {
     cluster.check_promises()?;
     let uuid = cluster.object()["status"]["clusterUUID"].clone();
     follow(kube, "## Protect against deletion")?;
-    kube.kubectl(&["delete", "namespace", NAMESPACE, "--timeout=180s"])?;
-    drop(cluster);
-    wait::until("the volumes are released", CONVERGED_MAX, || {
-        let volumes = kube.kubectl(&["get", "pv"]).unwrap_or_default();
-        !volumes
-            .lines()
-            .any(|it| it.contains("shop/") && it.contains("Bound"))
-    })?;
+    delete(cluster)?;
     follow(kube, "### Bind the volumes again")?;
     let again = Cluster::create_faulty(kube, NAMESPACE, MANIFEST)?;
     again.wait(
@@ -67,8 +60,21 @@ fn protect_and_recover(kube: &Kube) -> Result<()> {
     again.clear()
 }
 
+/// Deletes the cluster's namespace, and waits until its retained volumes are released.
+pub(super) fn delete(cluster: Cluster) -> Result<()> {
+    let kube = cluster.kube().clone();
+    kube.kubectl(&["delete", "namespace", NAMESPACE, "--timeout=180s"])?;
+    drop(cluster);
+    wait::until("the volumes are released", CONVERGED_MAX, || {
+        let volumes = kube.kubectl(&["get", "pv"]).unwrap_or_default();
+        !volumes
+            .lines()
+            .any(|it| it.contains("shop/") && it.contains("Bound"))
+    })
+}
+
 /// Runs the first shell block under a heading of the manual.
-fn follow(kube: &Kube, heading: &str) -> Result<()> {
+pub(super) fn follow(kube: &Kube, heading: &str) -> Result<()> {
     let manual = shell::read(&shell::root().join(MANUAL))?;
     let block = manual
         .split_once(heading)

@@ -191,7 +191,7 @@ impl OldDirectory {
     }
 }
 
-fn copy_dir(from: &PathBuf, to: &PathBuf) -> Result<()> {
+pub(super) fn copy_dir(from: &PathBuf, to: &PathBuf) -> Result<()> {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status();
     let status = status.context("cannot start cp")?;
     ensure!(status.success(), "cp of {} failed", from.display());

@@ -4,6 +4,7 @@
 //! The writer starts this tree's binary once per write. Every request is therefore a new handshake
 //! with the current files, which it reads from the Secret as applications do.
 
+use super::clients::EtcdClients;
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use super::follow::{lock, text};
 use super::{Kube, now, seconds_since};
@@ -49,6 +50,7 @@ pub fn encrypted(kube: &Kube) -> Result<()> {
     let client = Client::new()?;
     refuses_strangers(kube, &cluster, &client, &folder)?;
     let writer = Writer::start(kube, &cluster, client, &folder)?;
+    let clients_of_etcd = etcd_clients(&cluster, &folder)?;
     let leaf = serials(&cluster);
     change(&cluster, &writer, "leaf,token=1", |object| {
         serials_of(object) != leaf
@@ -61,8 +63,23 @@ pub fn encrypted(kube: &Kube) -> Result<()> {
         changed("safe-peer-ca", &authority) && changed("safe-client-ca", &clients)
     })?;
     cluster.wait_converged(3)?;
+    clients_of_etcd.finish()?;
+    println!("  etcd's clients lost no request, lease or event");
     writer.end(&cluster)?;
     cluster.clear()
+}
+
+/// Starts etcd's clients. They read the CA only once, so they depend on their first connections.
+fn etcd_clients(cluster: &Cluster, folder: &Path) -> Result<EtcdClients> {
+    let name = credentials(cluster);
+    for (key, file) in [
+        ("ca.crt", "ca.crt"),
+        ("tls.crt", "client.crt"),
+        ("tls.key", "client.key"),
+    ] {
+        put(folder, file, secret(cluster, &name, key)?.as_bytes())?;
+    }
+    EtcdClients::start(cluster.kube(), cluster.client_address()?, Some(folder))
 }
 
 /// Waits until `TLSReady` is true, no rotation is in progress, and `holds` is true.

@@ -257,6 +257,7 @@ pub fn ask(
     path: &str,
     body: &str,
 ) -> Result<(u16, String)> {
+    connection.take_if(|idle| !is_open(idle.get_ref()));
     if connection.is_none() {
         let stream = TcpStream::connect_timeout(&address, ANSWER_MAX)?;
         stream.set_nodelay(true)?;
@@ -266,6 +267,15 @@ pub fn ask(
     }
     let stream = connection.as_mut().context("a connection")?;
     exchange(stream, address, method, path, body)
+}
+
+/// Returns whether an idle connection can be reused, as the pool of an HTTP client checks it.
+fn is_open(stream: &TcpStream) -> bool {
+    let peeked = stream
+        .set_nonblocking(true)
+        .and_then(|()| stream.peek(&mut [0]));
+    let is_idle = peeked.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
+    stream.set_nonblocking(false).is_ok() && is_idle
 }
 
 /// Sends one request of HTTP/1.1, and returns the status and the body of the response.

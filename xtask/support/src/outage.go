@@ -40,6 +40,7 @@ const (
 var (
 	endpoints    = flag.String("endpoints", "", "the members, separated by commas")
 	certificates = flag.String("certificates", "", "directory with ca.crt, client.crt and client.key")
+	serverName   = flag.String("server-name", "", "the name to expect in the members' certificates")
 	pings        = flag.Duration("pings", 0, "the interval of keepalive pings, which are off by default")
 	clientCount  = flag.Int("clients", 1, "the number of clients, each with its own connections")
 	rate         = flag.Int("rate", 400, "the requests per second of all clients")
@@ -78,6 +79,7 @@ func connect() *clientv3.Client {
 			TrustedCAFile: filepath.Join(*certificates, "ca.crt"),
 			CertFile:      filepath.Join(*certificates, "client.crt"),
 			KeyFile:       filepath.Join(*certificates, "client.key"),
+			ServerName:    *serverName,
 		}.ClientConfig())
 	}
 	return must(clientv3.New(config))
