@@ -1,7 +1,7 @@
 //! Follows the memory limit of the process, which an in-place resize of its container changes.
 
 use crate::RunError;
-use quorate_base::env::real::memory_limit;
+use quorate_base::env::real::exact_memory_limit;
 use quorate_member::{BackgroundThread, Handle, Limits};
 use std::time::Duration;
 
@@ -19,7 +19,9 @@ pub fn start(
     let handle = handle.clone();
     let mut last_bytes = limits.memory_bytes;
     let thread = BackgroundThread::start("memory", move || {
-        let memory_bytes = memory_limit().map(|bytes| Limits::of_memory(bytes).memory_bytes);
+        // If the limit cannot be read, the last one stands.
+        let limit = exact_memory_limit().ok().flatten();
+        let memory_bytes = limit.map(|bytes| Limits::of_memory(bytes).memory_bytes);
         if let Some(memory_bytes) = memory_bytes.filter(|bytes| *bytes != last_bytes) {
             tracing::warn!(
                 memory_bytes,

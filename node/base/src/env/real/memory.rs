@@ -1,32 +1,51 @@
 //! Finds out how much memory this process may use.
 
+use std::io;
 use std::path::Path;
 
 /// Returns the lowest limit of this process's cgroups and their parents, or the machine's memory if
 /// that is lower. It returns `None` on a system that reports neither.
 pub fn memory_limit() -> Option<u64> {
-    limit_below(Path::new("/"))
+    limit_below(Path::new("/"), &mut |_| {})
+}
+
+/// Like [`memory_limit`], but fails if a file cannot be read, because the result may be too high.
+pub fn exact_memory_limit() -> io::Result<Option<u64>> {
+    exact_limit_below(Path::new("/"))
 }
 
 /// Returns the memory of the machine, or `None` on a system that does not report it.
 pub fn machine_memory() -> Option<u64> {
-    machine_below(Path::new("/"))
+    machine_below(Path::new("/"), &mut |_| {})
 }
 
-fn read(path: &Path) -> String {
-    std::fs::read_to_string(path).unwrap_or_default()
+/// Returns the text of a file, or nothing if it cannot be read. A missing file is no failure.
+fn read(path: &Path, failed: &mut impl FnMut(io::Error)) -> String {
+    std::fs::read_to_string(path).unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            failed(error);
+        }
+        String::new()
+    })
 }
 
-fn machine_below(root: &Path) -> Option<u64> {
-    read(&root.join("proc/meminfo")).lines().find_map(|line| {
+fn machine_below(root: &Path, failed: &mut impl FnMut(io::Error)) -> Option<u64> {
+    let text = read(&root.join("proc/meminfo"), failed);
+    text.lines().find_map(|line| {
         let kib = line.strip_prefix("MemTotal:")?.strip_suffix("kB")?;
         Some(kib.trim().parse::<u64>().ok()? << 10)
     })
 }
 
-fn limit_below(root: &Path) -> Option<u64> {
-    let mut limits = Vec::from_iter(machine_below(root));
-    for line in read(&root.join("proc/self/cgroup")).lines() {
+fn exact_limit_below(root: &Path) -> io::Result<Option<u64>> {
+    let mut failure = None;
+    let limit = limit_below(root, &mut |error| failure = Some(error));
+    failure.map_or(Ok(limit), Err)
+}
+
+fn limit_below(root: &Path, failed: &mut impl FnMut(io::Error)) -> Option<u64> {
+    let mut limits = Vec::from_iter(machine_below(root, failed));
+    for line in read(&root.join("proc/self/cgroup"), failed).lines() {
         let (mount, files, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
             [_, "", group] => ("sys/fs/cgroup", ["memory.max", "memory.high"], group),
             [_, names, group] if names.split(',').any(|name| name == "memory") => {
@@ -38,7 +57,7 @@ fn limit_below(root: &Path) -> Option<u64> {
         // Check ancestors too: a container may see its host cgroup path, but mount it as root.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
             for file in files {
-                let text = read(&root.join(mount).join(group).join(file));
+                let text = read(&root.join(mount).join(group).join(file), failed);
                 limits.extend(text.lines().filter_map(limit_in));
             }
         }
@@ -67,7 +86,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        limit_below(root.path())
+        exact_limit_below(root.path()).ok().flatten()
     }
 
     #[test]
@@ -92,6 +111,12 @@ mod tests {
         let stat = "cache 1\nhierarchical_memory_limit 300\nhierarchical_memsw_limit 2\n";
         let hidden_parent = [("sys/fs/cgroup/memory/memory.stat", stat)];
         assert_eq!(limit("4:memory:/\n", &hidden_parent), Some(300));
-        assert_eq!(limit_below(Path::new("/nonexistent")), None);
+        assert_eq!(exact_limit_below(Path::new("/nonexistent")).unwrap(), None);
+    }
+
+    #[test]
+    fn unreadable_limit_is_not_taken_for_the_memory_of_the_machine() {
+        let is_a_directory = [("sys/fs/cgroup/memory.max/file", "")];
+        assert_eq!(limit("0::/\n", &is_a_directory), None);
     }
 }
