@@ -111,7 +111,9 @@ fn as_restored(mut object: Value) -> Value {
         "labels": old["labels"],
         "annotations": old["annotations"],
     });
-    object["status"] = Value::Null;
+    if let Some(fields) = object.as_object_mut() {
+        fields.remove("status");
+    }
     if let Some(annotations) = object["metadata"]["annotations"].as_object_mut() {
         annotations.retain(|key, _| !key.starts_with("pv.kubernetes.io/"));
     }

@@ -22,6 +22,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -79,8 +80,10 @@ func connect() *clientv3.Client {
 			TrustedCAFile: filepath.Join(*certificates, "ca.crt"),
 			CertFile:      filepath.Join(*certificates, "client.crt"),
 			KeyFile:       filepath.Join(*certificates, "client.key"),
-			ServerName:    *serverName,
 		}.ClientConfig())
+	}
+	if *serverName != "" {
+		config.DialOptions = append(config.DialOptions, grpc.WithAuthority(*serverName))
 	}
 	return must(clientv3.New(config))
 }
@@ -157,9 +160,11 @@ func main() {
 	}
 	client := func(number int) *clientv3.Client { return clients[number%len(clients)] }
 	leases := make([]clientv3.LeaseID, max(streamsMin, len(clients)))
+	starting, started := context.WithTimeout(context.Background(), time.Minute)
 	for stream := range leases {
-		leases[stream] = must(client(stream).Grant(context.Background(), leaseTTL)).ID
+		leases[stream] = must(client(stream).Grant(starting, leaseTTL)).ID
 	}
+	started()
 	time.Sleep(connectTime)
 	for stream := range leases {
 		watch(client(stream), stream)
