@@ -23,7 +23,8 @@ pub const NAMES: [&str; 7] = [
     "quota-backend-bytes",
 ];
 
-/// The file beside the settings file that has the name and the UID of the pod's ServiceAccount.
+/// The file beside the settings file that describes the pod's ServiceAccount: its name, its UID
+/// and the Unix time of its creation, separated by spaces.
 pub const ACCOUNT_FILE: &str = "account";
 /// The file beside the settings file that has a token of that ServiceAccount.
 pub const TOKEN_FILE: &str = "account-token";

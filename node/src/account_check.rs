@@ -42,30 +42,31 @@ fn check(folder: &Path) -> Result<(), String> {
     read(TOKEN_FILE)?.map_or(Ok(()), |token| compare(&expected, &token))
 }
 
-/// Compares `NAME UID` with a token. A pod with another ServiceAccount predates a change of the
-/// spec, and its UID says nothing.
+/// Compares the account file with a token. A token of another ServiceAccount says nothing, and
+/// neither does one that is older than the account: the kubelet keeps it for hours.
 fn compare(expected: &str, token: &str) -> Result<(), String> {
-    let (name, uid) = account_of(token)
+    let (name, uid, issued_s) = account_of(token)
         .ok_or_else(|| format!("the file {TOKEN_FILE:?} holds no ServiceAccount token"))?;
-    match expected.trim().split_once(' ') {
-        Some((expected_name, expected_uid)) if expected_name == name && expected_uid != uid => {
-            Err(format!(
-                "ServiceAccount {name} was recreated, so the volume may be a copy from a backup. \
-                 The operator lets the member start if it is not. See the status of the KvCluster"
-            ))
-        }
-        Some(_) | None => Ok(()),
+    let mut words = expected.split_whitespace();
+    let is_recreated = words.next() == Some(&name) && words.next() != Some(&uid);
+    let created_s = words.next().and_then(|it| it.parse().ok()).unwrap_or(0);
+    if is_recreated && issued_s > created_s {
+        return Err(format!(
+            "ServiceAccount {name} was recreated, so the volume may be a copy from a backup. The \
+             operator lets the member start if it is not. See the status of the KvCluster"
+        ));
     }
+    Ok(())
 }
 
-/// Returns the name and the UID of a token's ServiceAccount. The token grants nothing here, so its
-/// signature does not matter.
-fn account_of(token: &str) -> Option<(String, String)> {
+/// Returns the name and the UID of a token's ServiceAccount, and when the token was issued. The
+/// token grants nothing here, so its signature does not matter.
+fn account_of(token: &str) -> Option<(String, String, u64)> {
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let claims: Value = serde_json::from_slice(&claims).ok()?;
     let account = &claims["kubernetes.io"]["serviceaccount"];
     let text = |key: &str| account[key].as_str().map(str::to_owned);
-    text("name").zip(text("uid"))
+    Some((text("name")?, text("uid")?, claims["iat"].as_u64()?))
 }
 
 #[cfg(test)]
@@ -73,8 +74,8 @@ mod tests {
     use super::*;
 
     fn token(name: &str, uid: &str) -> String {
-        let claims =
-            serde_json::json!({"kubernetes.io": {"serviceaccount": {"name": name, "uid": uid}}});
+        let account = serde_json::json!({"serviceaccount": {"name": name, "uid": uid}});
+        let claims = serde_json::json!({"iat": 50, "kubernetes.io": account});
         format!("e30.{}.x", URL_SAFE_NO_PAD.encode(claims.to_string()))
     }
 
@@ -82,12 +83,13 @@ mod tests {
     fn member_starts_unless_its_service_account_was_recreated() {
         for (account, token, starts) in [
             (None, None, true),
-            (Some("demo 1"), None, true),
+            (Some("demo 1 10"), None, true),
             (None, Some(token("demo", "2")), true),
-            (Some("demo 1\n"), Some(token("demo", "1")), true),
-            (Some("other 1"), Some(token("demo", "2")), true),
-            (Some("demo 1"), Some(token("demo", "2")), false),
-            (Some("demo 1"), Some("garbage".to_owned()), false),
+            (Some("demo 1 10\n"), Some(token("demo", "1")), true),
+            (Some("other 1 10"), Some(token("demo", "2")), true),
+            (Some("demo 1 10"), Some(token("demo", "2")), false),
+            (Some("demo 3 90"), Some(token("demo", "2")), true),
+            (Some("demo 1 10"), Some("garbage".to_owned()), false),
         ] {
             let folder = tempfile::tempdir().unwrap();
             for (name, text) in [(ACCOUNT_FILE, account), (TOKEN_FILE, token.as_deref())] {

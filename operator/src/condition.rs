@@ -140,7 +140,7 @@ named! {
         PasswordMissing,
         /// Restored data serves no client until its users and certificates are checked.
         CheckingAccess,
-        /// A Secret has a CA that the restored data records as dropped.
+        /// A Secret has a CA that the data records as dropped.
         AuthorityRevived,
         Recovering,
         RecoveryRefused,

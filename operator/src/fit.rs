@@ -20,6 +20,8 @@ use crate::settings::history_bytes;
 
 /// The smallest memory limit that a member can keep.
 pub const MEMORY_BYTES_MIN: u64 = 128 << 20;
+const MEMORY_SETTING: &str = "memory-limit";
+const MEMORY_VARIABLE: &str = "ETCD_MEMORY_LIMIT";
 /// The maximum default quota, in bytes. As in etcd, it is limited because keys are held in memory.
 const QUOTA_BYTES_MAX: u64 = 2 << 30;
 
@@ -54,12 +56,35 @@ impl Usage {
     }
 }
 
+/// Returns the spec with every memory limit raised to at least `limit_bytes`.
+pub fn with_memory(spec: &KvClusterSpec, limit_bytes: u64) -> KvClusterSpec {
+    let raise = |limit: &mut String, read: fn(&str) -> Option<u64>| {
+        if read(limit).is_some_and(|it| it > 0 && it < limit_bytes) {
+            *limit = limit_bytes.to_string();
+        }
+    };
+    let mut spec = spec.clone();
+    let limits = spec.resources.limits.as_mut();
+    if let Some(limit) = limits.and_then(|limits| limits.get_mut("memory")) {
+        raise(&mut limit.0, bytes);
+    }
+    let variable = spec.env.iter_mut().find(|it| it.name == MEMORY_VARIABLE);
+    let variable = variable.and_then(|it| it.value.as_mut());
+    for limit in variable
+        .into_iter()
+        .chain(spec.config.get_mut(MEMORY_SETTING))
+    {
+        raise(limit, units::bytes);
+    }
+    spec
+}
+
 impl Sizes {
     pub fn of(spec: &KvClusterSpec) -> Sizes {
         let limits = spec.resources.limits.as_ref();
         let container = limits.and_then(|limits| bytes(&limits.get("memory")?.0));
-        let setting = spec.config.get("memory-limit");
-        let variable = spec.env.iter().find(|it| it.name == "ETCD_MEMORY_LIMIT");
+        let setting = spec.config.get(MEMORY_SETTING);
+        let variable = spec.env.iter().find(|it| it.name == MEMORY_VARIABLE);
         let variable = variable.and_then(|it| units::bytes(it.value.as_ref()?));
         let memory = [
             (container, "spec.resources.limits.memory"),
@@ -81,10 +106,11 @@ impl Sizes {
     /// Returns why the members must keep their present memory limit, if they must.
     pub fn memory_refusal(&self, usage: Option<Usage>) -> Option<String> {
         let (limit, field) = self.memory?;
+        // A member with a limit below the minimum reports the minimum.
         let effective = limit.max(MEMORY_BYTES_MIN);
         let usage = usage.filter(|it| effective < it.memory_limit_bytes)?;
         let needed = usage.memory_needed_bytes;
-        (effective < needed).then(|| {
+        (limit < needed).then(|| {
             format!(
                 "{field} is {}, but the keys, their history and the leases need a limit of at \
                  least {}Mi. The pods keep their template until you raise the limit, or delete \

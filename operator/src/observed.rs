@@ -456,6 +456,13 @@ pub enum NodeState {
     },
 }
 
+impl NodeView {
+    /// Returns whether the node runs as a member that is quarantined.
+    pub const fn awaits_admission(&self) -> bool {
+        self.is_quarantined && self.state.is_joined()
+    }
+}
+
 impl NodeState {
     pub const fn is_joined(&self) -> bool {
         matches!(self, NodeState::Joined { .. })

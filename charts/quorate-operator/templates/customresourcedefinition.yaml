@@ -3779,7 +3779,9 @@ spec:
                     nullable: true
                     type: string
                   requireSpread:
-                    description: The failure that the placement of the members must tolerate.
+                    description: |-
+                      Keep a pod pending rather than let the loss of one `Node` or `Zone` end the quorum. `Zone` needs
+                      three zones. Default: members only prefer different nodes and zones.
                     enum:
                     - Node
                     - Zone

@@ -217,7 +217,7 @@
         - text: Wait. If that takes more than a few minutes, fix what the message names.
     - reasons: [AuthorityRevived]
       kind: Problem
-      meaning: A CA Secret is older than the restored data, and has a CA that the cluster has dropped. Certificates of that CA would work again, so no client is served.
+      meaning: A CA Secret is older than the data, and has a CA that the cluster has dropped. A restored cluster serves no client until that is fixed. Any other accepts the certificates of that CA again.
       remedies:
         - text: Restore the Secrets from a later backup, or run the command in the message to replace the CAs. Clients then need new certificates.
     - reasons: [BootstrapLost]

@@ -104,7 +104,7 @@ fn is_expected(cluster: &Cluster, condition: &ConditionStatus) -> bool {
     if condition.type_ == Type::BackupReady {
         return is_new && has(Reason::NoBase);
     }
-    has_no_members && (has(Reason::NoQuorum) || has(Reason::Unreachable))
+    (has_no_members || awaits_adoption) && (has(Reason::NoQuorum) || has(Reason::Unreachable))
         || adds_volumes && (has(Reason::VolumePending) || has(Reason::VolumeMissing))
         || awaits_adoption && has(Reason::WaitingForIssuer)
 }

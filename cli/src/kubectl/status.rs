@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use quorate_api::moment;
 use quorate_operator::MemberStatus;
-use quorate_operator::condition::Type;
+use quorate_operator::condition::{Reason, Type};
 use serde_json::{Value, json};
 
 use super::advice::Kind;
@@ -154,7 +154,14 @@ fn screen(cluster: &Cluster) -> String {
     let mut parts = findings
         .iter()
         .map(|it| (describe(it), wrapped(&format!("Do: {}", it.remedy))));
-    let quiet = ready.map(|ready| (wrapped(&ready.message), "Do: nothing.".to_owned()));
+    let degraded = cluster.condition(Type::Degraded);
+    let is_shared = degraded
+        .is_some_and(|it| it.reason == Reason::SharedNode || it.reason == Reason::SharedZone);
+    let quiet = match is_shared {
+        true => "Do: Keep the members apart, unless this is a test cluster.",
+        false => "Do: nothing.",
+    };
+    let quiet = ready.map(|ready| (wrapped(&ready.message), quiet.to_owned()));
     let (first, advice) = parts
         .next()
         .or(quiet.filter(|_| is_current))

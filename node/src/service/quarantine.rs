@@ -4,7 +4,7 @@ use super::call::{Call, Service};
 use super::errors::{self, Code, Status};
 use quorate_base::env::threads::offload;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_kv::{Authorities, Compact, Op, Revision, revision_after_restore};
+use quorate_kv::{AlarmKind, Authorities, Compact, Op, Revision, revision_after_restore};
 use quorate_member::{Handle, Quarantined};
 use std::sync::Arc;
 
@@ -69,6 +69,12 @@ impl Service {
         }
         if level()? < FeatureLevel::TIMESTAMPS {
             let why = "quorate: adopting a copy requires feature level 4. Remove max-feature-level";
+            return Err(Status::new(Code::FailedPrecondition, why));
+        }
+        let alarms = self.reader()?.alarms();
+        if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
+            let why = "quorate: the copy has a CORRUPT alarm, so it cannot be adopted. Restore the \
+                       cluster from other copies or from its archive";
             return Err(Status::new(Code::FailedPrecondition, why));
         }
         let above = revision_after_restore(self.reader()?.revision(), self.unix_ms());

@@ -81,7 +81,8 @@ pub struct ExtraVolume {
     pub read_only: bool,
 }
 
-/// The failure that the placement of the members must tolerate.
+/// Keep a pod pending rather than let the loss of one `Node` or `Zone` end the quorum. `Zone` needs
+/// three zones. Default: members only prefer different nodes and zones.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spread {
     /// Each member has its own node.
@@ -102,8 +103,7 @@ pub struct SchedulingSpec {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub tolerations: Vec<Toleration>,
-    /// Keep a pod pending rather than let the loss of one `Node` or `Zone` end the quorum. `Zone`
-    /// needs three zones. Default: members only prefer different nodes and zones.
+    /// The failure that the placement of the members must tolerate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub require_spread: Option<Spread>,
     /// Affinity of the pods. Without a `podAntiAffinity`, members prefer different nodes.

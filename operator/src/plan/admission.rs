@@ -21,7 +21,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let recorded = membership.authorities.as_ref();
     match facts.quarantined() {
         Some(slot) => admit(facts, slot, recorded).map_or_else(Decision::Wait, Decision::Act),
-        None => record_authorities(facts, recorded).map_or(Decision::Pass, Decision::Act),
+        None => record_authorities(facts, recorded).unwrap_or(Decision::Pass),
     }
 }
 
@@ -65,7 +65,7 @@ fn check_authorities(
             continue;
         };
         if managed.authorities().any(|digest| dropped.contains(digest)) {
-            return Err(revived(facts, *of));
+            return Err(revived(facts, *of, "no client is served"));
         }
         let member = managed.members.iter().find(|member| member.name == pod);
         let loaded = member.and_then(|member| member.report.as_ref());
@@ -79,13 +79,13 @@ fn check_authorities(
     Ok(())
 }
 
-fn revived(facts: &Facts, of: Use) -> Note {
+fn revived(facts: &Facts, of: Use, effect: &str) -> Note {
     let object = &facts.observed.object;
     let name = &object.name;
     let namespace = object.namespace.as_deref().unwrap_or_default();
     let message = format!(
-        "Secret {name}-{}-ca has a CA that this cluster has dropped, so no client is served. \
-         Restore the Secrets from a later backup, or replace the CAs: kubectl -n {namespace} \
+        "Secret {name}-{}-ca has a CA that this cluster has dropped, so {effect}. Restore all \
+         Secrets, also that of a shared CA, from a later backup, or replace the CAs: kubectl -n {namespace} \
          annotate --overwrite kvc {name} {ANNOTATION_ROTATE_CERTIFICATES}=ca,token={},grace=0s",
         of.label(),
         object.uid,
@@ -93,13 +93,32 @@ fn revived(facts: &Facts, of: Use) -> Note {
     note(Reason::AuthorityRevived, message)
 }
 
-/// Returns the step that records the operator's CAs, if they have changed.
-fn record_authorities(facts: &Facts, recorded: Option<&AuthoritiesView>) -> Option<Step> {
+/// Records the operator's CAs if they have changed, unless an older Secret has changed them.
+fn record_authorities(facts: &Facts, recorded: Option<&AuthoritiesView>) -> Option<Decision> {
     let Encryption::Offered(Seen::Known(uses)) = &facts.observed.encryption else {
         return None;
     };
-    let managed = uses.values().filter_map(|view| view.managed.as_ref());
-    let is_known = managed.clone().all(|it| it.current.is_some());
-    let trusted = Vec::from_iter(managed.flat_map(|it| it.authorities()).cloned());
-    (is_known && recorded?.trusted != trusted).then_some(Step::TrustAuthorities { trusted })
+    let recorded = recorded?;
+    let mut managed = uses
+        .iter()
+        .filter_map(|(of, view)| Some((*of, view.managed.as_ref()?)));
+    let is_known = managed.clone().all(|(_, it)| it.current.is_some());
+    let trusted = Vec::from_iter(
+        managed
+            .clone()
+            .flat_map(|(_, it)| it.authorities())
+            .cloned(),
+    );
+    if !is_known || recorded.trusted == trusted {
+        return None;
+    }
+    // A dropped CA that is only added was asked for, as when a cluster returns to its pool.
+    let has_replaced = recorded.trusted.iter().any(|it| !trusted.contains(it));
+    let is_revived = |digest: &String| has_replaced && recorded.dropped.contains(digest);
+    Some(
+        match managed.find(|(_, it)| it.authorities().any(is_revived)) {
+            Some((of, _)) => Decision::Mention(revived(facts, of, "its certificates work again")),
+            None => Decision::Act(Step::TrustAuthorities { trusted }),
+        },
+    )
 }

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Decision, Facts, Note, Reason, Step, Verdict, copy_adoption, note};
+use super::{Decision, Facts, Note, Reason, Step, Verdict, copy_adoption, marks, note};
 use crate::crd::ANNOTATION_ADOPT_COPIES;
 use crate::ids::{Slot, VolumeUid};
 use crate::observed::{LifeState, NodeState, Origin, Seen, VolumeView};
@@ -19,22 +19,28 @@ use crate::record::Copies;
 pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
     let Some(copies) = &facts.observed.record.copies else {
         let evidence = replaced_volumes(facts).or_else(|| fallen_revision(facts));
-        return evidence.map_or(Decision::Pass, |evidence| record(facts, evidence));
+        let step = evidence.map(|evidence| record(facts, evidence));
+        return step
+            .or_else(|| mark_while_paused(facts))
+            .map_or(Decision::Pass, Decision::Act);
     };
-    let request = facts.desired.asks_to_adopt(&copies.id);
-    if facts.desired.paused {
-        let mut held = held(facts, copies);
-        held.message += " Also set spec.paused to false.";
-        return Decision::Halt(held);
-    }
-    if request.is_some() || copies.adoption.is_some() {
-        return copy_adoption::decide(facts, copies, verdicts);
-    }
     if is_outdated(facts, copies) {
         return Decision::Act(Step::WriteCopies(None));
     }
+    if facts.desired.paused {
+        return Decision::Halt(held(facts, copies));
+    }
+    if facts.desired.asks_to_adopt(&copies.id).is_some() || copies.adoption.is_some() {
+        return copy_adoption::decide(facts, copies, verdicts);
+    }
     let step = must_stop(facts).then(|| stop_all(facts)).flatten();
     step.map_or_else(|| Decision::Halt(held(facts, copies)), Decision::Act)
+}
+
+/// Marks a copy that has caught up, so that replacing the volumes one at a time stops nothing.
+fn mark_while_paused(facts: &Facts) -> Option<Step> {
+    let mut due = marks::of_volumes(facts).filter(|_| facts.desired.paused);
+    due.find(|step| matches!(step, Step::EnsureVolume { stamp, .. } if facts.is_copy(stamp.slot)))
 }
 
 /// Returns the volumes that may hold a voter of this cluster.
@@ -62,7 +68,9 @@ fn replaced_volumes(facts: &Facts) -> Option<String> {
     let pods = Vec::from_iter(copies.map(|(slot, _)| facts.pod(*slot)));
     let originals = volumes.len() - pods.len();
     let voters = record.last_voters().count().max(volumes.len());
-    (!pods.is_empty() && 2 * originals <= voters).then(|| {
+    // Without a record, the originals may be those of removed members.
+    let are_voters_known = record.last_voters().next().is_some() || facts.membership.is_some();
+    (!pods.is_empty() && (2 * originals <= voters || !are_voters_known)).then(|| {
         format!(
             "These members have copies of their volumes: {}.",
             pods.join(", ")
@@ -72,8 +80,10 @@ fn replaced_volumes(facts: &Facts) -> Option<String> {
 
 /// Detects volumes whose content was rolled back in place, which shows only once they run.
 fn fallen_revision(facts: &Facts) -> Option<String> {
-    let membership = facts.membership?;
-    let revision = membership.revision?;
+    // `facts.membership` would hide a copy from before the last change of members.
+    let membership = facts.observed.membership.known()?;
+    let is_ours = facts.cluster() == Some(membership.cluster_uuid);
+    let revision = membership.revision.filter(|_| is_ours)?;
     let floor = facts.observed.record.revision_floor?;
     (membership.epoch == floor.epoch && revision < floor.revision).then(|| {
         format!(
@@ -83,14 +93,14 @@ fn fallen_revision(facts: &Facts) -> Option<String> {
     })
 }
 
-fn record(facts: &Facts, evidence: String) -> Decision {
+fn record(facts: &Facts, evidence: String) -> Step {
     let volumes = volumes(facts).into_iter();
-    Decision::Act(Step::WriteCopies(Some(Copies {
+    Step::WriteCopies(Some(Copies {
         id: facts.fresh_operation_id(),
         evidence,
         volumes: volumes.map(|(_, volume)| volume.uid.clone()).collect(),
         adoption: None,
-    })))
+    }))
 }
 
 /// Returns whether the volumes must be examined again, because one is gone or the user says so.
@@ -98,7 +108,15 @@ fn is_outdated(facts: &Facts, copies: &Copies) -> bool {
     let Seen::Known(volumes) = &facts.observed.volumes else {
         return false;
     };
-    let exists = |uid: &VolumeUid| volumes.values().any(|volume| volume.uid == *uid);
+    // Once the survivor may have started the new epoch, the other copies must never run again.
+    let survivor = copies.adoption.as_ref().and_then(|it| it.survivor);
+    let is_kept = |volume: &VolumeView| !(volume.deleting && copies.adoption.is_some());
+    if survivor.is_some_and(|slot| {
+        volumes.get(&slot).is_some_and(is_kept) && facts.node(slot).is_none_or(NodeState::is_joined)
+    }) {
+        return false;
+    }
+    let exists = |uid: &VolumeUid| volumes.values().any(|it| it.uid == *uid && is_kept(it));
     facts.desired.asks_to_abort(&copies.id) || !copies.volumes.iter().all(exists)
 }
 
@@ -131,14 +149,24 @@ pub(super) fn stop_all(facts: &Facts) -> Option<Step> {
     })
 }
 
+/// Explains the copies. The command comes last, so that it can be copied.
 fn held(facts: &Facts, copies: &Copies) -> Note {
-    let message = format!(
-        "{} They serve no client until you adopt them, which raises the revision. Writes that \
-         were made after the copies are lost. To adopt them, {}. To discard them, delete the \
-         volumes.",
+    let mut message = format!(
+        "{} They must serve no client until you adopt them, which raises the revision. Writes \
+         that only the replaced volumes had are lost. To discard the copies, delete the cluster \
+         and its volumes. ",
         copies.evidence,
-        request(facts, &copies.id),
     );
+    let mut requests = facts.desired.once.iter();
+    let mut warnings = facts.desired.warnings.iter();
+    if facts.desired.paused {
+        message += "The operator neither stops nor adopts them while spec.paused is true. ";
+    } else if requests.any(|it| it.annotation == ANNOTATION_ADOPT_COPIES) {
+        message += "The present annotation has another ID. ";
+    } else if let Some(ignored) = warnings.find(|it| it.contains(ANNOTATION_ADOPT_COPIES)) {
+        message += &format!("{ignored}. ");
+    }
+    message += &format!("To adopt them, {}", request(facts, &copies.id));
     note(Reason::AdoptionRequired, message)
 }
 

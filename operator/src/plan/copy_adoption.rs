@@ -29,11 +29,19 @@ pub(super) fn decide(facts: &Facts, copies: &Copies, verdicts: &mut Vec<Verdict>
         return waiting("The pods could not be read.");
     };
     let request = facts.desired.asks_to_adopt(&copies.id);
+    let from = request.and_then(|(_, from)| from);
+    if let Some(slot) = from.filter(|slot| copies::volumes(facts).iter().all(|(at, _)| at != slot))
+    {
+        let why = format!("The request names ordinal {slot}, but none of the copies has it.");
+        return refuse(format!("{why} To correct it, {}", another(facts, copies)));
+    }
     let is_current = |it: &&Adoption| request.is_none_or(|(token, _)| token == it.token);
     let adoption = copies.adoption.as_ref().filter(is_current);
-    // No process of an earlier epoch may run once the settings let members start.
+    // No process of an earlier epoch may run once the settings let members start. A changed spec
+    // restarts the pods too, because it may be what the adoption needs.
     let is_old = |(slot, life): (&Slot, &InstanceView)| {
-        facts.is_occupied(*slot) && adoption.is_none_or(|it| life.epoch != Some(it.new_epoch))
+        let is_of_old_epoch = adoption.is_none_or(|it| life.epoch != Some(it.new_epoch));
+        facts.is_occupied(*slot) && (is_of_old_epoch || life.outdated)
     };
     if slots.lives.iter().any(is_old) || adoption.is_none() && slots.count > Some(0) {
         let step = copies::stop_all(facts);
@@ -127,15 +135,16 @@ fn candidate<'a>(facts: &Facts<'a>, slot: Slot) -> Option<(ClusterUuid, MemberId
     fenced(facts, slot).filter(|(_, _, node)| node.log.index > 0)
 }
 
-/// Chooses the copy with the most recent log, once all of them have reported theirs.
+/// Chooses the volume with the most recent log, once all of them have reported theirs.
 fn choose(facts: &Facts, copies: &Copies, adoption: &Adoption) -> Decision {
     let slots = Vec::from_iter(copies::volumes(facts).into_iter().map(|(slot, _)| slot));
-    if let Some(silent) = slots.iter().find(|slot| facts.node(**slot).is_none()) {
-        return waiting(&format!(
-            "{} has not reported its log yet. If it cannot start, {}.",
-            facts.pod(*silent),
-            another(facts, copies)
-        ));
+    // A fenced node reports no log while it still reads it, so it may be the most recent.
+    let is_awaited = |slot: &&Slot| match facts.node(**slot) {
+        Some(NodeState::Unjoined | NodeState::Removed { .. }) => false,
+        _ => candidate(facts, **slot).is_none(),
+    };
+    if let Some(slot) = slots.iter().find(is_awaited) {
+        return awaiting(facts, copies, *slot);
     }
     let found = slots.iter().filter_map(|slot| {
         let (cluster, _, node) = candidate(facts, *slot)?;
@@ -144,12 +153,14 @@ fn choose(facts: &Facts, copies: &Copies, adoption: &Adoption) -> Decision {
     let clusters = BTreeSet::from_iter(found.clone().map(|(_, cluster, _)| cluster));
     if clusters.len() > 1 {
         let why = "The copies belong to different clusters. To choose one";
-        return refuse(format!("{why}, {}.", another(facts, copies)));
+        return refuse(format!("{why}, {}", another(facts, copies)));
     }
     // The lowest pod ordinal wins a tie.
     let best = found.max_by_key(|(slot, _, node)| (node.epoch, node.log, std::cmp::Reverse(*slot)));
     let Some((slot, ..)) = best else {
-        return refuse(format!("None of the copies {UNUSABLE}."));
+        let why = "None of the copies holds a member. Restore the cluster from other copies or from \
+                   its archive.";
+        return refuse(why.to_owned());
     };
     let adoption = Adoption {
         survivor: Some(slot),
@@ -158,8 +169,14 @@ fn choose(facts: &Facts, copies: &Copies, adoption: &Adoption) -> Decision {
     write(copies, adoption)
 }
 
-const UNUSABLE: &str = "reports an intact log of a voter of this cluster. That also needs \
-    spec.version 0.3.0 or later";
+fn awaiting(facts: &Facts, copies: &Copies, slot: Slot) -> Decision {
+    waiting(&format!(
+        "Waiting for {} to report an intact log of a voter, which needs spec.version 0.3.0 or \
+         later. To start from a member of your choice instead, {}",
+        facts.pod(slot),
+        another(facts, copies)
+    ))
+}
 
 fn refuse(message: String) -> Decision {
     Decision::Halt(note(Reason::RecoveryRefused, message))
@@ -170,7 +187,6 @@ fn another(facts: &Facts, copies: &Copies) -> String {
 }
 
 fn recover(facts: &Facts, copies: &Copies, adoption: &Adoption, slot: Slot) -> Decision {
-    let pod = facts.pod(slot);
     if let Some((cluster_uuid, ..)) = candidate(facts, slot) {
         return Decision::Act(Step::Recover {
             slot,
@@ -179,14 +195,11 @@ fn recover(facts: &Facts, copies: &Copies, adoption: &Adoption, slot: Slot) -> D
             is_copy: true,
         });
     }
-    let another = another(facts, copies);
     match facts.node(slot) {
-        None | Some(NodeState::Joined { .. }) => waiting(&format!(
-            "Waiting for {pod} to start the cluster. If it cannot, {another}."
-        )),
-        Some(_) => refuse(format!(
-            "Nothing in {pod} {UNUSABLE}. To use another of the copies, {another}."
-        )),
+        Some(NodeState::Joined { .. }) => {
+            waiting(&format!("{} starts the cluster.", facts.pod(slot)))
+        }
+        _ => awaiting(facts, copies, slot),
     }
 }
 

@@ -68,7 +68,8 @@ fn above_bound(facts: &Facts) -> Option<Step> {
             was: Some(count),
         });
     }
-    if facts.desired.when_scaled == VolumePolicy::Retain {
+    // Until a quarantined member has proven that it can serve, the other volumes may be needed.
+    if facts.desired.when_scaled == VolumePolicy::Retain || facts.quarantined().is_some() {
         return None;
     }
     let Seen::Known(volumes) = &facts.observed.volumes else {

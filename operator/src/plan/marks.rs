@@ -14,17 +14,17 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.object.finalizer {
         return Decision::Act(Step::AddFinalizer);
     }
-    let due = of_volumes(facts).or_else(|| of_lives(facts));
+    let due = of_volumes(facts).next().or_else(|| of_lives(facts));
     let due = due.or_else(|| label_of_nobody(facts));
     due.map_or(Decision::Pass, Decision::Act)
 }
 
-fn of_volumes(facts: &Facts) -> Option<Step> {
-    let cluster = facts.cluster()?;
-    let volumes = facts.observed.volumes.known()?.iter();
+/// Returns a step for each volume whose marks are missing or outdated.
+pub(super) fn of_volumes(facts: &Facts) -> impl Iterator<Item = Step> {
+    let volumes = facts.observed.volumes.known().into_iter().flatten();
     let kept = volumes.filter(|(_, volume)| !volume.deleting);
-    let mut due = kept.filter_map(|(slot, volume)| {
-        let stamp = stamp(facts, cluster, *slot, volume)?;
+    kept.filter_map(|(slot, volume)| {
+        let stamp = stamp(facts, facts.cluster()?, *slot, volume)?;
         let is_marked = volume.labelled
             && volume.origin == Origin::Original
             && volume.stamp.as_ref() == Some(&stamp);
@@ -32,8 +32,7 @@ fn of_volumes(facts: &Facts) -> Option<Step> {
             stamp,
             adopt: Some(volume.uid.clone()),
         })
-    });
-    due.next()
+    })
 }
 
 /// Returns the ownership annotations for a volume, or `None` if it is not known to be ours.

@@ -238,8 +238,8 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
 /// Decides whether later rules may run while a failed step waits for its retry (H65).
 ///
 /// They may run once the cluster is bootstrapped, unless the failed rule is `RunWhen::Idle`. Before
-/// bootstrap they wait, so that the cluster starts with everything in its spec. During deletion or
-/// quorum recovery, and while the volumes are copies, no other rule runs.
+/// bootstrap and in a quarantine they wait, so that the cluster starts with everything in its spec.
+/// During deletion or quorum recovery, and while the volumes are copies, no other rule runs.
 fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
     let record = &facts.observed.record;
     let why = failed.why.trim_end_matches('.');
@@ -249,7 +249,10 @@ fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
     let note = note(Reason::StepFailed, text);
     if facts.observed.object.deleting || record.recovery.is_some() || record.copies.is_some() {
         Decision::Halt(note)
-    } else if record.is_bootstrapped() && rule.run_when != RunWhen::Idle {
+    } else if record.is_bootstrapped()
+        && rule.run_when != RunWhen::Idle
+        && facts.quarantined().is_none()
+    {
         Decision::Mention(note)
     } else {
         Decision::Wait(note)

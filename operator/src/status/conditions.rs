@@ -122,7 +122,7 @@ fn available(facts: &Facts, inputs: &Inputs) -> Finding {
         return of_note(Truth::False, note);
     }
     if inputs.record.copies.is_some() {
-        let message = "The volumes are copies, which serve no clients until they are adopted.";
+        let message = "The volumes are copies, which must serve no client until they are adopted.";
         return finding(Truth::False, Reason::AdoptionRequired, message);
     }
     if facts.quarantined().is_some() {

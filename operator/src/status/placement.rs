@@ -31,9 +31,14 @@ fn shared(
     pods.sort_unstable();
     // One or two voters tolerate no failure wherever they run, which the status already says.
     (voters > 2 && voters - pods.len() < quorum(voters)).then(|| {
+        let needed = if kind == "Zone" {
+            "three zones"
+        } else {
+            "a node for each member"
+        };
         format!(
             "{kind} {place} runs {}, so its loss would end the quorum. To keep members apart, set \
-             spec.scheduling.requireSpread to {kind}.",
+             spec.scheduling.requireSpread to {kind}, which needs {needed}.",
             pods.join(", ")
         )
     })

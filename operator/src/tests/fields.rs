@@ -313,7 +313,7 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
         voters: 3,
         grows: false,
         quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
-        account_uid: None,
+        account: None,
         restarted_at: None,
         exists: true,
     };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
 
@@ -16,6 +17,7 @@ use super::unused::Pods;
 use super::{Error, drift, template, tls};
 use crate::crd::{ANNOTATION_RESTARTED_AT, KvCluster, TlsMode, TlsSpec};
 use crate::desired::Sizes;
+use crate::fit;
 use crate::ids::Slot;
 use crate::observed::{MembershipView, NodeView, Quota, Role, Seen, SlotsView, VolumeView};
 use crate::record::{Operation, Record, Usage};
@@ -29,8 +31,8 @@ pub(super) struct InForce<'a> {
     pub quota: Quota,
     /// If the pods or PVCs could not be read, the members keep their settings.
     is_quota_known: bool,
-    /// Whether the data does not fit into the memory limit of the spec.
-    holds_template: bool,
+    /// The members' memory limit, if the data does not fit into that of the spec.
+    held_memory_bytes: Option<u64>,
 }
 
 /// The members and their volumes, as one pass has read them.
@@ -52,7 +54,8 @@ impl<'a> InForce<'a> {
             grows: grows(record, found.membership),
             quota: sizes.quota(usage, capacities(found.volumes, found.slots)),
             is_quota_known: found.slots.known().is_some(),
-            holds_template: sizes.memory_refusal(usage).is_some(),
+            held_memory_bytes: (sizes.memory_refusal(usage).and(usage))
+                .map(|usage| usage.memory_limit_bytes),
         }
     }
 }
@@ -79,7 +82,17 @@ impl Kubernetes {
                     .to_owned(),
             );
         }
-        let (mut rendered, set) = match self.render(cluster, &live.names, in_force).await {
+        // A new StatefulSet or epoch cannot keep its template, so it keeps the memory limit alone.
+        let is_held = in_force.held_memory_bytes.is_some() && has_epoch(live, record.epoch_due());
+        let fitted = in_force.held_memory_bytes.filter(|_| !is_held);
+        let fitted = fitted.map(|bytes| {
+            Box::new(KvCluster {
+                spec: fit::with_memory(&cluster.spec, bytes),
+                ..cluster.clone()
+            })
+        });
+        let source = fitted.as_deref().unwrap_or(cluster);
+        let (mut rendered, set) = match self.render(source, &live.names, in_force).await {
             Ok(both) => both,
             Err(why) => return Seen::Unknown(why),
         };
@@ -113,7 +126,8 @@ impl Kubernetes {
         // pods must have been read, because they determine which certificates the template may use.
         if let (Some(Some(there)), Seen::Known(_)) = (live.set.known(), pods)
             && due.is_empty()
-            && !is_held(there, &set, in_force)
+            && !is_held
+            && !template::is_rolled_back(there, &set)
             && (is_left(there, &live.names)
                 || template::has_rejection(there)
                 || self.set_differs(there, &set, cluster.spec.update.adopt_operator_changes))
@@ -125,7 +139,7 @@ impl Kubernetes {
         Seen::Known(due)
     }
 
-    /// Reads the UID of the members' ServiceAccount, and renders the objects with it.
+    /// Reads the members' ServiceAccount, and renders the objects with it.
     async fn render(
         &self,
         cluster: &KvCluster,
@@ -137,9 +151,13 @@ impl Kubernetes {
         let doing = format!("ServiceAccount {name} cannot be read");
         let account = call(&doing, accounts.get_opt(name)).await;
         let account = account.map_err(|error| error.to_string())?;
-        let uid = account.and_then(|account| account.metadata.uid);
-        render(cluster, names, in_force, uid.as_deref())
-            .map_err(|why| format!("they cannot be rendered: {why}"))
+        render(
+            cluster,
+            names,
+            in_force,
+            account.as_ref().map(|it| &it.metadata),
+        )
+        .map_err(|why| format!("they cannot be rendered: {why}"))
     }
 
     /// Returns the IDs of the supporting objects that differ, in the order of rendering.
@@ -189,7 +207,7 @@ fn render(
     cluster: &KvCluster,
     names: &Names,
     in_force: &InForce,
-    account_uid: Option<&str>,
+    account: Option<&ObjectMeta>,
 ) -> Result<(Vec<Object>, Set), String> {
     let restarted_at = cluster.annotations().get(ANNOTATION_RESTARTED_AT);
     let inputs = Inputs {
@@ -199,7 +217,7 @@ fn render(
         voters: in_force.voters,
         grows: in_force.grows,
         quota_bytes: in_force.quota.bytes,
-        account_uid,
+        account,
         restarted_at: restarted_at.map(String::as_str),
         exists: in_force.record.is_bootstrapped(),
     };
@@ -250,11 +268,10 @@ pub(super) fn is_budget_due(rendered: &[Object], due: &Seen<Vec<String>>) -> boo
         .any(|object| due.contains(&object.id))
 }
 
-/// Returns whether the StatefulSet keeps its template. A quorum recovery needs the new one.
-fn is_held(live: &Value, wanted: &Set, in_force: &InForce) -> bool {
-    let has_same_epoch = template::epoch(&live["spec"]["template"])
-        == template::epoch(&wanted.body["spec"]["template"]);
-    in_force.holds_template && has_same_epoch || template::is_rolled_back(live, wanted)
+/// Returns whether the StatefulSet exists, and starts its pods in this epoch.
+fn has_epoch(live: &LiveObjects, epoch: u64) -> bool {
+    let set = live.set.known().and_then(Option::as_ref);
+    set.is_some_and(|set| *template::epoch(&set["spec"]["template"]) == *epoch.to_string())
 }
 
 /// Returns the capacities of the volumes of the StatefulSet's pods.

@@ -336,6 +336,10 @@ fn encryption(
         .known()
         .into_iter()
         .flat_map(|slots| slots.lives.keys());
+    let all = lives.chain(record.last_members.keys()).copied();
+    // A quarantined member is the only one, and the other pods are replaced only after it.
+    let mut nodes_seen = nodes.iter();
+    let alone = nodes_seen.find(|(_, node)| node.known().is_some_and(NodeView::awaits_admission));
     let asked = object.annotations().get(ANNOTATION_ROTATE_CERTIFICATES);
     let asked = asked.and_then(|text| Asked::parse(text).ok());
     let none = BTreeMap::new();
@@ -344,7 +348,7 @@ fn encryption(
         spec,
         kept: kept.as_ref(),
         asked: asked.as_ref(),
-        slots: lives.chain(record.last_members.keys()).copied().collect(),
+        slots: alone.map_or_else(|| all.collect(), |(slot, _)| [*slot].into()),
         nodes,
         pods: pods.known().unwrap_or(&none),
         now_s,

@@ -47,7 +47,7 @@ impl Kubernetes {
             voters: 0,
             grows: false,
             quota_bytes: 0,
-            account_uid: None,
+            account: None,
             restarted_at: None,
             exists: true,
         };

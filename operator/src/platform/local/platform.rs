@@ -79,9 +79,14 @@ impl Local {
                 let view = self.life_view(*slot, life, nodes.get(slot), &revision);
                 lives.insert(*slot, view);
             } else if self.state.slots.is_some_and(|count| slot.0 < count) {
-                // A process that should run but was not started is waiting for its volume.
+                // A process that should run but was not started is waiting for its volume, or for
+                // the check or the adoption of a copy.
                 let name = self.node_name(*slot);
-                lives.insert(*slot, waiting_for_volume(*slot, name, epoch));
+                let mut view = waiting_for_volume(*slot, name, epoch);
+                if !self.has_passed || self.state.status.copies.is_some() {
+                    view.state = LifeState::Pending(Pending::Other);
+                }
+                lives.insert(*slot, view);
             }
         }
         lives

@@ -124,3 +124,25 @@ async fn dropped_ca_from_a_backup_serves_no_client_until_it_is_replaced() {
     assert_eq!(condition(&around, "Ready").0, "True");
     assert_eq!(around.group().authorities.clone().unwrap().dropped.len(), 4);
 }
+
+#[tokio::test]
+async fn old_secrets_beside_a_running_cluster_are_reported_and_never_recorded() {
+    let around = Around::new().await;
+    around.group().authorities = Some(pb::Authorities::default());
+    apply_cluster_with(&around, 1, &json!({}));
+    let mut operator = Operator::new(&around);
+    operator.converged().await;
+    let old_secrets = around.api.store().all("secrets");
+    rotate(&around, "ca,token=1,grace=0s");
+    operator.passes(80).await;
+    let recorded = around.group().authorities.clone();
+    let annotations = json!({"quorate.dev/rotate-certificates": null});
+    edit(&around, &json!({"metadata": {"annotations": annotations}}));
+    restore(&around, "secrets", old_secrets);
+    operator.passes(30).await;
+    assert_eq!(condition(&around, "Stalled").1, "AuthorityRevived");
+    assert_eq!(around.group().authorities, recorded);
+    rotate(&around, "ca,token=2,grace=0s");
+    operator.passes(80).await;
+    assert_eq!(condition(&around, "Ready").0, "True");
+}

@@ -114,7 +114,7 @@ async fn assert_adopted(around: &Around, voters: usize) {
     assert!(around.group().revision > LEAP);
     let seen = status(around);
     assert_eq!(seen.copies, None);
-    assert_eq!(seen.last_requests.last().unwrap().request, ANNOTATION);
+    assert!(seen.last_requests.iter().any(|it| it.request == ANNOTATION));
     let cluster = &around.api.store().all("kvclusters")["orders"];
     assert_eq!(cluster["metadata"]["annotations"][ANNOTATION], Value::Null);
 }
@@ -185,10 +185,11 @@ async fn hibernated_cluster_does_not_wake_on_volumes_that_were_replaced_one_by_o
 }
 
 #[tokio::test]
-async fn single_copy_beside_a_quorum_of_originals_stops_nothing() {
+async fn single_copy_beside_a_quorum_of_originals_stops_nothing_even_while_paused() {
     let around = Around::new().await;
     let mut operator = written(&around, 3).await;
-    for slot in 0..3 {
+    for (slot, paused) in [(0, true), (1, true), (2, false), (0, false)] {
+        edit(&around, &json!({"spec": {"paused": paused}}));
         restore_claim(&around, slot);
         for _ in 0..10 {
             operator.pass().await;
@@ -202,7 +203,9 @@ async fn single_copy_beside_a_quorum_of_originals_stops_nothing() {
 async fn members_stop_if_their_revision_has_fallen() {
     let around = Around::new().await;
     let mut operator = written(&around, 1).await;
+    // The copy is also from before the last change of members.
     around.group().revision = 2;
+    around.group().config_index -= 1;
     operator.passes(4).await;
     assert_held(&around).await;
     assert!(message(&around, "Ready").contains("from at least 20 to 2"));
@@ -225,6 +228,77 @@ async fn deleting_the_copies_lets_a_new_cluster_start() {
     let mut operator = Operator::new(&around);
     operator.passes(2).await;
     assert_eq!(status(&around).copies, None);
+}
+
+#[tokio::test]
+async fn adoption_that_cannot_go_on_follows_a_changed_spec_and_can_be_aborted() {
+    let around = Around::new().await;
+    written(&around, 3).await;
+    restore_namespace(&around, &EVERYTHING);
+    assert_held(&around).await;
+    let id = status(&around).copies.unwrap().id;
+    around.group().mute = [2].into();
+    ask(&around, "");
+    let mut operator = Operator::new(&around);
+    operator.passes(30).await;
+    edit(&around, &json!({"spec": {"version": "0.3.1"}}));
+    operator.passes(20).await;
+    let pod = around.api.store().all("pods")["orders-0"].to_string();
+    assert!(pod.contains(":0.3.1"), "{pod}");
+    let abort = json!({"quorate.dev/abort-operation": id});
+    let spec = json!({"version": null});
+    edit(
+        &around,
+        &json!({"metadata": {"annotations": abort}, "spec": spec}),
+    );
+    operator.passes(3).await;
+    around.group().mute.clear();
+    assert_held(&around).await;
+    ask(&around, "");
+    assert_adopted(&around, 3).await;
+}
+
+#[tokio::test]
+async fn adoption_waits_for_the_log_of_every_volume_and_explains_a_wrong_request() {
+    let around = Around::new().await;
+    written(&around, 3).await;
+    let most_recent = member_in(&around, 2);
+    restore_namespace(&around, &EVERYTHING);
+    assert_held(&around).await;
+    let id = status(&around).copies.unwrap().id;
+    let mut operator = Operator::new(&around);
+    around.group().reading_log = Some(2);
+    for (request, answer) in [
+        ("wrong".to_owned(), "has another ID"),
+        (format!("{id},from=orders-1"), "is ignored"),
+        (format!("{id},from=7"), "names ordinal 7"),
+        (id, "Waiting for orders-2"),
+    ] {
+        edit(
+            &around,
+            &json!({"metadata": {"annotations": {ANNOTATION: request}}}),
+        );
+        operator.passes(30).await;
+        let said = message(&around, "Ready");
+        assert!(said.contains(answer), "{said}");
+    }
+    around.group().reading_log = None;
+    assert_adopted(&around, 3).await;
+    assert_eq!(member_in(&around, 2), most_recent);
+}
+
+#[tokio::test]
+async fn retained_volumes_of_removed_members_do_not_outvote_a_copy() {
+    let around = Around::new().await;
+    let mut operator = written(&around, 3).await;
+    let spec = json!({"replicas": 1, "storage": {"whenScaled": "Retain"}});
+    edit(&around, &json!({"spec": spec}));
+    operator.converged().await;
+    let mut retained = around.api.store().objects.clone();
+    retained.retain(|path, _| path.contains("/data-orders-") && !path.ends_with('0'));
+    restore_namespace(&around, &[CLAIMS, "kvclusters"]);
+    around.api.store().objects.extend(retained);
+    assert_held(&around).await;
 }
 
 #[tokio::test]

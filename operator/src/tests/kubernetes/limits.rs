@@ -118,6 +118,35 @@ async fn memory_limit_stays_held_back_while_no_member_responds() {
 }
 
 #[tokio::test]
+async fn memory_limit_below_the_minimum_of_a_member_is_held_back() {
+    let around = Around::new().await;
+    let mut operator = limited(&around, "512Mi", 128).await;
+    limit(&around, "64Mi");
+    operator.passes(5).await;
+    assert_eq!(limits(&around), ["512Mi"; 4]);
+    assert!(message(&around, "Ready").contains("at least 128Mi"));
+}
+
+#[tokio::test]
+async fn recreated_stateful_set_keeps_the_memory_limit_that_fits() {
+    let around = Around::new().await;
+    let mut operator = limited(&around, "512Mi", 144).await;
+    limit(&around, "128Mi");
+    operator.passes(3).await;
+    let is_deleted = |path: &str| path.contains("/statefulsets/") || path.contains("/pods/");
+    let mut store = around.api.store();
+    store.objects.retain(|path, _| !is_deleted(path));
+    drop(store);
+    operator.passes(20).await;
+    let bytes = Vec::from_iter(limits(&around).iter().map(super::api::bytes));
+    assert_eq!(bytes, [512 << 20; 4]);
+    assert_eq!(condition(&around, "Stalled").1, "DataDoesNotFit");
+    limit(&around, "256Mi");
+    operator.passes(120).await;
+    assert_eq!(limits(&around), ["256Mi"; 4]);
+}
+
+#[tokio::test]
 async fn cluster_that_has_filled_its_memory_can_be_given_more() {
     let around = Around::new().await;
     let mut operator = limited(&around, "256Mi", 400).await;

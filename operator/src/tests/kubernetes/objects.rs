@@ -40,7 +40,7 @@ fn yaml(cluster: &KvCluster, voters: u32) -> String {
         voters,
         grows: true,
         quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
-        account_uid: None,
+        account: None,
         restarted_at: None,
         exists: true,
     };
@@ -142,7 +142,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
             voters,
             grows: true,
             quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
-            account_uid: None,
+            account: None,
             restarted_at: None,
             exists: true,
         };
@@ -201,7 +201,7 @@ fn disruption_budget_is_quorum_of_larger_of_current_and_desired_size() {
             voters,
             grows: true,
             quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
-            account_uid: None,
+            account: None,
             restarted_at: None,
             exists: true,
         };
@@ -230,7 +230,7 @@ fn member_pod_meets_the_restricted_pod_security_standard() {
         voters: 0,
         grows: true,
         quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
-        account_uid: None,
+        account: None,
         restarted_at: None,
         exists: true,
     };
@@ -270,7 +270,7 @@ fn rendered(spec: &serde_json::Value, names: &Names) -> (Value, BTreeMap<String,
         voters: 3,
         grows: true,
         quota_bytes: Sizes::of(&cluster.spec).wanted_quota([]),
-        account_uid: None,
+        account: None,
         restarted_at: None,
         exists: true,
     };

@@ -51,7 +51,7 @@ impl<'a> Operator<'a> {
     /// Runs one reconcile pass. Returns `None` if the KvCluster no longer exists.
     pub(super) async fn pass(&mut self) -> Option<Requeue> {
         self.around.settle();
-        match reconcile(&mut self.platform, &mut self.memory).await {
+        match Box::pin(reconcile(&mut self.platform, &mut self.memory)).await {
             Ok(Some(pass)) if pass.failure.is_none() => Some(pass.requeue()),
             Ok(None) => None,
             Ok(Some(_)) | Err(_) => {

@@ -130,6 +130,8 @@ pub struct Group {
     pub created_with: Option<i64>,
     /// The store's revision, or 0 if the members report none.
     pub revision: i64,
+    /// The ordinal of a fenced node that has not read its log yet.
+    pub reading_log: Option<u8>,
     /// The recorded CAs, or `None` for members that cannot record any.
     pub authorities: Option<pb::Authorities>,
     /// By ordinal: the UID of the running pod.
@@ -378,6 +380,7 @@ impl Admin for Node {
             (Some(_), false) => pb::State::Joined,
         };
         let last = match state {
+            pb::State::Fenced if group.reading_log == Some(self.slot) => 0,
             pb::State::Joined | pb::State::Fenced => 100 + u64::from(self.slot),
             _ => 0,
         };
@@ -1019,8 +1022,9 @@ impl Around {
 fn has_recreated_account(store: &Store) -> bool {
     let settings = store.object("configmaps", &format!("{CLUSTER}-settings"));
     let named = settings.and_then(|map| map["data"]["account"].as_str());
-    let named = named.and_then(|text| text.split_once(' '));
-    named.is_some_and(|(name, uid)| {
+    let named = named.map(|text| Vec::from_iter(text.split(' ')));
+    named.is_some_and(|words| {
+        let (name, uid) = (words[0], words[1]);
         let account = store.object("serviceaccounts", name);
         account.is_none_or(|account| account["metadata"]["uid"] != uid)
     })

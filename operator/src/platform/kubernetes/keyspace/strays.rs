@@ -91,8 +91,8 @@ impl Kubernetes {
         live: &mut LiveObjects,
     ) -> Seen<Vec<String>> {
         let mut nodes = nodes.iter().filter(|_| is_in_pool(cluster));
-        let is_quarantined = |node: &NodeView| node.is_quarantined && node.state.is_joined();
-        let Some((slot, _)) = nodes.find(|(_, node)| node.known().is_some_and(is_quarantined))
+        let Some((slot, _)) =
+            nodes.find(|(_, node)| node.known().is_some_and(NodeView::awaits_admission))
         else {
             return Seen::Known(Vec::new());
         };

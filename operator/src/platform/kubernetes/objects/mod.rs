@@ -24,6 +24,7 @@ pub use account::name as account_name;
 pub use config::{read_by, unused};
 
 use k8s_openapi::Resource;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::{ApiResource, DynamicObject};
 use kube::{Api, Client};
 use serde::Serialize;
@@ -52,8 +53,8 @@ pub struct Inputs<'a> {
     pub grows: bool,
     /// The quota that the members should have now. See `fit.rs`.
     pub quota_bytes: u64,
-    /// The UID of the members' ServiceAccount, if that exists.
-    pub account_uid: Option<&'a str>,
+    /// The members' ServiceAccount, if that exists.
+    pub account: Option<&'a ObjectMeta>,
     /// The time of the last manual request to restart all pods.
     pub restarted_at: Option<&'a str>,
     /// The cluster has been created, so it needs no access to the source of a restore.

@@ -36,9 +36,15 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     let (names, name) = (inputs.names, name(inputs));
     let settings = file(inputs.spec, inputs.quota_bytes);
     let mut data = BTreeMap::from([(SETTINGS_FILE.to_owned(), settings)]);
-    if let Some(uid) = inputs.account_uid {
+    if let Some(live) = inputs.account {
         let account = account::name(names, inputs.spec);
-        data.insert(ACCOUNT_FILE.to_owned(), format!("{account} {uid}"));
+        let uid = live.uid.as_deref().unwrap_or_default();
+        let created = live.creation_timestamp.as_ref();
+        let created_s = created.map_or(0, |time| time.0.as_second());
+        data.insert(
+            ACCOUNT_FILE.to_owned(),
+            format!("{account} {uid} {created_s}"),
+        );
     }
     let map = ConfigMap {
         metadata: names.metadata(name.clone()),
