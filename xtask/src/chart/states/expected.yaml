@@ -212,9 +212,9 @@ full tenant:
     Keyspace throttling: {slow: slow_requests / 2 to slow_requests}
     Keyspace watchers: 0
 # `cargo xtask chart --live` checks this one on Kubernetes. The cluster has just grown from three members to five,
-# and cannot reach its bucket.
+# which share one node, and cannot reach its bucket.
 operator:
-  alerts: []
+  alerts: [QuorateMembersNotSpread]
   finally:
     Time since verification: 0 to age
     Operator/Clusters: 1
@@ -224,7 +224,7 @@ operator:
     Operator/Operations: 0
     Operator/Operator is active: 1
     Operator/Members and quorum: {Desired *: 5, Members *: 5, Ready *: 5, Learners *: 0, "*": 1}
-    Operator/Conditions that need attention: {"* False BackupReady": 1, "* False Ready": 1, "* True Reconciling": 1}
+    Operator/Conditions that need attention: {"* False BackupReady": 1, "* False Ready": 1, "* True Reconciling": 1, "* SharedNode True Degraded": 1}
     Operator/Members ready: 5
     Operator/Learners: 0
     Operator/Lease holder: {operator-0: 1}
