@@ -44,6 +44,15 @@ impl Service {
         }
     }
 
+    /// Returns whether a new call that needs a quorum belongs on another member. A member that is
+    /// about to be removed may be unable to finish it, unlike one that stops.
+    pub(crate) fn sends_calls_away(&self) -> bool {
+        match self.serving() {
+            Serving::Leaving => self.member().phase == Phase::Joined,
+            serving => serving.clients() == Clients::Leave,
+        }
+    }
+
     /// Waits until this member is leaving or out, and returns the reason.
     pub(super) async fn departs(&self) -> Status {
         let mut states = self.watch_serving();
@@ -105,9 +114,7 @@ impl Movable {
         match self.0.load(Ordering::Relaxed) {
             Self::SENT_AWAY => true,
             // With this error, the request has waited for a leader and was never proposed.
-            Self::ONE_STEP => {
-                *error == errors::NO_LEADER && service.serving().clients() == Clients::Leave
-            }
+            Self::ONE_STEP => *error == errors::NO_LEADER && service.sends_calls_away(),
             _ => false,
         }
     }
@@ -158,7 +165,8 @@ impl<'a> Call<'a> {
         let stays = match served_by {
             ServedBy::Nodes => true,
             ServedBy::Members if serving == Serving::CutOff => service.handle.reader().is_some(),
-            ServedBy::Members | ServedBy::Voters => serving.clients() != Clients::Leave,
+            ServedBy::Members => serving.clients() != Clients::Leave,
+            ServedBy::Voters => !service.sends_calls_away(),
         };
         if !stays && let Some(why) = service.why_not_serving(&service.member()) {
             progress.store(Movable::SENT_AWAY, Ordering::Relaxed);

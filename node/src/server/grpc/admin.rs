@@ -509,7 +509,11 @@ fn membership(admin: &AdminService, view: &MembershipView) -> pb::MembershipResp
         authorities: admin.service.authorities().map(|recorded| {
             let is_own = own.cluster_uuid == Some(recorded.cluster);
             pb::Authorities {
-                trusted: is_own.then(|| recorded.trusted.clone()).unwrap_or_default(),
+                trusted: if is_own {
+                    recorded.trusted.clone()
+                } else {
+                    Vec::new()
+                },
                 dropped: recorded.dropped.clone(),
             }
         }),

@@ -8,7 +8,7 @@ use super::methods::Rpc;
 use super::{GRPC_TIMEOUT, parse_timeout};
 use crate::server::conn::connection::Connection;
 use crate::server::conn::hold::HANDSHAKE_DELAY;
-use crate::service::{Clients, Movable, Serving, Status};
+use crate::service::{Movable, Serving, Status};
 use bytes::Bytes;
 use h2::Reason;
 use h2::server::SendResponse;
@@ -121,7 +121,7 @@ impl Attempt {
     /// Returns whether this call may be refused, because it has not been refused before.
     pub fn is_first(&self, connection: &Connection) -> bool {
         let context = &connection.context;
-        if context.service.serving().clients() != Clients::Leave {
+        if !context.service.sends_calls_away() {
             return true;
         }
         let call = self.fingerprint(connection);

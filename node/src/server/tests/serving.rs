@@ -8,8 +8,8 @@ use h2::Reason;
 use prost::Message;
 use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
-use quorate_member::Serving;
 use quorate_member::testing::solo::Solo;
+use quorate_member::{Phase, Serving};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -110,6 +110,20 @@ async fn cut_off_member_refuses_only_quorum_calls() {
     );
     let mut kv = client::kv(channel(served.address()).await);
     assert_eq!(kv.range(read(true)).await.unwrap().into_inner().count, 0);
+}
+
+#[tokio::test]
+async fn member_that_is_about_to_be_removed_refuses_a_late_write() {
+    for (phase, reset) in [
+        (Phase::Joined, Some(Reason::REFUSED_STREAM)),
+        (Phase::Stopping, None),
+    ] {
+        let served = Served::joined();
+        served.solo.change(|it| it.phase = phase);
+        enter(&served, Serving::Leaving);
+        assert_eq!(reset_of(&served, GO, "KV/Put", put(b"a", "1")).await, reset);
+        assert_eq!(reset_of(&served, GO, "KV/Range", read(true)).await, None);
+    }
 }
 
 #[tokio::test]
