@@ -121,6 +121,9 @@ impl UnderLoad {
             figures.acknowledged,
             figures.failed
         );
+        if figures.failed > 0 {
+            println!("    the last retry followed: {}", self.writer.trouble());
+        }
         if let Some(gap_max) = allowed.gap_max.filter(|_| gaps_judged()) {
             ensure!(
                 figures.gap <= gap_max,

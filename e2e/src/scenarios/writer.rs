@@ -139,6 +139,11 @@ impl Writer {
         }
     }
 
+    /// Returns why the last attempt failed.
+    pub fn trouble(&self) -> String {
+        lock(&self.shared).trouble.clone()
+    }
+
     /// Waits until a write that begins now is acknowledged.
     pub fn wait_for_a_write(&self, longest: Duration) -> Result<()> {
         let before = self.figures().acknowledged;
@@ -146,7 +151,7 @@ impl Writer {
         // One write per client may already have been in flight, so wait for more than that.
         while self.figures().acknowledged <= before + CLIENTS as u64 {
             if now() > deadline {
-                let trouble = lock(&self.shared).trouble.clone();
+                let trouble = self.trouble();
                 bail!("no write was acknowledged for {longest:?}: {trouble}");
             }
             poll();
