@@ -4,7 +4,7 @@
 //! lower revision than clients have seen, and may even have forgotten their votes. The finding is
 //! recorded, and no other rule runs until the user adopts the copies or replaces them.
 //!
-//! A restored pod does not start by itself, because the settings name the ServiceAccount's old UID
+//! A restored pod does not start, because the settings name the old UID of the ServiceAccount
 //! until the rule `objects` runs. This rule stops only members that have started anyway. A waiting
 //! pod stays, because a backup tool may still be filling its volume through it.
 

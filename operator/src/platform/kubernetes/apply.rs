@@ -77,6 +77,16 @@ where
     }
 }
 
+/// Returns the patch that resizes a PVC. It keeps the spec's notation, such as `10Gi`, if that
+/// equals the planned size.
+fn resize(text: &str, bytes: u64) -> Value {
+    let size = match quantity::bytes(text) == Some(bytes) {
+        true => text.to_owned(),
+        false => bytes.to_string(),
+    };
+    json!({"spec": {"resources": {"requests": {"storage": size}}}})
+}
+
 impl Kubernetes {
     pub(super) async fn effect(
         &mut self,
@@ -116,13 +126,7 @@ impl Kubernetes {
             }
             Step::ReleaseVolume { slot, uid } => self.release_volume(live, *slot, uid).await,
             Step::ResizeVolume { slot, uid, bytes } => {
-                // Keep the spec's notation, such as `10Gi`, if it equals the planned size.
-                let text = &cluster.spec.storage.size;
-                let size = match quantity::bytes(text) == Some(*bytes) {
-                    true => text.clone(),
-                    false => bytes.to_string(),
-                };
-                let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+                let change = resize(&cluster.spec.storage.size, *bytes);
                 self.change_claim(live, *slot, uid, change).await
             }
             Step::SetSlots { count, was } => self.set_slots(live, *count, *was).await,

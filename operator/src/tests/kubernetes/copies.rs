@@ -100,7 +100,7 @@ fn ask(around: &Around, more: &str) {
     edit(around, &json!({"metadata": {"annotations": annotations}}));
 }
 
-/// Runs passes until the adoption is complete. No client may see the old revision meanwhile.
+/// Runs passes until the adoption is complete. No client may ever see the old revision.
 async fn assert_adopted(around: &Around, voters: usize) {
     let mut operator = Operator::new(around);
     for _ in 0..60 {
