@@ -24,11 +24,8 @@ async fn restore_cluster(around: &Around, data: impl FnOnce(&Around)) {
     passes::delete(around);
     Operator::new(around).converged().await;
     around.settle();
-    let mut store = around.api.store();
-    store
-        .objects
-        .retain(|path, _| !path.contains("/persistentvolumeclaims/"));
-    drop(store);
+    let is_claim = |path: &str| path.contains("/persistentvolumeclaims/");
+    around.api.store().objects.retain(|path, _| !is_claim(path));
     around.forget_group();
     around.group().archive_end = Some(70);
     data(around);

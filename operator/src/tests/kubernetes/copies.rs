@@ -316,10 +316,12 @@ async fn restored_annotation_adopts_nothing() {
 async fn recreated_service_account_needs_no_step() {
     let around = Around::new().await;
     let mut operator = written(&around, 1).await;
-    let mut store = around.api.store();
     let is_deleted = |path: &str| path.contains("/serviceaccounts/") || path.contains("/pods/");
-    store.objects.retain(|path, _| !is_deleted(path));
-    drop(store);
+    around
+        .api
+        .store()
+        .objects
+        .retain(|path, _| !is_deleted(path));
     operator.passes(10).await;
     assert_eq!(condition(&around, "Ready").0, "True");
     assert_eq!(around.group().revision, REVISION);

@@ -134,9 +134,11 @@ async fn recreated_stateful_set_keeps_the_memory_limit_that_fits() {
     limit(&around, "128Mi");
     operator.passes(3).await;
     let is_deleted = |path: &str| path.contains("/statefulsets/") || path.contains("/pods/");
-    let mut store = around.api.store();
-    store.objects.retain(|path, _| !is_deleted(path));
-    drop(store);
+    around
+        .api
+        .store()
+        .objects
+        .retain(|path, _| !is_deleted(path));
     operator.passes(20).await;
     let bytes = Vec::from_iter(limits(&around).iter().map(super::api::bytes));
     assert_eq!(bytes, [512 << 20; 4]);
