@@ -9,7 +9,7 @@ use super::restore::{self, Data};
 use super::{Decision, Facts, Latch, Note, Reason, Step, Verdict, adopt, note};
 use crate::desired::Bootstrap;
 use crate::ids::{ClusterUuid, Slot};
-use crate::observed::{LifeState, MembershipView, NodeState, NodeView, Seen, VolumeView};
+use crate::observed::{LifeState, MembershipView, NodeState, NodeView, Seen, Stamp, VolumeView};
 use crate::record::{BootstrapRecord, BootstrapState};
 
 pub(super) const FIRST: Slot = Slot(0);
@@ -93,12 +93,14 @@ fn begin(facts: &Facts) -> Result<Step, Note> {
         let message = format!("{claim} already exists and may hold data. {choice}");
         return Err(note(Reason::AdoptionRequired, message));
     }
+    let entropy = &facts.observed.entropy;
+    let unused = unused_stamp(facts);
     Ok(Step::Latch(Latch::Identity {
-        cluster_uuid: facts.observed.entropy.cluster_uuid,
+        cluster_uuid: unused.map_or(entropy.cluster_uuid, |stamp| stamp.cluster_uuid),
         bootstrap: BootstrapRecord {
             state: BootstrapState::Pending,
             slot: FIRST,
-            member: facts.observed.entropy.member_id,
+            member: unused.map_or(entropy.member_id, |stamp| stamp.member),
             incarnation: 1,
             volume: None,
             directory: None,
@@ -107,6 +109,16 @@ fn begin(facts: &Facts) -> Result<Step, Note> {
             restored: None,
         },
     }))
+}
+
+/// Returns the IDs that this object chose before its status was lost, if no cluster ever had them.
+/// New IDs would make their volume a foreign one as soon as it is provisioned.
+fn unused_stamp<'a>(facts: &Facts<'a>) -> Option<&'a Stamp> {
+    let volume = facts.volume(FIRST).ok()?.filter(|it| it.never_provided)?;
+    let stamp = volume.stamp.as_ref().filter(|it| it.incarnation == 1)?;
+    stamp
+        .is_owned_by(&facts.observed.object.uid)
+        .then_some(stamp)
 }
 
 /// Returns the first member's volume, or the next step toward creating it.

@@ -67,7 +67,7 @@ async fn grown(size: u32) -> Around {
 #[tokio::test]
 async fn lost_cluster_status_is_rebuilt_from_pvc_annotations() {
     let mut found = 0;
-    let moments = Vec::from_iter((0..24).step_by(quorate_support::effort::choose(6, 2)));
+    let moments = Vec::from_iter((0..24).step_by(quorate_support::effort::choose(6, 1)));
     for &passes in &moments {
         let around = Around::new().await;
         apply_cluster(&around, 2);
