@@ -50,9 +50,11 @@ pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
     world.is_admin_paused.store(false, Ordering::Relaxed);
     let is_removed = matches!(&result, Some(Ok(view)) if is_in_effect(&change, view));
     // With two voters, the delay takes the quorum away. If it starts during the drain, the leader
-    // steps down before it has proposed anything, and the call must say so.
+    // steps down before it has proposed anything, and the call must say so. If the call reaches the
+    // next leader, that one has only a new connection, and rejects the removal as etcd does.
     let has_lost_quorum = delayed.is_some() && voters.len() == 2;
-    let was_never_started = matches!(&result, Some(Err(error)) if *error == errors::LEADER_CHANGED)
+    let rejections = [errors::LEADER_CHANGED, errors::UNHEALTHY];
+    let was_never_started = matches!(&result, Some(Err(error)) if rejections.contains(error))
         && world.voters().iter().any(|(it, _)| it.id == member.id);
     let holds = is_removed || has_lost_quorum && was_never_started;
     ensure(holds, "removal-succeeds", || {

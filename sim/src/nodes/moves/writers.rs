@@ -223,6 +223,9 @@ impl Writer {
         });
         let (renewed, now_ms) = (renewed.ok()?, worlds[0].now_ms());
         let is_kept = renewed.is_some() || self.lease.is_none_or(|it| now_ms >= it.1);
+        if !is_kept && self.is_unrelated_user(&worlds[cluster]) {
+            return None;
+        }
         worlds[0].observer.ensure(is_kept, "move-keeps", || {
             format!(
                 "lease {:?} of {} has ended at {now_ms} ms",
@@ -232,6 +235,15 @@ impl Writer {
         worlds[0].summary.lock().lease_promises += u64::from(renewed.is_some());
         self.lease = renewed.map(|id| (id, asked_ms + 1000 * TTL.cast_unsigned()));
         Some(())
+    }
+
+    /// Returns whether the writer's name is an ordinary user in a cluster. A user that is added
+    /// after the keyspace has left ends the tombstone, and knows none of the keyspace's leases.
+    fn is_unrelated_user(&self, world: &World) -> bool {
+        let mut readers = world.machines.iter().filter_map(|it| it.reader());
+        readers.any(|reader| {
+            reader.auth().user(self.keyspace).is_ok() && !reader.keyspaces().confines(self.keyspace)
+        })
     }
 
     /// Checks that exactly one cluster serves the key, if any ever did.
