@@ -18,9 +18,14 @@ pub fn start(
     }
     let handle = handle.clone();
     let mut last_bytes = limits.memory_bytes;
+    let mut was_unreadable = false;
     let thread = BackgroundThread::start("memory", move || {
-        // If the limit cannot be read, the last one stands.
-        let limit = exact_memory_limit().ok().flatten();
+        let read = exact_memory_limit();
+        if let Some(error) = read.as_ref().err().filter(|_| !was_unreadable) {
+            tracing::warn!(%error, "cannot read the memory limit; keeping the last one");
+        }
+        was_unreadable = read.is_err();
+        let limit = read.ok().flatten();
         let memory_bytes = limit.map(|bytes| Limits::of_memory(bytes).memory_bytes);
         if let Some(memory_bytes) = memory_bytes.filter(|bytes| *bytes != last_bytes) {
             tracing::warn!(
