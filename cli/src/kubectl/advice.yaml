@@ -21,7 +21,7 @@
       kind: Problem
       meaning: A pod has not started for 30 seconds. The message quotes the scheduler or the kubelet.
       remedies:
-        - text: Add node capacity or the labels that the pod requires, or relax spec.resources and spec.scheduling.
+        - text: Add node capacity or the labels that the pod requires, or relax spec.resources and spec.scheduling. With spec.scheduling.requireSpread, each member needs its own node, and Zone needs three zones.
           commands: ["kubectl describe pod {pod} {-n}"]
     - reasons: [ImagePullFailed]
       kind: Problem

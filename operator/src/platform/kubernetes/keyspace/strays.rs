@@ -29,6 +29,7 @@ use crate::platform::mover::Side as _;
 pub(in super::super) type Revocations = (Slot, Vec<pb::SetRequest>);
 
 /// Returns a keyspace that cannot be changed, for the few seconds that a move freezes its writes.
+/// The leader thaws it after ten seconds, also in restored data that has no mover.
 fn frozen(listed: &pb::ListResponse) -> Option<&pb::Keyspace> {
     listed
         .keyspaces
