@@ -46,6 +46,7 @@ fn delay<B>(path: &str, response: &Response<B>) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::time::timeout;
 
     #[test]
     fn pass_waits_as_long_as_a_throttled_response_asks() {
@@ -61,5 +62,18 @@ mod tests {
             let delay = delay(path, &response.unwrap());
             assert_eq!(delay.as_secs(), expected_s, "{path} {asked}");
         }
+    }
+
+    #[tokio::test]
+    async fn later_success_does_not_shorten_the_wait() {
+        let throttle = Throttle::new();
+        let is_over = async || timeout(Duration::ZERO, throttle.wait()).await.is_ok();
+        assert!(is_over().await);
+        for code in [429, 200] {
+            let response = Response::builder().status(code);
+            let response = response.header(header::RETRY_AFTER, "30").body(());
+            throttle.observe("/api/v1/pods", &response.unwrap());
+        }
+        assert!(!is_over().await);
     }
 }

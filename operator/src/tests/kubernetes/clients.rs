@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use super::api::collection;
-use super::passes::{message, replicas, serving, status};
+use super::clocks::clock_ahead;
+use super::passes::{condition, message, replicas, serving, status};
 use super::sets::{Around, edit};
 
 fn endpoints(around: &Around) -> Vec<String> {
@@ -16,6 +17,15 @@ fn delete_pod(around: &Around, name: &str) {
     let path = format!("{}/{name}", collection("pods"));
     let live = store.objects[&path].clone();
     store.mark_deleted(&path, &live);
+}
+
+const OTHER_BUDGET: &str = "/apis/policy/v1/namespaces/data/poddisruptionbudgets/other";
+
+/// Rejects every eviction while the members serve, as for a moment after a node drain's eviction.
+fn forbid_evictions(around: &Around) {
+    let budget = json!({"spec": {"minAvailable": 3, "selector": {"matchLabels": {}}}});
+    let mut store = around.api.store();
+    store.objects.insert(OTHER_BUDGET.to_owned(), budget);
 }
 
 #[tokio::test]
@@ -62,10 +72,7 @@ async fn pod_returns_to_the_service_if_the_scale_down_is_reverted() {
 async fn update_waits_for_the_disruption_budget_and_says_so() {
     let around = Around::new().await;
     let mut operator = serving(&around, 3).await;
-    // The members still serve, as they do for a moment after a node drain has evicted one.
-    let budget = json!({"spec": {"minAvailable": 3, "selector": {"matchLabels": {}}}});
-    let path = "/apis/policy/v1/namespaces/data/poddisruptionbudgets/other";
-    around.api.store().objects.insert(path.to_owned(), budget);
+    forbid_evictions(&around);
     let pods = around.api.store().all("pods");
     let change = json!({"spec": {"config": {"election-timeout": "2000"}}});
     edit(&around, &change);
@@ -84,9 +91,29 @@ async fn update_waits_for_the_disruption_budget_and_says_so() {
     assert!(around.group().settings[&0].contains("debug"));
     // A scale-up that waits for the update must not raise the budget that the update waits for.
     edit(&around, &replicas(5));
-    around.api.store().objects.remove(path);
+    around.api.store().objects.remove(OTHER_BUDGET);
     operator.converged().await;
     assert_eq!(endpoints(&around).len(), 5);
+}
+
+#[tokio::test]
+async fn update_is_stalled_once_the_budget_has_held_it_past_its_deadline() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 3).await;
+    forbid_evictions(&around);
+    let change = json!({"spec": {"config": {"election-timeout": "2000"}}});
+    edit(&around, &change);
+    operator.passes(20).await;
+    assert_eq!(condition(&around, "Stalled").0, "False");
+    let mut operator = operator.by_clock(clock_ahead(11 * 60));
+    operator.passes(5).await;
+    assert_eq!(condition(&around, "Stalled").1, "UpdateStalled");
+    let said = message(&around, "Stalled");
+    assert!(said.contains("orders-2 cannot be stopped"), "{said}");
+    assert!(said.contains("PodDisruptionBudget"), "{said}");
+    around.api.store().objects.remove(OTHER_BUDGET);
+    operator.converged().await;
+    assert_eq!(condition(&around, "Ready").0, "True");
 }
 
 #[tokio::test]

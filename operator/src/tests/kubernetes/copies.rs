@@ -228,6 +228,9 @@ async fn deleting_the_copies_lets_a_new_cluster_start() {
     let mut operator = Operator::new(&around);
     operator.passes(2).await;
     assert_eq!(status(&around).copies, None);
+    operator.converged().await;
+    assert_eq!(around.group().voters().len(), 3);
+    assert!(serves(&around));
 }
 
 #[tokio::test]

@@ -336,6 +336,11 @@ async fn new_operator_version_restarts_no_cluster() {
     );
     operator.converged().await;
     assert_ne!(uids(&around, "pods"), before, "asked for, and not adopted");
+    // The older template is kept, so that this update can be rolled back like any other.
+    let set = around.api.store().all("statefulsets")["orders"].clone();
+    let previous = set["metadata"]["annotations"]["quorate.dev/previous-template"].as_str();
+    let previous: Value = serde_json::from_str(previous.unwrap()).unwrap();
+    assert_eq!(previous["template"]["metadata"]["labels"]["older"], "yes");
 }
 
 #[tokio::test]
