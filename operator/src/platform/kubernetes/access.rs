@@ -67,6 +67,16 @@ pub(super) fn failed(doing: &str, error: &kube::Error) -> Error {
     }
 }
 
+/// Returns whether a step has only come too early, or another client has written its object first.
+/// Other conflicts, such as a name that is taken, can last and must be reported.
+pub(super) fn is_retryable(error: &Error) -> bool {
+    match error {
+        Error::NotYet(_) => true,
+        Error::Conflict(text) => text.contains("the object has been modified"),
+        _ => false,
+    }
+}
+
 /// Returns whether a 403 comes from admission control, where more RBAC permissions do not help.
 fn is_admission(message: &str) -> bool {
     let causes = ["quota", "being terminated", "denied", "PodSecurity"];
@@ -139,6 +149,18 @@ mod tests {
                 is_role,
                 "{message}"
             );
+        }
+    }
+
+    #[test]
+    fn write_that_loses_a_race_is_not_a_failure() {
+        for (reason, message, is_race) in [
+            ("Conflict", "the object has been modified; try again", true),
+            ("AlreadyExists", "secrets \"a\" already exists", false),
+        ] {
+            let status = serde_json::json!({"code": 409, "reason": reason, "message": message});
+            let error = kube::Error::Api(serde_json::from_value(status).unwrap());
+            assert_eq!(is_retryable(&failed("x", &error)), is_race, "{message}");
         }
     }
 

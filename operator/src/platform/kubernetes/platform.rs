@@ -180,7 +180,7 @@ impl Platform for Kubernetes {
     }
 
     fn is_retryable(error: &Error) -> bool {
-        matches!(error, Error::NotYet(_))
+        super::access::is_retryable(error)
     }
 
     async fn publish(
