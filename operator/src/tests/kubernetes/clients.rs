@@ -106,7 +106,7 @@ async fn update_is_stalled_once_the_budget_has_held_it_past_its_deadline() {
     operator.passes(20).await;
     assert_eq!(condition(&around, "Stalled").0, "False");
     let mut operator = operator.by_clock(clock_ahead(11 * 60));
-    operator.passes(5).await;
+    operator.try_pass().await;
     assert_eq!(condition(&around, "Stalled").1, "UpdateStalled");
     let said = message(&around, "Stalled");
     assert!(said.contains("orders-2 cannot be stopped"), "{said}");
