@@ -116,6 +116,13 @@ fn out_of_memory(kube: &Kube) -> Result<()> {
         ))
     };
     limit("6Mi")?;
+    cluster.wait("the limit is held back", CONVERGED_MAX, |object| {
+        condition(object, "Ready")["reason"] == "DataDoesNotFit"
+    })?;
+    // Members report every limit below this one as this one, so the operator allows any from here.
+    limit("128Mi")?;
+    cluster.wait_converged(1)?;
+    limit("6Mi")?;
     cluster.wait(
         "the status names the memory limit",
         CONVERGED_MAX,

@@ -34,6 +34,11 @@ pub fn informers_converge(kube: &Kube) -> Result<()> {
     let processes = control_plane()?;
     ensure!(processes.len() == 3, "the control plane is {processes:?}");
 
+    // kube-apiserver 1.34 panics if this key disappears, so restore a time at which it exists.
+    converge("compact_rev_key exists", &true, || {
+        let found = quorate(kube, FIRST_PORT, &["get", "compact_rev_key"])?;
+        Ok(found.contains("compact_rev_key"))
+    })?;
     for name in ["changed", "deleted", "unchanged"] {
         write_secret(kube, name, "early")?;
     }
