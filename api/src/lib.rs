@@ -21,6 +21,8 @@ pub mod host;
 mod kubernetes;
 pub mod limits;
 pub mod moment;
+#[doc(hidden)]
+pub mod revisions;
 pub mod router;
 pub mod routes;
 pub mod settings;

@@ -6,6 +6,10 @@ pub struct WaitRequest {
     /// Also upload a new base, and wait for it.
     #[prost(bool, tag = "1")]
     pub new_base: bool,
+    /// Make this member's URL, key and retention the cluster's, even if that ends the encryption or
+    /// returns to a retired key. The leader must have the same settings.
+    #[prost(bool, tag = "2")]
+    pub accept_settings: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct State {
@@ -91,8 +95,8 @@ pub enum Health {
     Denied = 4,
     /// The bucket does not respond, or responds with another error.
     Unreachable = 5,
-    /// The credentials, the CA or the encryption keys are missing or invalid, or another cluster
-    /// writes to the same URL.
+    /// The credentials, the CA or the encryption keys are missing or invalid, a member has other
+    /// settings than the cluster, or another cluster writes to the same URL.
     Misconfigured = 6,
 }
 impl Health {

@@ -19,6 +19,10 @@ pub struct RevisionAtRequest {
     /// If not 0, the time is this many milliseconds ago, according to the responding member's clock.
     #[prost(uint64, tag = "2")]
     pub ago_ms: u64,
+    /// If not 0, the call returns this revision instead, or fails with OUT_OF_RANGE if the cluster has
+    /// skipped it. Versions before 0.3.0 ignore it.
+    #[prost(int64, tag = "3")]
+    pub revision: i64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevisionAtResponse {

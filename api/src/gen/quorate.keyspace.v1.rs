@@ -158,6 +158,19 @@ pub struct Keyspace {
     /// these are the credentials that the move has brought, if any.
     #[prost(message, optional, tag = "20")]
     pub credentials: ::core::option::Option<Credentials>,
+    /// Set while its keys are being restored. Its clients are rejected as if it were suspended.
+    #[prost(message, optional, tag = "21")]
+    pub restoring: ::core::option::Option<Restoring>,
+}
+/// A restore of a keyspace's keys that has not finished.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Restoring {
+    /// The revision that is restored, in the cluster or in an archive.
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// Describes the request, so that the same command continues it. It has at most 1024 bytes.
+    #[prost(string, tag = "2")]
+    pub request: ::prost::alloc::string::String,
 }
 /// How a client of a keyspace authenticates.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -357,7 +370,7 @@ pub struct MoveRequest {
     /// The ID 2^64 - 1 marks an import, whose clients are users or certificates of this cluster.
     #[prost(uint64, tag = "3")]
     pub move_id: u64,
-    #[prost(oneof = "move_request::Step", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "move_request::Step", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub step: ::core::option::Option<move_request::Step>,
 }
 /// Nested message and enum types in `MoveRequest`.
@@ -416,6 +429,16 @@ pub mod move_request {
         #[prost(string, repeated, tag = "2")]
         pub adopted_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
+    /// Starts or ends the restore of an active keyspace. It needs feature level 5.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Restore {
+        /// Absent to end the restore.
+        #[prost(message, optional, tag = "1")]
+        pub restoring: ::core::option::Option<super::Restoring>,
+        /// The size of the writes, which must fit into the cluster.
+        #[prost(uint64, tag = "2")]
+        pub bytes: u64,
+    }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Empty {}
     #[derive(Clone, PartialEq, ::prost::Oneof)]
@@ -441,6 +464,8 @@ pub mod move_request {
         Serve(Serve),
         #[prost(message, tag = "12")]
         Bind(Bind),
+        #[prost(message, tag = "13")]
+        Restore(Restore),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -686,7 +711,8 @@ pub mod keyspaces_client {
                 .insert(GrpcMethod::new("quorate.keyspace.v1.Keyspaces", "Export"));
             self.inner.unary(req, path, codec).await
         }
-        /// Executes one step of a move. docs/internals/keyspace-moves.md describes the steps.
+        /// Executes one step of a move, an import or a restore.
+        /// docs/internals/keyspace-moves.md describes the steps.
         pub async fn r#move(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveRequest>,

@@ -5,6 +5,7 @@
 
 pub mod password;
 pub mod past;
+pub mod revisions;
 pub mod txn_script;
 pub mod words;
 

@@ -1,11 +1,13 @@
 //! Parses a point in the history (a revision, an age or a time), and resolves it to a revision.
 
+use std::fmt;
 use std::str::FromStr;
 
 use clap::Args;
 use quorate_api::client::{self as api, KeyRange, Kind};
 use quorate_api::history::v1::RevisionAtRequest;
 use quorate_api::moment::{Moment, shown};
+use tonic::{Code, Status};
 
 use crate::client::{Client, rpc};
 use crate::failure::Failure;
@@ -16,7 +18,10 @@ const LEEWAY_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug)]
 pub enum When {
+    /// A revision that a user has typed, and that may never have existed.
     Revision(i64),
+    /// A revision as etcd's API reads it. 0 is the latest.
+    Unchecked(i64),
     Moment(Moment),
 }
 
@@ -36,8 +41,20 @@ impl FromStr for When {
     }
 }
 
+impl fmt::Display for When {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Revision(revision) | Self::Unchecked(revision) => {
+                write!(f, "revision {revision}")
+            }
+            Self::Moment(Moment::At(unix_ms)) => f.write_str(&shown(*unix_ms)),
+            Self::Moment(Moment::Ago(ago_ms)) => write!(f, "{ago_ms} ms ago"),
+        }
+    }
+}
+
 impl When {
-    pub const NOW: Self = Self::Revision(0);
+    pub const NOW: Self = Self::Unchecked(0);
 
     /// Rejects a time in the future, which usually has the wrong time zone.
     pub fn check_is_past(self) -> Result<(), Failure> {
@@ -56,7 +73,10 @@ impl When {
 
     /// Prepares a scan of a range, in which each partition is read at this point in its history.
     pub async fn scan(self, client: &Client, range: &KeyRange) -> Result<api::Scan, Failure> {
-        let revision = if let Self::Revision(it) = self { it } else { 0 };
+        let revision = match self {
+            Self::Revision(revision) | Self::Unchecked(revision) => revision,
+            Self::Moment(_) => 0,
+        };
         let scan = client.api.scan(range, revision).await;
         let mut scan = scan.map_err(|error| match error.kind() {
             Kind::SpansPartitions => Failure::usage(
@@ -66,7 +86,11 @@ impl When {
             _ => client.explain(&described(range))(error),
         })?;
         for (partition, revision) in scan.partitions() {
-            *revision = self.revision(&Client::of(partition)).await?;
+            let partition = Client::of(partition);
+            if let Self::Revision(revision) = self {
+                check_not_skipped(&partition, revision).await?;
+            }
+            *revision = self.revision(&partition).await?;
         }
         Ok(scan)
     }
@@ -74,12 +98,16 @@ impl When {
     /// Returns the revision that was current at this point in the history.
     pub async fn revision(self, client: &Client) -> Result<i64, Failure> {
         let (unix_ms, ago_ms) = match self {
-            Self::Revision(revision) => return Ok(revision),
+            Self::Revision(revision) | Self::Unchecked(revision) => return Ok(revision),
             Self::Moment(Moment::At(unix_ms)) => (unix_ms, 0),
             // Send at least 1 ms, because the server treats an `ago_ms` of 0 as unset.
             Self::Moment(Moment::Ago(ago_ms)) => (0, ago_ms.max(1)),
         };
-        let request = RevisionAtRequest { unix_ms, ago_ms };
+        let request = RevisionAtRequest {
+            unix_ms,
+            ago_ms,
+            revision: 0,
+        };
         let call = rpc!(history.revision_at(request));
         let found = client
             .read("finding the revision for that time", call)
@@ -96,6 +124,22 @@ impl When {
             }
         }
         Ok(found.revision)
+    }
+}
+
+/// Rejects a revision inside a leap, such as a Unix time or one that has lost a digit. etcd's API
+/// would read the state before the leap.
+async fn check_not_skipped(client: &Client, revision: i64) -> Result<(), Failure> {
+    let request = RevisionAtRequest {
+        revision,
+        ..RevisionAtRequest::default()
+    };
+    let asked = client.api.query(rpc!(history.revision_at(request))).await;
+    match asked {
+        Err(error) if error.status().map(Status::code) != Some(Code::Unimplemented) => {
+            Err(client.explain("finding that revision")(error))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -324,9 +324,9 @@
         - text: Correct the credentials, or allow them to list, read, write and delete objects. Members load a changed Secret without a restart.
     - reasons: [Misconfigured]
       kind: Problem
-      meaning: A Secret that `spec.backup` names is missing or invalid, or the directory of a `file://` URL cannot be used. Or another cluster has written to the same URL. The members keep serving.
+      meaning: A Secret that `spec.backup` names is missing or invalid, or the directory of a `file://` URL cannot be used. Or a member has other settings than the cluster, or another cluster has written to the same URL. The members keep serving.
       remedies:
-        - text: Correct the Secret or volume for the file that the message names, or [settle competing timelines](restore.md#timelines). Members load a changed Secret within two minutes.
+        - text: Correct the Secret or volume for the file that the message names, [confirm the new settings](backup.md#settings), or [settle competing timelines](restore.md#timelines). Members load a changed Secret within two minutes.
     - reasons: [VerifyFailed]
       kind: Problem
       meaning: The last scheduled trial restore has failed, or the operator may not read its CronJob. The next successful run clears this reason.

@@ -82,6 +82,12 @@ fn restoring_an_export_modified_by_etcd_gives_tenants_no_extra_access() {
     let read = |user| format!("quorate get keyspaces/shop/a --user {user}:{user} 2>&1");
     assert_eq!(run(&cluster, &read("root")), "keyspaces/shop/a 1 ");
     assert!(run(&cluster, &format!("! {}", read("shop"))).contains("permission denied"));
+
+    // Data from etcd forms a new cluster, so there is no rollback window to wait for.
+    wait_for("the feature level to rise", || {
+        let status = run(&cluster, "quorate status -o json --user root:root");
+        !status.contains(r#""feature_level":1"#)
+    });
 }
 
 #[test]

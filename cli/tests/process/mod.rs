@@ -5,6 +5,7 @@
 
 mod backup;
 mod browsing;
+mod bulk;
 mod client;
 mod coordination;
 mod copied_volumes;
@@ -25,10 +26,12 @@ pub mod partitions;
 mod pause;
 mod replace;
 mod returning;
+mod revisions;
 mod routing;
 mod scale;
 mod shell;
 mod short_form;
+mod stale_snapshots;
 mod startup;
 mod stop;
 mod tenants;

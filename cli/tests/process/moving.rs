@@ -141,12 +141,14 @@ fn interrupted_migration_resumes_and_keeps_keys_of_other_clients() {
     let all = "quorate get '' --prefix; quorate lease list";
     assert_eq!(run(&new, all), run(&old, all));
     assert!(refused().contains("the target is in use"));
-    let resumed = run(
-        &new,
-        "! quorate watch b --rev 8 2>&1; quorate get b -o json",
-    );
+    let resumed = run(&new, "! quorate watch b --rev 8 2>&1");
     assert!(resumed.contains("compacted"), "{resumed}");
-    assert!(resumed.contains(r#""mod_revision":10000000"#), "{resumed}");
+    let key: serde_json::Value = serde_json::from_str(&run(&new, "quorate get b -o json")).unwrap();
+    let revision = key["kvs"][0]["mod_revision"].as_i64().unwrap();
+    assert!(
+        (1_000_000_000..100_000_000_000_000).contains(&revision),
+        "{key}"
+    );
 }
 
 #[test]

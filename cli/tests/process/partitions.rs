@@ -15,7 +15,7 @@ pub const SHOP: &str = "--user=shop:shop";
 pub struct Shell(pub TempDir);
 
 impl Shell {
-    fn new(contexts: &[(&str, String)]) -> Self {
+    pub fn new(contexts: &[(&str, String)]) -> Self {
         let sh = Self(tempfile::tempdir().expect("a directory"));
         for (name, endpoints) in contexts {
             sh.ok(&format!(
@@ -42,7 +42,7 @@ impl Shell {
         command
     }
 
-    fn output(&self, line: &str) -> Output {
+    pub fn output(&self, line: &str) -> Output {
         self.command(line).output().expect("the binary starts")
     }
 

@@ -5,13 +5,13 @@ use super::partitions::{SHOP, Shell, pool};
 use quorate_support::keyspaces::Admin;
 use serde_json::{Value, json};
 
-fn revision_of(sh: &Shell, line: &str) -> i64 {
+pub fn revision_of(sh: &Shell, line: &str) -> i64 {
     let revision = sh.json(line)["header"]["revision"].as_i64();
     revision.expect("a write has a revision")
 }
 
 /// Replaces the members of a cluster with ones that are restored from a snapshot, one by one.
-fn restore(cluster: &mut Cluster, sh: &Shell, file: &str) {
+pub fn restore(cluster: &mut Cluster, sh: &Shell, file: &str) {
     (0..3).for_each(|slot| cluster.kill(slot));
     for slot in 0..3 {
         std::fs::remove_dir_all(cluster.data(slot)).expect("the member has data");

@@ -59,6 +59,12 @@ impl Keys {
         self.writing().map_or(0, |key| key.id)
     }
 
+    /// Makes the key with this ID encrypt, or no key for 0. Returns false if that is impossible.
+    pub(crate) fn write_with(&mut self, id: u64) -> bool {
+        self.0.sort_by_key(|key| key.id != id);
+        self.writing_id() == id
+    }
+
     pub(crate) fn writing(&self) -> Option<&Key> {
         self.0.first()
     }

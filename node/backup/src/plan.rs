@@ -19,7 +19,7 @@ pub enum Target {
     /// The end of the archive.
     #[default]
     End,
-    /// The state right after this revision.
+    /// The last state in which this revision was current, with the users and leases of that time.
     Revision(u64),
     /// The state at this time, in milliseconds since 1970.
     Time(u64),
@@ -52,6 +52,13 @@ pub(crate) struct Plan {
     pub is_branch: bool,
 }
 
+impl Plan {
+    /// Returns the end of the last object that is read.
+    pub(crate) fn end(&self) -> Point {
+        catalog::end(self.base.at, &self.logs)
+    }
+}
+
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -82,6 +89,11 @@ impl Target {
             Self::Time(unix_ms) => point.unix_ms >= unix_ms,
             Self::Position(position) => point.position.index >= position.index,
         }
+    }
+
+    /// Returns whether the target is the revision of `point`. Later commands may belong to it.
+    pub(crate) fn is_at(self, point: Point) -> bool {
+        self == Self::Revision(point.revision)
     }
 
     fn is_in(self, span: &Span) -> bool {
@@ -210,10 +222,11 @@ fn check_has_base(archive: &Archive, catalog: &Catalog, timeline: &Timeline) -> 
     )))
 }
 
-/// Plans a restore from one base, with the logs up to the first that reaches the target.
+/// Plans a restore from one base, with the logs up to the first that completes the target.
 pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
     let mut logs = catalog::route_after(base.at, &timeline.logs);
-    let first = logs.iter().position(|log| target.is_reached_at(log.to));
+    let is_complete_at = |point| target.is_reached_at(point) && !target.is_at(point);
+    let first = logs.iter().position(|log| is_complete_at(log.to));
     let count = match (target, first) {
         // Include all logs with the same end time, which a fast clock causes. A base snapshot's
         // time is set after it is taken, so later logs can hold writes from before that time.
@@ -222,7 +235,7 @@ pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
             first + logs[first..].iter().take_while(is_as_old).count()
         }
         (Target::Time(_), None) => logs.len(),
-        _ if target.is_reached_at(base.at) => 0,
+        _ if is_complete_at(base.at) => 0,
         _ => first.map_or(logs.len(), |first| first + 1),
     };
     logs.truncate(count);
@@ -240,7 +253,7 @@ pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
 pub(crate) fn to_end(archive: &Archive, timeline: &Timeline) -> Result<Plan, Error> {
     let base = *timeline.bases.last().expect("the caller has checked it");
     let plan = from(timeline, base, Target::End);
-    let end = catalog::end(base.at, &plan.logs);
+    let end = plan.end();
     // A misnamed object matters only if the index in its name is after the restore's end.
     let next = Position {
         index: end.position.index + 1,
@@ -341,6 +354,14 @@ pub(crate) fn undated(target: Target, why: &str, before: Point, after: Point) ->
     Error::Target(format!(
         "the state at {target} is not known exactly, because {why}. It lies between {before} and \
          {after}. Choose a revision, or another time"
+    ))
+}
+
+/// Returns the error for a revision that lies inside a leap.
+pub(crate) fn skipped(target: Target, before: Point, after: Point) -> Error {
+    Error::Target(format!(
+        "{target} never existed, because the cluster went from {before} to {after}. Choose one of \
+         those, or an RFC 3339 time"
     ))
 }
 

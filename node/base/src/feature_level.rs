@@ -27,6 +27,8 @@ impl FeatureLevel {
     pub const MOVED_CREDENTIALS: Self = Self(5);
     /// The store records which CAs the members trust, and which they have dropped.
     pub const AUTHORITIES: Self = Self(5);
+    /// A keyspace records a restore of its keys until that has finished.
+    pub const TENANT_RESTORES: Self = Self(5);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::BOUNDED_COPIES;
 }

@@ -5,7 +5,7 @@
 
 use super::error::Error;
 use super::index::{Version, kept};
-use super::provenance::{Made, Uncertain};
+use super::provenance::{Made, Skipped, Uncertain};
 use super::reader::Reader;
 use super::types::Revision;
 use quorate_base::caller::Caller;
@@ -35,6 +35,13 @@ impl Reader {
     pub fn revision_at(&self, unix_ms: u64, now_ms: u64) -> Result<Revision, Uncertain> {
         let latest = self.shared.state.read().timeline.at(unix_ms, now_ms);
         latest.map(Revision)
+    }
+
+    /// Returns the neighbors of a revision that can be read, but that the store has never had.
+    pub fn skipped(&self, revision: Revision) -> Option<Skipped> {
+        let state = self.shared.state.read();
+        let leap = state.timeline.skipped(revision.0);
+        leap.filter(|_| revision.0 > state.compacted)
     }
 
     /// Returns the latest changes of a key, newest first. It returns at most `limit` and at most

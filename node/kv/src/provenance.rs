@@ -18,8 +18,11 @@ use std::ops::RangeInclusive;
 pub const CLOCK_TOLERANCE_MS: u64 = 2000;
 /// The key of the timestamp record that follows a change of users, roles or keyspaces.
 pub(super) const TIME_ROW: &[u8] = b"time";
-/// The key of the record that makes a restored store raise its revision at its first command.
+/// The key of the record with which version 0.2.0 makes a restored store raise its revision.
 pub(super) const RESTORED_ROW: &[u8] = b"restored";
+/// The key of the record with a restored store's revision. Until the store is compacted beyond it,
+/// it waits for its leader to raise the revision.
+pub(super) const RESTORED_AT_ROW: &[u8] = b"restored-at";
 /// The key prefix of a record with the time at which a fast clock was corrected. The revision
 /// follows in the key, so that a rewritten segment keeps every correction.
 pub(super) const CORRECTION_ROW: &[u8] = b"correction";
@@ -98,6 +101,15 @@ pub struct Uncertain {
     pub last: i64,
 }
 
+/// Two consecutive revisions with their timestamps. The numbers between them never existed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Skipped {
+    /// The last revision before the leap, and its time in milliseconds since 1970.
+    pub before: (i64, u64),
+    /// The first revision after the leap, and its time.
+    pub after: (i64, u64),
+}
+
 /// Revisions whose timestamps came from a clock that later proved to be ahead.
 #[derive(Debug)]
 struct Doubt {
@@ -111,11 +123,20 @@ struct Doubt {
 pub(super) struct Timeline {
     writes: VecDeque<(u64, i64)>,
     doubts: Vec<Doubt>,
+    /// The leaps of the revision, in ascending order.
+    leaps: Vec<Skipped>,
 }
 
 impl Timeline {
     /// Adds the next revision. A timestamp of 0 is unknown.
     pub(super) fn note(&mut self, revision: i64, unix_ms: u64) {
+        let (last_ms, last) = self.writes.back().copied().unwrap_or((0, FIRST_REVISION));
+        if revision > last + 1 {
+            self.leaps.push(Skipped {
+                before: (last, last_ms),
+                after: (revision, unix_ms),
+            });
+        }
         if unix_ms > 0
             && let Some((kept, doubt)) = self.ahead_of(unix_ms)
         {
@@ -165,6 +186,15 @@ impl Timeline {
         Ok(latest)
     }
 
+    /// Returns the leap that has skipped `revision`, if any.
+    pub(super) fn skipped(&self, revision: i64) -> Option<Skipped> {
+        let at = self.leaps.partition_point(|it| it.after.0 <= revision);
+        self.leaps
+            .get(at)
+            .copied()
+            .filter(|it| it.before.0 < revision)
+    }
+
     /// Forgets the times of revisions that cannot be read any more.
     pub(super) fn forget(&mut self, compacted: i64) {
         let forgotten = self
@@ -173,6 +203,7 @@ impl Timeline {
         self.writes.drain(..forgotten);
         self.writes.shrink_to(2 * self.writes.len());
         self.doubts.retain(|it| it.revisions.last >= compacted);
+        self.leaps.retain(|it| it.after.0 > compacted);
     }
 }
 
@@ -205,6 +236,21 @@ mod tests {
         timeline.forget(4);
         assert_eq!(timeline.at(6_999, 9_000), Ok(1), "it is compacted");
         assert_eq!(timeline.at(9_000, 9_000), Ok(5));
+    }
+
+    #[test]
+    fn only_the_revisions_inside_a_leap_are_skipped() {
+        let mut timeline = timeline(&[(2, 5_000), (3, 6_000), (900, 7_000), (901, 7_000)]);
+        let leap = Some(Skipped {
+            before: (3, 6_000),
+            after: (900, 7_000),
+        });
+        let found = [1, 3, 4, 899, 900, 902].map(|it| timeline.skipped(it));
+        assert_eq!(found, [None, None, leap, leap, None, None]);
+        timeline.forget(500);
+        assert_eq!(timeline.skipped(600), leap);
+        timeline.forget(900);
+        assert_eq!(timeline.skipped(600), None, "it is compacted");
     }
 
     #[test]

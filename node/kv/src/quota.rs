@@ -73,11 +73,16 @@ pub fn put_cost(put: &Put) -> u64 {
 
 /// Returns the most bytes that the larger branch of a transaction can add to the store.
 pub fn txn_cost(txn: &Txn) -> u64 {
+    sum_of_puts(txn, &put_cost)
+}
+
+/// Adds up the `size` of each put in the branch of a transaction for which that gives the most.
+pub fn sum_of_puts(txn: &Txn, size: &impl Fn(&Put) -> u64) -> u64 {
     let branch = |ops: &[TxnOp]| {
         ops.iter()
             .map(|op| match op {
-                TxnOp::Put(put) => put_cost(put),
-                TxnOp::Txn(nested) => txn_cost(nested),
+                TxnOp::Put(put) => size(put),
+                TxnOp::Txn(nested) => sum_of_puts(nested, size),
                 TxnOp::Range(_) | TxnOp::DeleteRange(_) | TxnOp::Empty => 0,
             })
             .sum::<u64>()

@@ -45,9 +45,9 @@ impl Reader {
         Revision(self.shared.state.read().revision)
     }
 
-    /// Returns whether the store was restored and its first command has yet to raise the revision.
+    /// Returns whether the store was restored, and has not raised its revision yet.
     pub fn awaits_leap(&self) -> bool {
-        self.shared.state.read().awaits_leap
+        self.shared.state.read().pending_leap.is_some()
     }
 
     /// Returns the CAs that the operator has declared, and those that were dropped.

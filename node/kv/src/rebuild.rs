@@ -17,8 +17,9 @@ use super::journal::Journal;
 use super::keyspace::{Owner, Rows, owner_of_range};
 use super::leases::Leases;
 use super::membership::Members;
-use super::provenance::{Authors, CORRECTION_ROW, Made, RESTORED_ROW, Timeline};
+use super::provenance::{Authors, CORRECTION_ROW, Made, RESTORED_AT_ROW, RESTORED_ROW, Timeline};
 use super::state::{CHUNK_ENTRIES, State, Tables};
+use super::store::PendingLeap;
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
 use quorate_base::codec::{Codec, DecodeError, Reader};
@@ -49,7 +50,9 @@ pub(super) struct Rebuild {
     alarms: BTreeSet<Alarm>,
     auth: Auth,
     keyspaces: Rows,
-    awaits_leap: bool,
+    leaps_at_first_command: bool,
+    /// The compacted revision that the last restore has left.
+    restored_at: Option<i64>,
     authorities: Authorities,
     /// Why a metadata record could not be decoded.
     unreadable: Option<DecodeError>,
@@ -117,7 +120,8 @@ impl Rebuild {
             alarms: BTreeSet::new(),
             auth: Auth::default(),
             keyspaces: Rows::default(),
-            awaits_leap: false,
+            leaps_at_first_command: false,
+            restored_at: None,
             authorities: Authorities::default(),
             unreadable: None,
             batch: Batch::default(),
@@ -225,7 +229,10 @@ impl Rebuild {
                 Row::Role(name) => _ = self.auth.set_role(&name, decode_unless_gone(bytes)?),
             },
             (MetaKind::Keyspace, _) => self.keyspaces.add(key, bytes)?,
-            (MetaKind::Cluster, RESTORED_ROW) => self.awaits_leap = !bytes.is_empty(),
+            (MetaKind::Cluster, RESTORED_ROW) => self.leaps_at_first_command = !bytes.is_empty(),
+            (MetaKind::Cluster, RESTORED_AT_ROW) => {
+                self.restored_at = Some(i64::from_le_bytes(decode_row(bytes)?));
+            }
             (MetaKind::Cluster, AUTHORITIES_ROW) => self.authorities = decode_row(bytes)?,
             // Unknown metadata records stay in the log, and are ignored here.
             _ => {}
@@ -335,6 +342,10 @@ impl Rebuild {
             // known.
             self.timeline.note(revision, self.made_ms);
         }
+        let pending_leap = match self.leaps_at_first_command {
+            true => Some(PendingLeap::AtFirstCommand),
+            false => (self.restored_at == Some(self.compacted)).then_some(PendingLeap::ByLeader),
+        };
         let state = State {
             index: self.index,
             journal: self.journal,
@@ -349,7 +360,7 @@ impl Rebuild {
             spared_memory_bytes: 0,
             responses_from: i64::MIN,
             writing: false,
-            awaits_leap: self.awaits_leap,
+            pending_leap,
             authorities: Arc::new(self.authorities),
         };
         let tables = Tables {

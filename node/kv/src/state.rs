@@ -50,8 +50,7 @@ pub(super) struct State {
     pub(super) responses_from: i64,
     /// Whether the index holds changes of an unfinished command.
     pub(super) writing: bool,
-    /// The store was restored, and its first command will raise the revision.
-    pub(super) awaits_leap: bool,
+    pub(super) pending_leap: Option<crate::PendingLeap>,
     pub(super) authorities: Arc<Authorities>,
 }
 

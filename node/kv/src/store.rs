@@ -7,10 +7,13 @@
 mod credentials;
 mod keys;
 mod keyspaces;
+mod leaps;
 mod leases;
 mod lineages;
 mod moves;
 mod provenance;
+
+pub use leaps::{PendingLeap, Raise};
 
 use super::access::{Access, authorize};
 use super::alarms::{self, Alarm};
@@ -24,12 +27,12 @@ use super::error::{Error, Fatal};
 use super::keyspace::KeyspaceError;
 use super::leases::Lease;
 use super::membership::Members;
-use super::provenance::{Authors, Made, RESTORED_ROW};
+use super::provenance::{Authors, Made};
 use super::quota::check_alarms;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
 use super::state::{Shared, Tables};
-use super::types::{LeaseId, RESTORE_MARGIN, Revision};
+use super::types::{LeaseId, Revision};
 use quorate_base::caller::Identity;
 use quorate_base::codec::{Codec, DecodeError, encoded};
 use quorate_base::env::Disk;
@@ -54,8 +57,8 @@ pub struct Store {
     range_deletion: RangeDeletion,
     max_level: FeatureLevel,
     session_time: SessionTime,
-    /// A copy of `State::awaits_leap`, so that a command can check it without the lock.
-    awaits_leap: bool,
+    /// A copy of `State::pending_leap`, so that a command can check it without the lock.
+    pending_leap: Option<PendingLeap>,
 }
 
 impl Store {
@@ -65,7 +68,7 @@ impl Store {
         let (rebuild, log, opened) = rebuild::Rebuild::open(&disk, dir, options)?;
         let (state, tables) = rebuild.finish(&log.reader())?;
         let store = Self {
-            awaits_leap: state.awaits_leap,
+            pending_leap: state.pending_leap,
             shared: Arc::new(Shared::new(state, log.reader(), tables)),
             log,
             digest: Digest(opened.mark.digest),
@@ -282,37 +285,13 @@ impl Store {
         Ok(command.map(|command| (command.request, applied)))
     }
 
-    /// Returns whether the store was restored, and has applied no command since.
-    pub fn awaits_leap(&self) -> bool {
-        self.awaits_leap
-    }
-
-    /// Sets whether the first command raises the revision to [`crate::revision_by`] of its
-    /// timestamp. Members are restored at different times, so only a command can give all of them
-    /// the same revision.
-    pub fn await_leap(&mut self, is_wanted: bool) {
-        let is_wanted = is_wanted && self.feature_level() >= FeatureLevel::LINEAGES;
-        if is_wanted != self.awaits_leap {
-            self.record(&Record::Meta {
-                kind: MetaKind::Cluster,
-                key: RESTORED_ROW,
-                bytes: &[1][..usize::from(is_wanted)],
-            });
-            self.awaits_leap = is_wanted;
-            self.shared.state.write().awaits_leap = is_wanted;
-        }
-    }
-
     /// Turns this store into the state of a new cluster that starts with the membership entry
     /// `first`. The old members and their alarms are removed. The result is durable on return.
-    ///
-    /// A nonzero `bump` raises the revision by that amount, marks all earlier revisions as
-    /// compacted, and invalidates the old cluster's tokens.
     pub fn hand_to_new_cluster(
         mut self,
         first: &SnapshotMeta,
         context: &Arc<[u8]>,
-        bump: u64,
+        raise: Raise,
         backup_record: &str,
     ) -> Result<(), Fatal> {
         self.shared.members.store(Arc::new(Members {
@@ -324,20 +303,7 @@ impl Store {
         for alarm in self.reader().alarms() {
             self.set_alarm(alarm, false);
         }
-        if bump > 0 {
-            // Leave out `RESTORE_MARGIN`, which could exceed the revision derived from the clock.
-            // `leap_after_restore` adds the margin if needed.
-            let margin = u64::from(self.awaits_leap) * RESTORE_MARGIN;
-            let revision = self.revision().cast_unsigned() + bump.saturating_sub(margin).max(1);
-            // Keep the last change's time in the compaction record: the change may be removed.
-            let unix_ms = self.last_change_ms();
-            let made = Made { unix_ms, author: 0 }.to_bits();
-            self.record(&Record::Compaction { revision, made });
-            let mut status = self.reader().auth().status;
-            status.revision += bump;
-            status.since = status.revision;
-            self.save_row(MetaKind::Auth, &Row::Status, Some(&status));
-        }
+        self.raise_restored(raise);
         self.end_batch();
         Ok(self.log.flush_all()?)
     }
@@ -398,8 +364,8 @@ impl Store {
     }
 
     fn execute(&mut self, command: &Command, answer: bool) -> Result<(i64, Response), Stop> {
-        if self.awaits_leap {
-            self.leap_after_restore(command);
+        if self.pending_leap == Some(PendingLeap::AtFirstCommand) {
+            self.leap_at_first_command(command);
         }
         let credentials = command.credentials.as_ref();
         let keyspace = match command.caller.identity {

@@ -14,29 +14,6 @@ pub struct Revision(pub i64);
 /// No command raises the revision above this, which JSON clients can still represent exactly.
 pub const REVISION_MAX: i64 = 1 << 52;
 
-/// A restore assumes that the lost cluster created fewer revisions than this after its backup.
-pub const RESTORE_MARGIN: u64 = 1_000_000_000;
-
-/// Returns `unix_ms` in microseconds, as a revision that no cluster has reached by that time.
-///
-/// A cluster creates less than one revision per microsecond, and its revision jumps only to this
-/// value or to the revision of another cluster.
-pub fn revision_by(unix_ms: u64) -> Revision {
-    let micros = i64::try_from(unix_ms.saturating_mul(1000)).unwrap_or(i64::MAX);
-    Revision(micros.min(REVISION_MAX))
-}
-
-/// A timestamp below this one, in the year 2001, comes from a clock that was never set.
-const PLAUSIBLE_MS_MIN: u64 = 1_000_000_000_000;
-
-/// Returns a revision above any that the cluster can have reached since it was at `restored`.
-pub fn revision_after_restore(restored: Revision, now_ms: u64) -> Revision {
-    let by_clock = revision_by(now_ms);
-    let is_clock_wrong = by_clock <= restored || now_ms < PLAUSIBLE_MS_MIN;
-    let by_margin = Revision(restored.0 + RESTORE_MARGIN.cast_signed());
-    if is_clock_wrong { by_margin } else { by_clock }
-}
-
 /// Identity of a lease; 0 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub i64);

@@ -17,6 +17,7 @@ use crate::types::{
     AdminError, Bootstrap, CanStop, CatchUp, Join, MemberStatus, MembershipView, Origin, Recover,
     RequestError,
 };
+use quorate_api::revisions::{Predecessor, first_revision};
 use quorate_kv::auth::Credentials;
 use quorate_kv::{self as kv, Caller, Command, Inadmissible, RequestId};
 use quorate_storage::revision_log::Hold;
@@ -225,6 +226,26 @@ impl Handle {
         Some((from, self.shared.now_ms() - at_ms, report))
     }
 
+    /// Returns the replicated backup record, also after the member has stopped. Returns `None`
+    /// while the state is not open for another reason.
+    pub fn backup_record(&self) -> Option<String> {
+        let current = self.reader().map(|reader| reader.backup_record());
+        current.or_else(|| self.shared.backup_reports.lock().last_record.clone())
+    }
+
+    /// Sets the backup settings that this member sends to its leader.
+    pub fn set_backup_settings(&self, settings: Arc<[u8]>) {
+        self.shared.backup_reports.lock().own_settings = Some(settings);
+    }
+
+    /// Returns the backup settings that peers have sent within `age_ms`, by member ID.
+    pub fn peer_backup_settings(&self, age_ms: u64) -> Vec<(u64, Arc<[u8]>)> {
+        let since_ms = self.shared.now_ms().saturating_sub(age_ms);
+        let settings = &mut self.shared.backup_reports.lock().settings;
+        settings.retain(|_, (at_ms, _)| *at_ms >= since_ms);
+        Vec::from_iter(settings.iter().map(|(id, (_, it))| (*id, Arc::clone(it))))
+    }
+
     /// Asks the leader, which may be this member, to check the backup archive.
     pub fn request_backup_check(&self) {
         self.shared.backup_reports.lock().is_wanted = true;
@@ -238,6 +259,12 @@ impl Handle {
     /// Returns the wall clock time that this member trusts, with unconfirmed clock jumps ignored.
     pub fn time(&self) -> Reading {
         self.shared.read_time()
+    }
+
+    /// Returns a revision above any that a lost cluster can have reached since it was at `known`.
+    pub fn revision_after_loss(&self, known: kv::Revision) -> kv::Revision {
+        let first = first_revision(Predecessor::Lost(known.0), self.time().unix_ms);
+        kv::Revision(first.min(kv::REVISION_MAX))
     }
 
     /// Returns the member's latest published status.

@@ -423,10 +423,8 @@ pub enum Origin {
 /// How restored data changes when a new cluster takes it over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handover {
-    /// The amount by which the revision increases.
-    pub bump: u64,
-    /// Whether the revision is then raised to the new cluster's start time, in µs since 1970.
-    pub follows_clock: bool,
+    /// How the revision rises.
+    pub raise: quorate_kv::Raise,
     /// Text that tells the new cluster where its data came from. It is added to the backup record.
     pub backup_record: String,
 }

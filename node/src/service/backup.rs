@@ -20,6 +20,8 @@ const POLLS_PER_UPLOAD: u32 = 20;
 const STATUS_POLLS: u32 = 40;
 /// The oldest archive check, in ms, that `backup_status` reports if no fresh one completes.
 const CHECK_AGE_MS_MAX: u64 = 6_000;
+/// How long a leader may take to accept settings. A blocked leader tries every five seconds.
+const ACCEPT_MS_MAX: u64 = 12_000;
 
 impl Call<'_> {
     /// Returns the URL and the state of the archive after a recent check, or `None` if backup is
@@ -72,6 +74,24 @@ impl Call<'_> {
                 Err(_) => {}
             }
         }
+    }
+
+    /// Waits until the cluster has accepted this member's backup settings.
+    pub(crate) async fn accept_backup_settings(self) -> Result<(), Status> {
+        let _room = self.enter(Request::Maintenance).await?;
+        let service = &self.client.service;
+        let archiver = service.archiver()?;
+        let end_ms = service.now_ms() + ACCEPT_MS_MAX + 2 * service.config.election_ms;
+        while !archiver.accept_settings() {
+            if service.now_ms() > end_ms {
+                return Err(rejected(
+                    "the cluster has not accepted the backup settings. Check that the leader has \
+                     the same URL, first key and retention as this member, and version 0.3.0",
+                ));
+            }
+            service.clock.timer(WAIT_POLL).await;
+        }
+        Ok(())
     }
 
     /// Starts or polls the upload of a named snapshot that never expires. Returns progress and URL.

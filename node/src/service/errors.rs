@@ -374,6 +374,7 @@ impl From<&KeyspaceError> for Status {
             | KeyspaceError::HoldsKeys(_)
             | KeyspaceError::RoutesNotPrepared
             | KeyspaceError::InMove(_)
+            | KeyspaceError::Restoring(_)
             | KeyspaceError::LeaseTaken(_)
             | KeyspaceError::ForeignLease(_)
             | KeyspaceError::PrefixInUse(_)

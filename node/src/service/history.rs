@@ -6,7 +6,7 @@ use super::kv::propose;
 use super::permissions::Request;
 use bytes::Bytes;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_kv::{Interval, KeyChange, Op, REVISION_MAX, Revision, Uncertain};
+use quorate_kv::{Interval, KeyChange, Op, REVISION_MAX, Revision, Skipped, Uncertain};
 
 impl Call<'_> {
     /// Returns the member's time for timestamps, in milliseconds since the Unix epoch.
@@ -34,6 +34,13 @@ impl Call<'_> {
             );
             Status::new(Code::OutOfRange, why)
         })
+    }
+
+    /// Returns the leap that has skipped a revision, if any.
+    pub(crate) async fn skipped(self, revision: Revision) -> Result<Option<Skipped>, Status> {
+        let _room = self.enter(Request::RevisionAt).await?;
+        let reader = self.client.fresh_reader(Request::RevisionAt).await?;
+        Ok(reader.skipped(revision))
     }
 
     /// Raises the store revision beyond `above`, and returns the resulting revision.

@@ -7,7 +7,7 @@
 use super::call::{Call, Client, Service};
 use super::copies::propose_copies;
 use super::errors::{self, Code, Status};
-use super::keyspace::{Cost, Prepaid, Scope};
+use super::keyspace::{Cost, Prepaid, Puts, Scope};
 use super::permissions::Request;
 use super::response::{Room, SHORT};
 use super::timers::{Phase, Stopwatch, Timed};
@@ -152,8 +152,10 @@ async fn write_put(
 ) -> Result<(Revision, PutResult), Status> {
     let service = &call.client.service;
     count_put(service, &put);
+    let quota_bytes = quota::put_cost(&put);
     let cost = Cost {
-        quota_bytes: quota::put_cost(&put),
+        quota_bytes,
+        puts: Puts::One(&put),
         ..Cost::default()
     };
     let admitted = scope.admit_write(service, cost).await;
@@ -163,7 +165,7 @@ async fn write_put(
         scope.check_owned(&Interval::Key(put.key.clone()))?;
     }
     let _pending = admitted?;
-    service.check_quota(cost.quota_bytes).await?;
+    service.check_quota(quota_bytes).await?;
     validate::put(&put)?;
     scope.inbound(&mut put);
     let mut room = Room::default();
@@ -214,15 +216,17 @@ async fn write_txn(
     mut txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
     let service = &call.client.service;
+    let quota_bytes = quota::txn_cost(&txn);
     let cost = Cost {
-        quota_bytes: quota::txn_cost(&txn),
+        quota_bytes,
+        puts: Puts::Txn(&txn),
         bounds_bytes: quota::txn_bounds_bytes(&txn),
         leases: 0,
     };
     let admitted = scope.admit_write(service, cost).await;
     stopwatch.resume_after(scope);
     let _pending = admitted?;
-    service.check_quota(cost.quota_bytes).await?;
+    service.check_quota(quota_bytes).await?;
     validate::txn(&txn, service.config.max_txn_ops)?;
     scope.inbound(&mut txn);
     let scanned = service

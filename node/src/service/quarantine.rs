@@ -4,7 +4,7 @@ use super::call::{Call, Service};
 use super::errors::{self, Code, Status};
 use quorate_base::env::threads::offload;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_kv::{AlarmKind, Authorities, Compact, Op, Revision, revision_after_restore};
+use quorate_kv::{AlarmKind, Authorities, Compact, Op, Revision};
 use quorate_member::{Handle, Quarantined};
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ impl Service {
                        cluster from other copies or from its archive";
             return Err(Status::new(Code::FailedPrecondition, why));
         }
-        let above = revision_after_restore(self.reader()?.revision(), self.unix_ms());
+        let above = self.handle.revision_after_loss(self.reader()?.revision());
         let revision = self.apply(Op::RaiseRevision(above)).await?;
         let compact = Compact {
             revision,

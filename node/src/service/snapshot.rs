@@ -58,8 +58,12 @@ impl Call<'_> {
         let service = &self.client.service;
         let turn = Arc::clone(&service.snapshots).try_acquire_owned();
         let _turn = turn.or(Err(errors::TOO_MANY_REQUESTS))?;
-        if service.member().leader != 0 {
+        if service.member().leader != 0 || self.terms.needs_leader {
             service.handle.read_barrier().await?;
+        } else {
+            tracing::warn!(
+                "this member has no leader, so its snapshot may lack acknowledged writes"
+            );
         }
         let reader = self.client.reader(Request::Snapshot)?;
         let began_ns = service.clock.monotonic_ns();

@@ -21,11 +21,11 @@ pub use {
     export::write_etcd,
     quorate_kv::Store,
     spool::Spool,
-    staging::Staging,
+    staging::{Contents, Staging},
 };
 
 use crate::config::NodeConfig;
-use quorate_backup::restore::{Destination, handover};
+use quorate_backup::restore::{Destination, Raise, handover};
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{Import, Revision};
 use quorate_member::HISTORY_DIR;
@@ -36,7 +36,7 @@ use std::io::{Read, Seek};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The maximum revision bump. It exceeds the microseconds since 1970, and is far from overflowing.
+/// The maximum revision bump. JSON numbers are exact up to twice this.
 pub const BUMP_MAX: u64 = 1 << 52;
 const DIGEST_BYTES: u64 = 32;
 
@@ -152,15 +152,15 @@ impl Snapshot {
     /// # Errors
     /// The restore failed. It leaves no files behind.
     pub fn restore(self, member: &NodeConfig, bump: u64) -> Result<Summary, Error> {
-        self.restore_in(Staging::new(member, false)?, bump)
+        self.restore_in(Staging::new(member, false)?, Raise::By(bump))
     }
 
     /// Like [`Snapshot::restore`], for the `quorate` binary, which needs to know the directories.
     #[doc(hidden)]
-    pub fn restore_in(self, staging: Staging, bump: u64) -> Result<Summary, Error> {
+    pub fn restore_in(self, staging: Staging, raise: Raise) -> Result<Summary, Error> {
         let source = format!("{:x?}", self.digest);
         self.unpack(staging.destination())?;
-        staging.finish(&source, |revision| handover(None, revision, bump))
+        staging.finish(&source, |revision| handover(None, revision, raise))
     }
 
     /// Converts the snapshot into a revision log, for the `quorate` binary.

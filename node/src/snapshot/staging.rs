@@ -8,7 +8,7 @@ use crate::config::{InitialMember, InitialState, NodeConfig, Start};
 use quorate_backup::restore::Destination;
 use quorate_base::env::real::{RealDisk, SystemRng};
 use quorate_base::env::{Disk, Rng};
-use quorate_base::feature_level::FeatureLevel;
+use quorate_kv::Raise;
 use quorate_member::{
     HISTORY_DIR, Handover, LifecycleError, WAL_DIR, adopt_history, from_static_list,
 };
@@ -150,16 +150,25 @@ impl Drop for Scratch {
     }
 }
 
+/// The facts about restored data that a user should know before its cluster starts.
+#[derive(Clone, Copy, Debug)]
+pub struct Contents {
+    /// The revision, before it is raised.
+    pub revision: i64,
+    /// The feature level.
+    pub feature_level: u32,
+    /// Whether authentication is enabled.
+    pub has_auth: bool,
+}
+
 /// A data directory that is being restored.
 pub struct Staging {
     member: NodeConfig,
     initial_cluster: Vec<InitialMember>,
     /// Distinguishes this restore from any other of the same data.
     life: String,
-    /// Whether the restored cluster bumps its revision to its start time in Unix microseconds.
-    pub follows_clock: bool,
-    /// Called if the data is at feature level 3, which cannot honor `follows_clock`.
-    pub on_fixed_bump: fn(),
+    /// Called with the restored data and the rule for its revision, before the member is created.
+    pub on_restored: fn(Contents, Raise),
     is_standby: bool,
     dir: DataDir,
     to: Destination,
@@ -218,8 +227,7 @@ impl Staging {
             member: member.clone(),
             initial_cluster: initial_cluster.clone(),
             life,
-            follows_clock: false,
-            on_fixed_bump: || (),
+            on_restored: |_, _| (),
             is_standby,
             to: Destination::new(disk, HISTORY_DIR, dir.boot_nonce()),
             dir,
@@ -254,15 +262,21 @@ impl Staging {
         let (store, summary) = super::summarize(&self.to)?;
         let mut how = how(summary.revision.cast_unsigned());
         let (name, urls) = (&self.member.name, &self.member.advertise_peer_urls);
-        how.follows_clock = self.follows_clock && store.feature_level() >= FeatureLevel::LINEAGES;
-        if self.follows_clock && store.feature_level() == FeatureLevel::KEYSPACES {
-            (self.on_fixed_bump)();
-        }
-        let clock = if how.follows_clock { " clock" } else { "" };
-        let token = format!("{} {source} {}{clock}", self.life, how.bump);
+        let contents = Contents {
+            revision: summary.revision,
+            feature_level: store.feature_level().0,
+            has_auth: store.reader().auth().status.enabled,
+        };
+        (self.on_restored)(contents, how.raise);
+        let token = match &mut how.raise {
+            Raise::Above(known) => format!("{} {source} above {known}", self.life),
+            Raise::By(amount) => {
+                let asked = std::mem::replace(amount, BUMP_MAX.min(*amount));
+                format!("{} {source} {asked}", self.life)
+            }
+        };
         let new = from_static_list(name, urls, &self.initial_cluster, &token)
             .map_err(LifecycleError::from)?;
-        how.bump = how.bump.min(BUMP_MAX);
         adopt_history(&self.to.disk, &mut self.dir, store, &new, &how)?;
         guard::create(&*self.to.disk)?;
         let (made, target) = (self.scratch.path(), &self.scratch.target);

@@ -52,6 +52,8 @@ pub const ANNOTATION_FORCE_PROMOTION: &str = "quorate.dev/force-promotion";
 pub const ANNOTATION_REPLACE_CLUSTER: &str = "quorate.dev/replace-cluster";
 /// Annotation: restart all pods, one by one. The value is an RFC 3339 time.
 pub const ANNOTATION_RESTARTED_AT: &str = "quorate.dev/restarted-at";
+/// On a KvKeyspace, `true` lets a move give its target a revision of more than 14 digits.
+pub const ANNOTATION_ALLOW_LONG_REVISIONS: &str = "quorate.dev/allow-long-revisions";
 /// Annotation: renew a certificate or a CA, `leaf|ca,token=<any>[,grace=<duration>]`.
 pub const ANNOTATION_ROTATE_CERTIFICATES: &str = "quorate.dev/rotate-certificates";
 /// The prefix of the operator's labels and annotations.

@@ -6,16 +6,13 @@
 use quorate_api::keyspace::v1::cursor::Position;
 use quorate_api::keyspace::v1::move_request::{Empty, Prepare, Seal, Serve, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
+use quorate_api::revisions::{Predecessor, becomes_long, first_revision};
 
 use super::clients::binding;
+use crate::crd::ANNOTATION_ALLOW_LONG_REVISIONS;
 
 /// The lowest feature level at which a moved keyspace keeps its identity and its mod revisions.
 pub const EXACT_LEVEL: u32 = 4;
-/// How far above the source cluster's last revision a moved keyspace starts to serve, if the move
-/// preserves revisions. Responses that were still in flight may carry later revisions.
-const MARGIN: i64 = 100_000;
-/// How far above the source cluster's revision a keyspace starts if its move cannot keep revisions.
-const LEAP: i64 = 1_000_000_000;
 /// A moving keyspace's writes are frozen once one round of copying takes at most this many pages.
 const QUIET_PAGES_MAX: u32 = 2;
 /// After this many rounds of copying, a moving keyspace's writes are frozen even if it is busy.
@@ -34,6 +31,8 @@ pub struct Order {
     pub endpoints: Vec<String>,
     /// The target cluster's users that clients of the same name replace, even if they are in use.
     pub adopted_users: Vec<String>,
+    /// Whether the target may get a revision of more than 14 digits from the source.
+    pub allows_long_revisions: bool,
 }
 
 /// The state of a keyspace move from a source cluster to a target cluster.
@@ -106,10 +105,15 @@ pub fn is_sealed_for(source: &pb::ListResponse, target: &pb::Keyspace) -> bool {
     is_complete(target) && source.tombstones.iter().any(is_seal)
 }
 
+/// Returns the target's first revision. The source reports its own, so the time plays no part.
+fn after(source: Predecessor) -> i64 {
+    first_revision(source, 0)
+}
+
 fn activation(source: &pb::ListResponse, to: &pb::Keyspace) -> Next {
     Next::Target(match to.progress.as_ref().is_some_and(|it| it.exact) {
         true => Step::Serve(Serve {
-            above_revision: source.revision + MARGIN,
+            above_revision: after(Predecessor::Sealed(source.revision)),
             above_all: false,
         }),
         false => Step::Activate(Empty {}),
@@ -160,6 +164,8 @@ pub fn next(
     };
     let is_ours = |copy: &pb::Keyspace| copy.move_id == order.id;
     let (filling, is_wanted) = (to.filter(|it| is_ours(it)), order.is_wanted);
+    let first = after(Predecessor::Sealed(source.revision));
+    let lacks_consent = becomes_long(target.revision, first) && !order.allows_long_revisions;
     match (from.stage(), filling) {
         (Stage::Frozen, _) if !is_ours(from) => waiting("another move has frozen the keyspace"),
         (Stage::Moved, Some(_)) if !is_ours(from) => Next::Target(Step::Discard(Empty {})),
@@ -179,6 +185,13 @@ pub fn next(
             "the target already has a keyspace of this name, which may be another partition. \
              Choose another cluster",
         ),
+        (Stage::Active, _) if lacks_consent => failed(&format!(
+            "the source's revision has more than 14 digits, and the target would keep such \
+             revisions for good. Clients that use lua-cjson, such as APISIX, then miss events. To \
+             move anyway, add --allow-long-revisions, or annotate the KvKeyspace with \
+             {ANNOTATION_ALLOW_LONG_REVISIONS}=true"
+        )),
+        (Stage::Active, _) if from.restoring.is_some() => waiting("the keyspace is being restored"),
         (_, None) => Next::Target(prepare(source, from, target)),
         (_, Some(to)) => fill(order, source, from, target, to, is_caught_up),
     }
@@ -188,7 +201,11 @@ pub fn next(
 pub fn prepare(source: &pb::ListResponse, from: &pb::Keyspace, target: &pb::ListResponse) -> Step {
     let exact = source.feature_level.min(target.feature_level) >= EXACT_LEVEL;
     Step::Prepare(Prepare {
-        revision: if exact { 0 } else { source.revision + LEAP },
+        revision: if exact {
+            0
+        } else {
+            after(Predecessor::Running(source.revision))
+        },
         identity: if exact { from.identity } else { 0 },
         bytes: from.used_bytes,
         progress: Some(pb::Progress {

@@ -226,6 +226,11 @@ impl<'a> Partition<'a> {
                 .map(|it| it.endpoints.clone())
                 .unwrap_or_default(),
             adopted_users: Vec::new(),
+            allows_long_revisions: self
+                .keyspace
+                .annotations()
+                .get(crate::crd::ANNOTATION_ALLOW_LONG_REVISIONS)
+                .is_some_and(|value| value == "true"),
         };
         let (from, to) = (from.clone(), to.clone());
         Ok(Some(Call::Move { from, to, order }))

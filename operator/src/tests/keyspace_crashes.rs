@@ -200,6 +200,7 @@ impl Side for Link<'_> {
                     Stage::Active
                 }
                 MoveStep::Discard(_) => return None,
+                MoveStep::Restore(_) => panic!("the operator restores no keyspace"),
             };
             row.move_id = if stage == Stage::Active {
                 0

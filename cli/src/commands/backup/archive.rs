@@ -180,7 +180,9 @@ impl ArchiveArgs {
 pub fn selector(when: Option<When>, timeline: Option<String>) -> Selector {
     let target = match when {
         None => Target::End,
-        Some(When::Revision(revision)) => Target::Revision(revision.cast_unsigned()),
+        Some(When::Revision(revision) | When::Unchecked(revision)) => {
+            Target::Revision(revision.cast_unsigned())
+        }
         Some(When::Moment(moment)) => Target::Time(moment.unix_ms(now_ms())),
     };
     let now_ms = Some(now_ms());

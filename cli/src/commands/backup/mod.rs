@@ -54,6 +54,10 @@ enum BackupCommand {
         /// Also upload a new base, such as after the last one was damaged.
         #[arg(long)]
         new_base: bool,
+        /// First make this member's URL, key and retention the cluster's, even if that ends the
+        /// encryption or returns to a retired key.
+        #[arg(long)]
+        accept_settings: bool,
     },
     /// Upload a snapshot that retention never deletes.
     Keep {
@@ -78,8 +82,15 @@ pub async fn run(args: BackupArgs, common: &Common) -> Result<(), Failure> {
         BackupCommand::Choose(args) => inspect::choose(args).await,
         BackupCommand::Prune(args) => inspect::prune(args).await,
         BackupCommand::Status => status(common, &printer).await.map_err(needing_root),
-        BackupCommand::Wait { new_base } => {
-            wait(common, new_base, &printer).await.map_err(needing_root)
+        BackupCommand::Wait {
+            new_base,
+            accept_settings,
+        } => {
+            let request = WaitRequest {
+                new_base,
+                accept_settings,
+            };
+            wait(common, request, &printer).await.map_err(needing_root)
         }
         BackupCommand::Keep { name } => keep(common, name, &printer).await.map_err(needing_root),
     }
@@ -136,13 +147,12 @@ async fn status(common: &Common, printer: &Printer) -> Result<(), Failure> {
     }
 }
 
-async fn wait(common: &Common, new_base: bool, printer: &Printer) -> Result<(), Failure> {
+async fn wait(common: &Common, request: WaitRequest, printer: &Printer) -> Result<(), Failure> {
     const WHAT: &str = "waiting for the backup";
     let (client, limit) = (Client::new(common)?, common.timeout.unwrap_or(WAIT_DEFAULT));
     let spinner = progress::spinner("Waiting for the upload");
     let channel = client.connect(WHAT).await?;
-    let response =
-        tokio::time::timeout(limit, api::backup(channel).wait(WaitRequest { new_base })).await;
+    let response = tokio::time::timeout(limit, api::backup(channel).wait(request)).await;
     spinner.finish_and_clear();
     let response = response.map_err(|_| {
         Failure::refused(format!(
@@ -155,7 +165,7 @@ async fn wait(common: &Common, new_base: bool, printer: &Printer) -> Result<(), 
     if !state.problem.is_empty() {
         eprintln!("Warning: {}.", printable(&state.problem));
     }
-    match new_base && !state.from_leader {
+    match request.new_base && !state.from_leader {
         true => Err(Failure::refused(
             "this server does not support --new-base. Upgrade it.",
         )),

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use quorate_api::client::{self as api, KeyRange};
+use quorate_api::client::{self as api, KeyRange, Kind};
 use quorate_api::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use quorate_api::etcdserverpb::request_op::Request;
 use quorate_api::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
@@ -180,7 +180,13 @@ impl Change {
         }
     }
 
-    fn bytes(&self) -> usize {
+    /// Returns whether the change frees space in a quota.
+    fn shrinks(&self) -> bool {
+        let len = |kv: &Option<KeyValue>| kv.as_ref().map(|it| it.value.len());
+        len(&self.after) < len(&self.before)
+    }
+
+    pub fn bytes(&self) -> usize {
         2 * self.key.len() + self.after.as_ref().map_or(0, |it| it.value.len())
     }
 
@@ -276,37 +282,44 @@ pub async fn try_apply(client: &Client, changes: &[Change]) -> Result<bool, Fail
     Ok(response.map_err(client.explain(&what))?.succeeded)
 }
 
-/// Applies changes in order, in as few transactions as possible. `applied` gets each batch's size.
+/// Applies changes in as few transactions as possible. Those that free space come first, so that
+/// the keys never take more than they do before or after. `applied` gets each batch's size.
 pub async fn apply(
     client: &Client,
     changes: &[Change],
     applied: impl Fn(u64),
 ) -> Result<(), Failure> {
     let router = client.router().await?;
+    let mut changes = changes.to_vec();
+    changes.sort_by_key(|change| (router.owner(&change.key), !change.shrinks()));
     let mut done = 0;
+    let mut keys_max = BATCH_KEYS;
     while let Some(first) = changes.get(done) {
         let mut bytes = 0;
-        let fits = changes[done..]
-            .iter()
-            .take(BATCH_KEYS)
-            .take_while(|change| {
-                bytes += change.bytes();
-                bytes <= BATCH_BYTES && router.owner(&change.key) == router.owner(&first.key)
-            });
+        let fits = changes[done..].iter().take(keys_max).take_while(|change| {
+            bytes += change.bytes();
+            bytes <= BATCH_BYTES && router.owner(&change.key) == router.owner(&first.key)
+        });
         let batch = &changes[done..done + fits.count().max(1)];
         let so_far = format!("{done} of {} changes were applied", changes.len());
-        if !try_apply(client, batch)
-            .await
-            .map_err(|it| it.and(&so_far))?
-        {
-            return Err(Failure::refused(format!(
-                "another client changed key {} or a later key in its batch. {so_far}.\n\
-                 Run the command again to apply the rest.",
-                shown(&first.key)
-            )));
+        let what = format!("key {}", shown(&first.key));
+        match client.api.txn(transaction(batch)).await {
+            // Each put needs some free space, even if it only replaces a value.
+            Err(error) if error.kind() == Kind::NoSpace && batch.len() > 1 => {
+                keys_max = batch.len() / 2;
+            }
+            Err(error) => return Err(client.explain(&what)(error).and(&so_far)),
+            Ok(response) if !response.succeeded => {
+                return Err(Failure::refused(format!(
+                    "another client changed {what} or a later key in its batch. {so_far}.\n\
+                     Run the command again to apply the rest."
+                )));
+            }
+            Ok(_) => {
+                done += batch.len();
+                applied(batch.len() as u64);
+            }
         }
-        done += batch.len();
-        applied(batch.len() as u64);
     }
     Ok(())
 }

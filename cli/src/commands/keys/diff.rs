@@ -101,7 +101,7 @@ async fn states(
                          KEY`."
                     ))
                 })?;
-            (When::Revision(last - 1), When::Revision(last))
+            (When::Unchecked(last - 1), When::Unchecked(last))
         }
     };
     Ok((

@@ -59,7 +59,11 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
     let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
     let (range, keys_only) = (KeyRange::prefix(args.prefix.as_bytes()), !args.values);
     let what = described(&range);
-    let when = args.at.unwrap_or(When::Revision(args.rev));
+    let when = match args.at.unwrap_or(When::Unchecked(args.rev)) {
+        // The check needs a quorum.
+        When::Revision(revision) if args.serializable => When::Unchecked(revision),
+        when => when,
+    };
     let mut scan = when.scan(&client, &range).await?;
     (scan.keys_only, scan.serializable) = (keys_only, args.serializable);
     let (mut all, explain) = (RangeResponse::default(), client.explain(&what));

@@ -53,6 +53,7 @@ fn describe(keyspace: &pb::Keyspace) -> (Vec<String>, Value) {
         _ => show(limit),
     };
     let state = match keyspace.stage() {
+        pb::Stage::Active if keyspace.restoring.is_some() => "restoring",
         pb::Stage::Active if settings.suspended => "suspended",
         pb::Stage::Active => "active",
         pb::Stage::Filling => "filling",

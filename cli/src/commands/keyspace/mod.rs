@@ -1,10 +1,11 @@
 //! `quorate keyspace`: adds, lists, changes, suspends and removes keyspaces.
 
+mod export;
+mod import;
 mod listing;
 mod moving;
 mod restore;
 mod routing;
-mod transfer;
 mod usage;
 
 pub use restore::check_revert;
@@ -89,17 +90,26 @@ enum Action {
         /// Confirm that the other cluster will not serve it. Otherwise both accept writes.
         #[arg(long, required = true)]
         force: bool,
+        /// Also start above this revision, which the other cluster has reached.
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..1 << 52))]
+        min_revision: Option<i64>,
     },
     /// Return the keys of a keyspace to an earlier time.
     Restore(restore::RestoreArgs),
     /// Create a keyspace from an etcd snapshot.
-    Import(transfer::ImportArgs),
+    Import(import::ImportArgs),
     /// Write a keyspace as an etcd snapshot.
-    Export(transfer::ExportArgs),
+    Export(export::ExportArgs),
     /// Reject the clients of a keyspace. Its keys stay, and its leases keep expiring.
     Suspend(Named),
     /// Serve the clients of a suspended keyspace again.
-    Resume(Named),
+    Resume {
+        #[command(flatten)]
+        keyspace: Named,
+        /// Give up an unfinished restore, and serve the keys as they are.
+        #[arg(long)]
+        force: bool,
+    },
     /// Remove a keyspace, revoke its leases, and reject its clients from now on.
     Remove {
         #[command(flatten)]
@@ -194,12 +204,16 @@ pub async fn run(args: KeyspaceArgs, common: &Common) -> Result<(), Failure> {
         Action::Routes { name } => return routing::show(name, common).await,
         Action::Usage => return usage::show(common).await,
         Action::Move(args) => return moving::run(args, common).await.map_err(needing_root),
-        Action::Activate { keyspace, force: _ } => moving::activate(&client, &keyspace.name).await,
+        Action::Activate {
+            keyspace,
+            force: _,
+            min_revision,
+        } => moving::activate(&client, &keyspace.name, min_revision.unwrap_or(0)).await,
         Action::Restore(args) => return restore::run(args, common).await.map_err(needing_root),
-        Action::Import(args) => transfer::import(args, common).await,
-        Action::Export(args) => return transfer::export(args, common).await.map_err(needing_root),
+        Action::Import(args) => import::run(args, common).await,
+        Action::Export(args) => return export::run(args, common).await.map_err(needing_root),
         Action::Suspend(Named { name }) => set_suspended(&client, &name, true).await.map(drop),
-        Action::Resume(Named { name }) => set_suspended(&client, &name, false).await.map(drop),
+        Action::Resume { keyspace, force } => resume(&client, &keyspace.name, force).await,
         Action::Remove {
             keyspace,
             delete_keys,
@@ -286,10 +300,32 @@ async fn set_suspended(
     Ok(keyspace)
 }
 
+async fn resume(client: &Client, name: &str, is_forced: bool) -> Result<(), Failure> {
+    let keyspace = find(client, name).await?;
+    if is_forced && keyspace.restoring.is_some() {
+        restore::record(client, &keyspace, None, 0).await?;
+    } else {
+        require_whole(&keyspace)
+            .map_err(|it| it.and("To serve its keys as they are, add --force"))?;
+    }
+    set_suspended(client, name, false).await.map(drop)
+}
+
+/// Fails if a restore has changed only some of the keys.
+fn require_whole(keyspace: &pb::Keyspace) -> Result<(), Failure> {
+    let Some(restoring) = &keyspace.restoring else {
+        return Ok(());
+    };
+    Err(Failure::refused(format!(
+        "keyspace {} is being restored to revision {}. Repeat `quorate keyspace restore` to finish that.",
+        keyspace.name, restoring.revision
+    )))
+}
+
 fn require_active(keyspace: &pb::Keyspace) -> Result<(), Failure> {
     let why = match keyspace.stage() {
         pb::Stage::Active => return Ok(()),
-        pb::Stage::Filling if keyspace.move_id == transfer::IMPORT_ID => {
+        pb::Stage::Filling if keyspace.move_id == import::IMPORT_ID => {
             "is being imported. Finish `quorate keyspace import` first"
         }
         pb::Stage::Filling | pb::Stage::Frozen => {

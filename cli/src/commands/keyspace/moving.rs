@@ -12,10 +12,11 @@ use quorate_operator::partitions::{
     EXACT_LEVEL, Mover, Order, Outcome, Side, is_complete, move_id,
 };
 
-use super::transfer::IMPORT_ID;
+use super::import::IMPORT_ID;
 use super::{Named, client_of, find, list, list_with, require_active, set};
 use crate::client::{Client, rpc};
 use crate::failure::Failure;
+use crate::input::revisions::LongRevisions;
 use crate::options::{Common, Format};
 use crate::output::{Printer, progress};
 
@@ -46,6 +47,8 @@ pub struct MoveArgs {
     /// password, roles and tokens. Can be repeated.
     #[arg(long = "adopt-user", value_name = "NAME")]
     adopted_users: Vec<String>,
+    #[command(flatten)]
+    long: LongRevisions,
 }
 
 /// Returns `common` with a default timeout long enough for a call that reads a whole keyspace.
@@ -109,6 +112,7 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
         is_wanted: !args.cancel,
         endpoints,
         adopted_users: args.adopted_users,
+        allows_long_revisions: args.long.allow_long_revisions,
     };
     let outcome = drive(&order, &mut source, &mut target).await;
     let repeat = "Run the same command to continue the move, or add --cancel";
@@ -134,7 +138,7 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
 }
 
 /// Makes this cluster serve a keyspace whose move is stuck, without contacting the other cluster.
-pub async fn activate(client: &Client, name: &str) -> Result<(), Failure> {
+pub async fn activate(client: &Client, name: &str, known: i64) -> Result<(), Failure> {
     let (keyspace, cluster) = (find(client, name).await?, list(client, name).await?);
     let why = match keyspace.stage() {
         Stage::Active => Some("is already active"),
@@ -151,7 +155,7 @@ pub async fn activate(client: &Client, name: &str) -> Result<(), Failure> {
         Err(_) if keyspace.stage() == Stage::Filling => Step::Activate(Empty {}),
         level => level.map(|()| {
             Step::Serve(Serve {
-                above_revision: 0,
+                above_revision: known.max(keyspace.progress.as_ref().map_or(0, |it| it.revision)),
                 above_all: true,
             })
         })?,

@@ -52,7 +52,7 @@ impl Drop for Standby {
     }
 }
 
-fn leader(cluster: &Cluster) -> usize {
+pub(super) fn leader(cluster: &Cluster) -> usize {
     let leads = |slot: &usize| {
         let metrics = http(cluster.port(*slot), "GET", "/metrics", "");
         metrics.is_ok_and(|(_, text)| text.contains("\netcd_server_is_leader 1"))

@@ -6,6 +6,8 @@ mod fixture;
 mod interrupt;
 mod live;
 mod outage;
+mod points;
+mod settings;
 mod standby;
 mod tenant;
 

@@ -4,7 +4,7 @@
 //! waits in the data directory until the node bootstraps its cluster. The request is kept only in
 //! memory, so the operator sends it again after a restart.
 
-use super::{BUMP_DEFAULT, Destination, Observer, Restored, Standby, download};
+use super::{Destination, Observer, Raise, Restored, Standby, download};
 use crate::archive::{Archive, Opener};
 use crate::error::Error;
 use crate::plan::{Selector, Target};
@@ -176,10 +176,7 @@ impl Restorer {
         if !was_taken {
             Standby::tidy(&self.to).inspect_err(|_| self.state.lock().is_taken = false)?;
         }
-        Ok(Handover {
-            follows_clock: true,
-            ..restored.handover(BUMP_DEFAULT)
-        })
+        Ok(restored.handover(Raise::Above(0)))
     }
 
     /// Makes the restored data final after the bootstrap, so that no standby resumes from it.

@@ -14,6 +14,7 @@ mod standby;
 mod unpack;
 
 pub use managed::{ImportFile, Progress, Request, Restorer, Stage};
+pub use quorate_kv::Raise;
 pub use standby::Standby;
 
 use crate::archive::Archive;
@@ -34,8 +35,6 @@ use replay::Unusable;
 use source::Source;
 use std::sync::Arc;
 
-/// The amount by which a restore increases the revision by default, as for etcd.
-pub const BUMP_DEFAULT: u64 = quorate_kv::RESTORE_MARGIN;
 /// Appended records are written to disk when there are this many bytes of them.
 const FLUSH_BYTES: u64 = 8 << 20;
 /// A snapshot file is downloaded in pieces of this size.
@@ -106,24 +105,33 @@ pub struct Restored {
     pub point: Point,
     /// The highest revision in the whole archive, which clients may have seen.
     pub highest_revision: u64,
-    /// A warning that is set if a damaged base was skipped.
+    /// Describes damage that was avoided, and changes of access at the chosen revision.
     pub warning: Option<String>,
 }
 
 impl Restored {
-    /// Returns the settings with which a new cluster starts from this data. A nonzero `margin` puts
-    /// its revision that far above any in the archive, including those of earlier restores.
-    pub fn handover(&self, margin: u64) -> Handover {
-        let bump = match margin {
-            0 => 0,
-            _ => margin + self.highest_revision.saturating_sub(self.point.revision),
+    /// Returns the settings with which a new cluster starts from this data. The revision rises from
+    /// the highest in the archive, which includes those of earlier restores.
+    pub fn handover(&self, raise: Raise) -> Handover {
+        let later = self.highest_revision.saturating_sub(self.point.revision);
+        let raise = match raise {
+            Raise::Above(known) => Raise::Above(known.max(self.highest_revision)),
+            Raise::By(0) => Raise::By(0),
+            Raise::By(amount) => Raise::By(amount + later),
         };
-        handover(self.timeline, self.point.revision, bump)
+        handover(self.timeline, self.point.revision, raise)
+    }
+
+    fn warn(&mut self, warning: String) {
+        self.warning = Some(match self.warning.take() {
+            Some(earlier) => format!("{earlier}. Also, {warning}"),
+            None => warning,
+        });
     }
 }
 
 /// Returns the settings of a cluster restored at `revision`. `timeline` is `None` for a snapshot.
-pub fn handover(timeline: Option<TimelineName>, revision: u64, bump: u64) -> Handover {
+pub fn handover(timeline: Option<TimelineName>, revision: u64, raise: Raise) -> Handover {
     let record = BackupRecord {
         timeline,
         restored: Some(revision),
@@ -131,8 +139,7 @@ pub fn handover(timeline: Option<TimelineName>, revision: u64, bump: u64) -> Han
     };
     let backup_record = record.to_string();
     Handover {
-        bump,
-        follows_clock: false,
+        raise,
         backup_record,
     }
 }
@@ -175,49 +182,88 @@ pub(crate) struct Copy {
 
 pub(crate) struct Failed {
     pub error: Error,
-    /// Whether the base snapshot may be at fault, so that restoring an earlier one may succeed.
-    is_in_base: bool,
+    /// The object that cannot be used, if another plan may do without it.
+    culprit: Option<Culprit>,
 }
 
-/// Lists the archive and carries out the plan that `planner` makes. If the base is damaged, it
-/// plans again without that base.
+enum Culprit {
+    Base(u64),
+    Log(Box<Log>),
+}
+
+/// Lists the archive and carries out the plan that `planner` makes. If an object is damaged or
+/// cannot be decrypted, it plans again without that object.
 pub(crate) fn restore_by(
     archive: &Archive,
     to: &Destination,
     observer: Observer<'_>,
     planner: &dyn Fn(&Catalog) -> Result<Plan, Error>,
 ) -> Result<(Copy, Catalog), Error> {
-    let (mut failed, mut plans): (Option<(Option<Plan>, Error)>, _) = (None, 1);
-    let (mut damaged, mut damage): (Vec<u64>, Option<Error>) = (Vec::new(), None);
+    let mut failed: Option<(Option<Plan>, Error)> = None;
+    let mut plans = 1;
+    let mut culprits = Vec::new();
+    let mut damage: Option<Error> = None;
+    // A plan without a log must reach as far as the first plan, or it would lose writes silently.
+    let mut goal_index = 0;
     loop {
         let mut catalog = Catalog::read(archive)?;
-        for timeline in &mut catalog.timelines {
-            let bases = timeline.bases.extract_if(.., |it| damaged.contains(&it.id));
-            timeline.broken.extend(bases.map(|it| (it, String::new())));
-        }
+        let highest_revision = catalog.highest_revision();
+        leave_out(&mut catalog, &culprits);
         let planned = planner(&catalog);
         let plan = planned.as_ref().ok().cloned();
         if let Some((_, error)) = failed.take_if(|(last, _)| *last == plan) {
             return Err(error);
         }
+        let end_index = plan.as_ref().map_or(0, |it| it.end().position.index);
+        if let Some(error) = damage.take_if(|_| end_index < goal_index) {
+            return Err(error);
+        }
         let error = match planned.map(|it| Copy::create(archive, &catalog, &it, to, observer)) {
             Ok(Ok(mut copy)) => {
-                let warning = damage.map(|it| format!("an earlier base was used, because {it}"));
-                copy.restored.warning = warning;
+                copy.restored.highest_revision = highest_revision;
+                if let Some(error) = damage {
+                    let used = match culprits[0] {
+                        Culprit::Base(_) => "an earlier base",
+                        Culprit::Log(_) => "another log",
+                    };
+                    copy.restored
+                        .warn(format!("{used} was used, because {error}"));
+                }
                 return Ok((copy, catalog));
             }
-            Ok(Err(it)) if it.is_in_base && archive.kept.is_none() => {
-                damaged.extend(plan.map(|it| it.base.id));
-                damage.get_or_insert(it.error);
+            Ok(Err(Failed {
+                error,
+                culprit: Some(culprit),
+            })) if archive.kept.is_none() => {
+                if matches!(culprit, Culprit::Log(_)) {
+                    goal_index = end_index;
+                }
+                culprits.push(culprit);
+                damage.get_or_insert(error);
                 continue;
             }
             Ok(Err(it)) => it.error,
             Err(error) => damage.take().unwrap_or(error),
         };
-        if !matches!(error, Error::Missing(_)) || plans == PLANS_MAX || !damaged.is_empty() {
+        if !matches!(error, Error::Missing(_)) || plans == PLANS_MAX || !culprits.is_empty() {
             return Err(error);
         }
-        (failed, plans) = (Some((plan, error)), plans + 1);
+        failed = Some((plan, error));
+        plans += 1;
+    }
+}
+
+fn leave_out(catalog: &mut Catalog, culprits: &[Culprit]) {
+    for timeline in &mut catalog.timelines {
+        for culprit in culprits {
+            match culprit {
+                Culprit::Base(id) => {
+                    let bases = timeline.bases.extract_if(.., |it| it.id == *id);
+                    timeline.broken.extend(bases.map(|it| (it, String::new())));
+                }
+                Culprit::Log(log) => timeline.logs.retain(|it| *it != **log),
+            }
+        }
     }
 }
 
@@ -271,14 +317,32 @@ impl Copy {
             copy.restored.point = plan.base.at;
             copy.append(archive, &plan.folder, &plan.logs, plan.target, &mut meter)?;
             copy.restored.highest_revision = catalog.highest_revision();
+            let is_cut_off = plan.target.is_at(plan.end())
+                && timeline.is_some_and(|it| it.extent().0 > plan.end().position.index);
+            if is_cut_off {
+                let why = "the next log is missing, and may have changed users, roles or keyspaces \
+                           before the next revision";
+                copy.restored.warn(why.to_owned());
+            }
             Ok(copy)
         };
         fill().map_err(|error| {
             // Ignore a cleanup failure, so that the original error is reported.
             drop(to.remove());
-            let is_damage = matches!(error, Error::Damaged { .. } | Error::Missing(_));
-            let is_in_base = is_damage && !has_base;
-            Failed { error, is_in_base }
+            let culprit = match &error {
+                Error::Damaged { .. } | Error::Missing(_) | Error::Unreadable { .. }
+                    if !has_base =>
+                {
+                    Some(Culprit::Base(plan.base.id))
+                }
+                Error::Damaged { object, .. } | Error::Unreadable { object, .. } => {
+                    let is_named = |log: &&Log| archive.url_of(&log.name(&plan.folder)) == *object;
+                    let log = plan.logs.iter().find(is_named);
+                    log.map(|it| Culprit::Log(Box::new(*it)))
+                }
+                _ => None,
+            };
+            Failed { error, culprit }
         })
     }
 
@@ -321,6 +385,7 @@ impl Copy {
             archive,
             logs.iter().map(|log| (log.name(folder), log.bytes)),
         );
+        let mut access_changes = Vec::new();
         for (number, log) in (1..).zip(logs) {
             let (name, at) = (log.name(folder), self.restored.point);
             let content = fetch.next(meter)?.unwrap_or_default();
@@ -329,9 +394,11 @@ impl Copy {
             let slice = slice.map_err(|unusable| match unusable {
                 Unusable::Damaged(why) => archive.damaged(&name, why),
                 Unusable::Undated(why) => plan::undated(target, why, at, log.to),
+                Unusable::Skipped(before, after) => plan::skipped(target, before, after),
             })?;
             for record in &records[slice.records] {
                 self.log.append(record);
+                replay::note_access_change(&mut access_changes, record);
             }
             self.end_batch(slice.reached.position);
             self.restored.point = slice.reached;
@@ -342,6 +409,9 @@ impl Copy {
             if slice.is_last {
                 break;
             }
+        }
+        if matches!(target, Target::Revision(_)) && !access_changes.is_empty() {
+            self.restored.warn(replay::describe(&access_changes));
         }
         Ok(self.log.flush_all()?)
     }

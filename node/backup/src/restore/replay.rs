@@ -2,9 +2,12 @@
 
 use crate::names::{Log, Point, Position};
 use crate::plan::Target;
+use quorate_api::moment::shown;
 use quorate_kv::{CLOCK_TOLERANCE_MS, Digest, changed_at_ms, dated_at_ms};
 use quorate_storage::revision_log::{MetaKind, Record};
 use std::ops::Range;
+
+const TIMES_SHOWN_MAX: usize = 5;
 
 /// The part of a log that a restore appends.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,6 +24,8 @@ pub(crate) enum Unusable {
     Damaged(&'static str),
     /// The log's timestamps do not determine which of its records precede the target time.
     Undated(&'static str),
+    /// The target revision lies between these two consecutive ones.
+    Skipped(Point, Point),
 }
 
 /// Returns the digest at the start of a log, and after each of its records.
@@ -73,7 +78,7 @@ pub(crate) fn slice(
         (_, None) if log.to.position == at.position => at.unix_ms.max(log.to.unix_ms),
         (_, None) => log.to.unix_ms,
         (Target::Time(unix_ms), _) => unix_ms,
-        _ => (appended.iter().rev().find_map(changed_at_ms)).unwrap_or(at.unix_ms),
+        _ => (appended.iter().rev().find_map(dated_at_ms)).unwrap_or(at.unix_ms),
     };
     let end = start + appended.len();
     let reached = Point {
@@ -87,6 +92,18 @@ pub(crate) fn slice(
             .fold(at.revision, u64::max),
         unix_ms,
     };
+    if let Target::Revision(revision) = target
+        && is_final
+        && reached.revision < revision
+        && let Some(next) = records[end..].iter().find(|it| is_change(it))
+    {
+        let after = Point {
+            revision: next.revision(),
+            unix_ms: changed_at_ms(next).unwrap_or(0),
+            ..reached
+        };
+        return Err(Unusable::Skipped(reached, after));
+    }
     Ok(Slice {
         records: start..end,
         reached,
@@ -94,10 +111,79 @@ pub(crate) fn slice(
     })
 }
 
-/// Returns the number of records up to and including the last change at or before `revision`.
+fn is_change(record: &Record<'_>) -> bool {
+    changed_at_ms(record).is_some()
+}
+
+fn grants_access(record: &Record<'_>) -> bool {
+    matches!(
+        record,
+        Record::Meta {
+            kind: MetaKind::Auth | MetaKind::Keyspace,
+            ..
+        }
+    )
+}
+
+/// Returns whether the first record, which has a time, belongs to a command that changes users,
+/// roles or keyspaces. From feature level 4 on, such a command ends with a record of that time.
+fn starts_dated_access_change(records: &[Record<'_>]) -> bool {
+    let unix_ms = records.first().and_then(dated_at_ms);
+    let mut rows = records.iter().filter(|it| !is_change(it));
+    unix_ms.is_some() && rows.any(|it| dated_at_ms(it) == unix_ms)
+}
+
+/// Returns the number of records in the last state in which `revision` was current. That state
+/// ends before the command that makes the next revision, which can start with other records.
 fn until_revision(records: &[Record<'_>], revision: u64) -> usize {
-    let is_wanted = |it: &Record<'_>| changed_at_ms(it).is_some() && it.revision() <= revision;
-    records.iter().rposition(is_wanted).map_or(0, |at| at + 1)
+    let is_later = |it: &Record<'_>| is_change(it) && it.revision() > revision;
+    let Some(next) = records.iter().position(is_later) else {
+        return records.len();
+    };
+    let dated = records[..next]
+        .iter()
+        .rposition(|it| dated_at_ms(it).is_some());
+    let mut undated = dated.map_or(0, |at| at + 1)..next;
+    if starts_dated_access_change(&records[next..]) {
+        return undated
+            .find(|at| grants_access(&records[*at]))
+            .unwrap_or(next);
+    }
+    // Below that level, the removal of a keyspace is the only command that changes access first.
+    let is_deletion = !matches!(records[next], Record::Put { .. });
+    let is_author =
+        |at: &usize| matches!(records[*at], Record::Meta { kind, .. } if kind == MetaKind::Author);
+    let is_removal = |at: &usize| {
+        matches!(
+            records[*at],
+            Record::Meta {
+                kind: MetaKind::Keyspace,
+                bytes: [],
+                ..
+            }
+        )
+    };
+    let last = undated.rfind(|at| !is_author(at));
+    last.filter(|at| is_deletion && is_removal(at))
+        .unwrap_or(next)
+}
+
+/// Keeps the times at which users, roles or keyspaces have changed since the last change of a key.
+pub(crate) fn note_access_change(times: &mut Vec<u64>, record: &Record<'_>) {
+    match dated_at_ms(record) {
+        Some(_) if is_change(record) => times.clear(),
+        unix_ms => times.extend(unix_ms),
+    }
+}
+
+/// Returns the warning about the changes that [`note_access_change`] has kept.
+pub(crate) fn describe(times: &[u64]) -> String {
+    let latest = &times[times.len().saturating_sub(TIMES_SHOWN_MAX)..];
+    format!(
+        "users, roles or keyspaces changed while this revision was current, most recently at {}. \
+         The data has those changes. To leave one out, choose a time before it",
+        Vec::from_iter(latest.iter().map(|it| shown(*it))).join(", ")
+    )
 }
 
 /// Returns the number of records up to a time, or `None` if the restore continues after this log.
@@ -131,22 +217,7 @@ fn until_time(
         .iter()
         .rposition(Option::is_some)
         .map_or(0, |at| at + 1);
-    // From feature level 4 on, a command that changes auth or keyspaces ends with a timestamp
-    // record. Any keys that it changes, as when a keyspace is removed, come before that record.
-    let are_dated = later.is_some_and(|at| {
-        let rest = records[at..].iter();
-        rest.filter(|it| changed_at_ms(it).is_none())
-            .any(|it| dated_at_ms(it) == times[at])
-    });
-    let grants_access = |record: &Record<'_>| {
-        matches!(
-            record,
-            Record::Meta {
-                kind: MetaKind::Auth | MetaKind::Keyspace,
-                ..
-            }
-        )
-    };
+    let are_dated = later.is_some_and(|at| starts_dated_access_change(&records[at..]));
     if !are_dated && records[count..wanted.len()].iter().any(grants_access) {
         return Err(Unusable::Undated(
             "users, roles or keyspaces changed, and have no timestamps below feature level 4",

@@ -198,12 +198,13 @@ fn backup_record_keeps_the_source_timeline_of_restored_data() {
     let own = Record {
         timeline: Some(name(1, 1)),
         origin: first()[0].origin,
-        restored: None,
         behind_ms: Some(5),
+        ..Record::default()
     };
     assert_eq!(Record::parse(&format!("{own} later=word")), own);
-    let restored =
-        |timeline, revision| crate::restore::handover(timeline, revision, 1).backup_record;
+    let restored = |timeline, revision| {
+        crate::restore::handover(timeline, revision, quorate_kv::Raise::By(1)).backup_record
+    };
     let twice = Record::parse(&format!("{own}{}{}", restored(None, 7), restored(None, 99)));
     assert_eq!(
         (twice.timeline, twice.restored, twice.behind_ms),

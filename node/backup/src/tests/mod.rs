@@ -212,7 +212,7 @@ fn restore_log_chain_skips_dead_ends_and_can_start_inside_a_log() {
 fn restore_starts_at_the_latest_snapshot_and_reads_only_needed_logs() {
     let all = [timeline(name(1, 1), &[2, 6], &[(1, 4), (4, 7), (7, 9)])];
     assert_eq!(planned(&all, Target::End), "6 [7, 9]");
-    assert_eq!(planned(&all, Target::Revision(2)), "2 []");
+    assert_eq!(planned(&all, Target::Revision(2)), "2 [4]");
     assert_eq!(planned(&all, Target::Revision(5)), "2 [4, 7]");
     assert_eq!(planned(&all, Target::Time(6500)), "6 [7]");
     assert!(planned(&all, Target::Revision(1)).contains("before the first point"));

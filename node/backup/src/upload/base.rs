@@ -77,7 +77,8 @@ pub(super) fn upload_kept(
 /// without a retention period, or while the cluster's time is uncertain.
 pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName, base: &Base) {
     let time = shared.handle.time();
-    let Some(retention_ms) = shared.settings.retention_ms.filter(|_| time.is_settled) else {
+    let retention_ms = shared.gate.retention_ms(&shared.record());
+    let Some(retention_ms) = retention_ms.filter(|_| time.is_settled) else {
         return;
     };
     let retention_ms = retention_ms.saturating_add(time.skew_ms.unsigned_abs());
@@ -179,6 +180,7 @@ fn put(shared: &Shared, archive: &Archive, name: &str, sealed: &bytes::Bytes) ->
     let mut attempts = 1;
     loop {
         shared.check_running()?;
+        shared.gate.check(&shared.known_record()?, archive)?;
         match archive.put(name, sealed.clone()) {
             // A write-once bucket rejects the retry of a request whose response was lost.
             Err(_) if attempts > 1 && archive.has(name) => return Ok(()),

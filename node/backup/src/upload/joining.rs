@@ -161,11 +161,6 @@ impl Uploader {
             random: self.shared.rng.lock().next_u64() as u32,
             is_encrypted: survey.archive.keys.writing().is_some(),
         };
-        if !name.is_encrypted && origin.parent.is_some_and(|it| it.is_encrypted) {
-            tracing::warn!(
-                "the backup is no longer encrypted, because this member has no key file"
-            );
-        }
         let origin = Some(Origin { unix_ms, ..origin });
         self.shared.change_record(seen, |record| {
             (record.timeline, record.origin, record.restored) = (Some(name), origin, None);

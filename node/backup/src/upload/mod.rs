@@ -8,6 +8,7 @@
 mod base;
 mod cut;
 mod frontier;
+mod gate;
 mod joining;
 mod report;
 mod uploader;
@@ -18,6 +19,7 @@ use crate::archive::{Archive, Opener};
 use crate::error::Error;
 use crate::names::{Base, KEPT};
 use crate::record::Record;
+use gate::{Declared, Declaring, Gate};
 use quorate_base::codec::{self, encoded};
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::{sleep, spawn, wait_for};
@@ -30,6 +32,7 @@ use quorate_storage::revision_log::{Hold, LogReader};
 use report::State;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use uploader::{BARRIER_TIMEOUT, Uploader};
@@ -41,6 +44,9 @@ const DURABLE_POLL: Duration = Duration::from_millis(20);
 const DURABLE_TIMEOUT_MS: u64 = 10_000;
 /// The age at which a leader's backup report is ignored. Leaders send one at least every 25 s.
 const REPORT_AGE_MS_MAX: u64 = 30_000;
+/// How long a request to accept a member's settings is valid. Its caller repeats it.
+const ACCEPT_MS: u64 = 5_000;
+const NO_DATA: &str = "this member has no data to upload, because it is stopping or being repaired";
 
 /// The sizes and periods that users do not set. Tests make them small.
 #[derive(Clone, Copy, Debug)]
@@ -111,7 +117,9 @@ struct Signals {
 struct Shared {
     settings: Backup,
     tuning: Tuning,
-    opener: Opener,
+    gate: Gate,
+    /// The monotonic time until which an administrator accepts this member's settings.
+    accepted_until_ms: AtomicU64,
     quota: Box<dyn Fn() -> Option<u64> + Send + Sync>,
     handle: Handle,
     hold: Arc<Hold>,
@@ -155,9 +163,10 @@ impl Archiver {
         let hold = setup.handle.backup_hold().cloned();
         let shared = Arc::new(Shared {
             hold: hold.expect("the member was started with the backup settings"),
+            gate: Gate::new(setup.opener, &setup.settings),
+            accepted_until_ms: AtomicU64::new(0),
             settings: setup.settings,
             tuning: setup.tuning,
-            opener: setup.opener,
             quota: setup.quota,
             handle: setup.handle,
             clock: setup.clock,
@@ -207,6 +216,16 @@ impl Archiver {
     /// Asks the leader to check the archive, unless it has just done so.
     pub fn refresh(&self) {
         self.shared.handle.request_backup_check();
+    }
+
+    /// Asks the cluster to take this member's settings, even if they weaken the encryption. Returns
+    /// whether it has them.
+    pub fn accept_settings(&self) -> bool {
+        let shared = &self.shared;
+        let until_ms = shared.now_ms() + ACCEPT_MS;
+        shared.accepted_until_ms.store(until_ms, Ordering::Relaxed);
+        let own = shared.gate.settings();
+        own.is_some() && shared.record().settings == own
     }
 
     /// Makes this member upload now, even as a follower, and then list the archive. A nonzero
@@ -322,26 +341,63 @@ impl Shared {
         }
     }
 
+    /// Opens the archive, unless this member's settings differ from the cluster's.
     fn open(&self) -> Result<Archive, Error> {
-        Ok((self.opener)()?.counted(&self.metrics))
+        Ok(self
+            .gate
+            .open(&self.known_record()?)?
+            .counted(&self.metrics))
+    }
+
+    fn declared(&self) -> Option<Declared> {
+        Some(Declared {
+            settings: self.gate.settings()?,
+            is_accepted: self.now_ms() < self.accepted_until_ms.load(Ordering::Relaxed),
+        })
+    }
+
+    /// Returns the members whose settings this member knows, starting with itself.
+    fn declaring(&self) -> Vec<Declaring> {
+        let status = self.handle.status();
+        let own = self.declared().map(|declared| (status.member_id, declared));
+        let peers = self.handle.peer_backup_settings(REPORT_AGE_MS_MAX);
+        let decode =
+            |(id, bytes): (u64, Arc<[u8]>)| Some((id, codec::Reader::new(&bytes, 0).read().ok()?));
+        let describe = |(id, declared)| {
+            let member = status.members.iter().find(|member| member.id == id)?;
+            Some(Declaring {
+                name: member.name.clone(),
+                is_voter: !member.learner,
+                declared,
+            })
+        };
+        let all = own.into_iter().chain(peers.into_iter().filter_map(decode));
+        all.filter_map(describe).collect()
     }
 
     /// Returns a report based on this member's own uploads.
     fn own_report(&self) -> Report {
         let reader = self.handle.reader();
         let digest = reader.map(|it| it.log().snapshotter().newest_mark().digest);
-        let behind_ms = self.record().behind_ms;
+        let record = self.record();
+        let behind_ms = record.behind_ms;
         let recorded_lag_ms =
             behind_ms.map_or(0, |it| self.handle.time().unix_ms.saturating_sub(it));
         let times = (self.now_ms(), self.settings.interval_ms, recorded_lag_ms);
-        let report = self.state.lock().report(digest, times);
+        let mut report = self.state.lock().report(digest, times);
+        if report.health == Health::Ok
+            && let Some(why) = gate::dissent(&record, &self.declaring())
+        {
+            report.health = Health::Misconfigured;
+            report.problem = Some(why);
+        }
         Report {
             settings: self.compared_settings(),
             ..report
         }
     }
 
-    /// Returns the settings that must be the same on every member.
+    /// Returns the settings that a follower compares with its leader's, as version 0.2.0 does.
     fn compared_settings(&self) -> (String, bool) {
         let url = self.settings.url.trim_end_matches('/');
         (url.to_owned(), self.settings.key_file.is_some())
@@ -357,8 +413,13 @@ impl Shared {
     }
 
     fn record(&self) -> Record {
-        let text = self.handle.reader().map(|it| it.backup_record());
-        Record::parse(&text.unwrap_or_default())
+        self.known_record().unwrap_or_default()
+    }
+
+    fn known_record(&self) -> Result<Record, Error> {
+        let text = self.handle.backup_record();
+        let text = text.ok_or_else(|| Error::Member(NO_DATA.to_owned()))?;
+        Ok(Record::parse(&text))
     }
 
     /// Changes and returns the replicated backup record. Fails if another leader has started a
@@ -415,7 +476,7 @@ impl Shared {
         let why = match self.handle.reader() {
             Some(reader) if !reader.alarms().contains(&corrupt) => return Ok(reader),
             Some(_) => "a CORRUPT alarm names this member, so it uploads nothing. Replace it",
-            None => "this member has no data to upload, because it is stopping or being repaired",
+            None => NO_DATA,
         };
         Err(Error::Member(why.to_owned()))
     }

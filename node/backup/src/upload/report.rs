@@ -28,7 +28,8 @@ pub enum Health {
     Denied,
     /// The bucket fails for another reason.
     Unreachable,
-    /// The credentials, the CA or the keys are missing or invalid, or another cluster uses the URL.
+    /// The credentials, the CA or the keys are missing or invalid, a member has other settings
+    /// than the cluster, or another cluster uses the URL.
     Misconfigured,
 }
 
@@ -106,7 +107,7 @@ impl Report {
 
     /// Adapts the leader's report for a follower with `settings`, `age_ms` after it arrived.
     pub(super) fn relayed(mut self, age_ms: u64, settings: &(String, bool)) -> Self {
-        if self.settings != *settings {
+        if self.settings != *settings && self.health != Health::Misconfigured {
             let [theirs, ours] = [&self.settings, settings].map(|(url, is_encrypted)| {
                 format!(
                     "{url} {} encryption",

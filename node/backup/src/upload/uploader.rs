@@ -11,6 +11,7 @@
 use super::base;
 use super::cut::{Relation, cut, relation};
 use super::frontier::{Frontier, Writer};
+use super::gate;
 use super::joining::{Survey, conflict};
 use super::report::Problem;
 use super::{Shared, Signals};
@@ -18,6 +19,8 @@ use crate::archive::Archive;
 use crate::catalog::{Catalog, Timeline};
 use crate::error::Error;
 use crate::names::{Base, Point, Position, TimelineName};
+use crate::record::Settings;
+use quorate_base::codec::encoded;
 use quorate_base::env::threads::{spawn, wait_for};
 use quorate_kv::CLOCK_TOLERANCE_MS;
 use quorate_member::Role;
@@ -33,6 +36,8 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 /// How often the thread checks the member's role.
 const POLL: Duration = Duration::from_millis(250);
 pub(super) const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the member reads its key file, to report its settings to the leader.
+const DECLARE_MS: u64 = 1_000;
 /// The longest pause before a failed upload is retried, even if the upload interval is longer.
 const RETRY_MS: u64 = 5_000;
 /// The longest pause after a failed base upload. Each attempt copies up to one segment file.
@@ -62,6 +67,7 @@ pub(super) struct Uploader {
     survey_ms: u64,
     pub base_ms: u64,
     refresh_ms: u64,
+    declare_ms: u64,
 }
 
 impl Uploader {
@@ -82,6 +88,7 @@ impl Uploader {
             survey_ms: 0,
             base_ms: 0,
             refresh_ms: 0,
+            declare_ms: 0,
         }
     }
 
@@ -95,6 +102,7 @@ impl Uploader {
             if signals.is_closing {
                 return self.hand_over();
             }
+            self.declare_settings();
             self.step(signals);
         }
     }
@@ -114,6 +122,46 @@ impl Uploader {
             .set_quota((shared.quota)(), reader.sizes().in_use);
         let held_bytes = reader.log().held_bytes(shared.hold.archived());
         shared.state.lock().held_bytes = held_bytes;
+    }
+
+    fn declare_settings(&mut self) {
+        let shared = &self.shared;
+        if shared.now_ms() >= self.declare_ms {
+            self.declare_ms = shared.now_ms() + DECLARE_MS;
+            // The next upload reports the error.
+            drop(shared.gate.reload());
+        }
+        if let Some(declared) = shared.declared() {
+            shared.handle.set_backup_settings(encoded(&declared).into());
+        }
+    }
+
+    /// Returns whether this leader should record `own` as the cluster's settings.
+    fn adopts(&self, own: &Settings) -> bool {
+        let shared = &self.shared;
+        let members = Arc::clone(&shared.handle.status().members);
+        let voters = members.iter().filter(|member| !member.learner).count();
+        gate::adopts(&shared.record(), own, &shared.declaring(), voters)
+    }
+
+    fn adopt_settings(&mut self) -> Result<(), Error> {
+        let own = self.shared.gate.reload()?;
+        // Check again after the barrier, because an earlier leader may have changed the record.
+        if self.adopts(&own) && self.has_passed_barrier() && self.adopts(&own) {
+            let key = format!("{:016x}", own.key);
+            let url = own.url.clone();
+            let seen = self.shared.record();
+            self.shared
+                .change_record(&seen, |record| record.adopt(own))?;
+            tracing::info!(url, key, "recorded the backup settings of the cluster");
+            self.survey_ms = 0;
+        }
+        Ok(())
+    }
+
+    fn has_passed_barrier(&self) -> bool {
+        let barrier = self.shared.handle.read_barrier();
+        wait_for(&mut pin!(barrier), BARRIER_TIMEOUT) == Some(Ok(()))
     }
 
     fn step(&mut self, signals: Signals) {
@@ -208,7 +256,8 @@ impl Uploader {
                 .into_iter()
                 .rfind(|it| writer.wrote(*it)),
         };
-        let Some(name) = name else {
+        let is_encrypted = archive.keys.writing().is_some();
+        let Some(name) = name.filter(|it| it.is_encrypted == is_encrypted) else {
             return Ok(None);
         };
         let known = known.filter(|it| it.timeline == name).map(|it| it.end);
@@ -237,6 +286,7 @@ impl Uploader {
         let Some((writer, log)) = self.source.clone() else {
             return Ok(());
         };
+        self.adopt_settings()?;
         let archive = self.shared.open()?;
         let mut is_due = now_ms >= self.survey_ms || self.frontier.is_none();
         // A client waits for a listing that shows its writes, so the upload comes first.
@@ -305,14 +355,11 @@ impl Uploader {
     /// Performs a read barrier. Returns whether `log` has everything committed before the call.
     pub fn pass_barrier(&mut self, log: &LogReader) -> Result<bool, Error> {
         let unix_ms = self.shared.unix_ms();
-        let passed = wait_for(
-            &mut pin!(self.shared.handle.read_barrier()),
-            BARRIER_TIMEOUT,
-        );
+        let passed = self.has_passed_barrier();
         let index = self.shared.await_durable(log)?;
         // A Raft snapshot from another leader may have replaced the revision log behind `log`.
         let current = self.shared.handle.reader().map(|reader| reader.log());
-        let has_passed = passed == Some(Ok(())) && current.is_some_and(|it| it.is_same(log));
+        let has_passed = passed && current.is_some_and(|it| it.is_same(log));
         if has_passed {
             self.covered = Some((index, unix_ms));
         }
@@ -341,6 +388,10 @@ impl Uploader {
             self.shared.check_running()?;
             let (end, now_ms) = (frontier.end, self.shared.unix_ms());
             let cut = cut(log, end, self.place, tuning.log_bytes, now_ms)?;
+            // The cut may have records from after a change of the key.
+            self.shared
+                .gate
+                .check(&self.shared.known_record()?, archive)?;
             // Stop once a newer timeline exists: more uploads would make the old one look active.
             self.named = self.shared.record().timeline.or(self.named);
             let is_current = self.named.is_none_or(|it| it == frontier.timeline);
@@ -429,9 +480,7 @@ impl Uploader {
         let archive = self.shared.open()?;
         self.shared.await_durable(&log)?;
         if self.frontier.is_none() {
-            let is_encrypted = archive.keys.writing().is_some();
-            let listed = self.list_own(&archive, writer, None)?;
-            self.frontier = listed.filter(|it| it.timeline.is_encrypted == is_encrypted);
+            self.frontier = self.list_own(&archive, writer, None)?;
             self.place = None;
         }
         self.upload(&archive, &log, true).map(drop)

@@ -1,6 +1,6 @@
 //! The state that survives a keyspace's move or removal: identity, mod revisions and tombstones.
 
-use super::{ClientCredentials, Keyspace, KeyspaceError};
+use super::{ClientCredentials, Keyspace, KeyspaceError, Restoring};
 use crate::auth::AuthError;
 use crate::error::Error;
 use crate::types::Revision;
@@ -17,6 +17,8 @@ pub struct Lineage {
     pub origins: Origins,
     /// The credentials that a move has brought. They are kept only until the activation.
     pub credentials: Option<Arc<ClientCredentials>>,
+    /// The restore that has started to change the keys. The keyspace cannot move until it ends.
+    pub restoring: Option<Restoring>,
 }
 
 /// Encodes nothing. A `Lineage` is stored in separate records, to keep the keyspace format stable.

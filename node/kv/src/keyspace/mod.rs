@@ -19,7 +19,7 @@ pub use credentials::{ClientCredentials, Credential};
 pub use export::Changes;
 pub(crate) use lineage::identity_of;
 pub use lineage::{Lineage, Origins, Tombstone};
-pub use moves::{Entry, MoveStep, Page, Stage};
+pub use moves::{Entry, MoveStep, Page, Restoring, Stage};
 pub use routes::{Partition, RouteChange, Routing, Span, Table};
 pub(crate) use rows::{Row, Rows};
 pub use types::*;
@@ -148,7 +148,8 @@ impl Keyspaces {
         id <= self.generation && self.get(name).is_none_or(|it| it.id != id)
     }
 
-    pub(crate) fn of_key(&self, key: &[u8]) -> Option<&Arc<Keyspace>> {
+    /// Returns the keyspace that has a stored key.
+    pub fn of_key(&self, key: &[u8]) -> Option<&Arc<Keyspace>> {
         let keyspace = self.get(std::str::from_utf8(owner_of(key)?).ok()?)?;
         keyspace.strip(key).map(|_| keyspace)
     }

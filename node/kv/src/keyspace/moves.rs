@@ -61,7 +61,16 @@ pub struct Page {
     pub lease_span: Option<(LeaseId, LeaseId)>,
 }
 
-/// One step of a move.
+/// A restore of a keyspace's keys that has not finished.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restoring {
+    /// The revision that is restored, in this cluster or in an archive.
+    pub revision: Revision,
+    /// The client's description of its request, which the state machine does not read.
+    pub request: String,
+}
+
+/// One step of a move, an import or a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MoveStep {
     /// Creates an empty target keyspace, or empties an existing one.
@@ -121,6 +130,8 @@ pub enum MoveStep {
         /// The unrelated users of this cluster that clients of the same name may replace.
         adopted: BTreeSet<Arc<str>>,
     },
+    /// Starts or ends a restore, during which an active keyspace rejects its clients.
+    Restore(Option<Restoring>),
 }
 
 codec! {
@@ -133,6 +144,7 @@ codec! {
 
     struct Entry { key, value, created, version, lease }
     struct Page { entries, leases, lease_span }
+    struct Restoring { revision, request }
 
     enum MoveStep {
         0 = Prepare { revision, progress },
@@ -146,6 +158,7 @@ codec! {
         8 = ImportExact { page, modified, progress },
         9 = Serve { above },
         10 = Bind { credentials, adopted },
+        11 = Restore(restoring),
     }
 }
 

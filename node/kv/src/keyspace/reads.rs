@@ -43,6 +43,17 @@ impl Reader {
         usage(&self.shared.state.read(), keyspace)
     }
 
+    /// Returns the number and the size of all keys, as a keyspace's quota would count them.
+    pub fn live_total(&self) -> Usage {
+        live_keys(&self.shared.state.read(), &[], None)
+    }
+
+    /// Returns the bytes that a stored key counts toward a quota, or 0 if it does not exist.
+    pub fn live_bytes(&self, key: &[u8]) -> u64 {
+        let end = [key, &[0]].concat();
+        live_keys(&self.shared.state.read(), key, Some(&end)).bytes
+    }
+
     /// Returns the disk space and memory that a keyspace uses, in logarithmic time.
     pub fn footprint(&self, keyspace: &Keyspace) -> Footprint {
         let state = self.shared.state.read();
@@ -80,15 +91,20 @@ impl Reader {
 
 fn usage(state: &State, keyspace: &Keyspace) -> Usage {
     let all = keyspace.keys();
-    let (end, leases) = (all.end(), state.leases.count_owned(keyspace.id));
-    let mut usage = Usage {
-        keys: 0,
+    let keys = live_keys(state, all.start(), all.end().as_deref());
+    let leases = state.leases.count_owned(keyspace.id);
+    Usage {
         leases,
-        bytes: leases * LEASE_BYTES,
-    };
+        bytes: keys.bytes + leases * LEASE_BYTES,
+        ..keys
+    }
+}
+
+fn live_keys(state: &State, from: &[u8], end: Option<&[u8]>) -> Usage {
+    let mut usage = Usage::default();
     let survey = Survey {
-        from: all.start(),
-        end: end.as_deref(),
+        from,
+        end,
         // At the highest revision, every subtree's totals are valid, so few keys are visited.
         revision: i64::MAX,
         takes_sums: true,

@@ -1,6 +1,6 @@
 //! The revision log records that store keyspaces, and how they are loaded at startup.
 
-use super::{ClientCredentials, Keyspace, Keyspaces, Tombstone};
+use super::{ClientCredentials, Keyspace, Keyspaces, Restoring, Tombstone};
 use crate::rebuild::{decode_row, decode_unless_gone};
 use crate::types::Revision;
 use quorate_base::codec::{DecodeError, codec};
@@ -19,6 +19,8 @@ pub(crate) enum Row {
     Tombstone(Arc<str>),
     /// The credentials that a move has brought for the keyspace with this ID.
     Credentials(u64),
+    /// The unfinished restore of the keyspace with this ID.
+    Restoring(u64),
 }
 
 codec! {
@@ -29,6 +31,7 @@ codec! {
         3 = Origins(id, first),
         4 = Tombstone(client),
         5 = Credentials(id),
+        6 = Restoring(id),
     }
 }
 
@@ -41,6 +44,7 @@ pub(crate) struct Rows {
     origins: BTreeMap<(u64, Revision), Arc<Vec<Revision>>>,
     tombstones: BTreeMap<Arc<str>, Tombstone>,
     credentials: BTreeMap<u64, Arc<ClientCredentials>>,
+    restores: BTreeMap<u64, Restoring>,
 }
 
 impl Rows {
@@ -54,6 +58,7 @@ impl Rows {
             }
             Row::Tombstone(client) => set(&mut self.tombstones, client, decode_unless_gone(row)?),
             Row::Credentials(id) => set(&mut self.credentials, id, decode_unless_gone(row)?),
+            Row::Restoring(id) => set(&mut self.restores, id, decode_unless_gone(row)?),
         }
         Ok(())
     }
@@ -68,6 +73,7 @@ impl Rows {
             let (id, lineage) = (keyspace.id, &mut keyspace.lineage);
             lineage.identity = self.identities.get(&id).copied();
             lineage.credentials = self.credentials.get(&id).cloned();
+            lineage.restoring = self.restores.get(&id).cloned();
             let pages = self.origins.range((id, Revision(0))..(id + 1, Revision(0)));
             pages.for_each(|((_, first), page)| lineage.origins.add(*first, Arc::clone(page)));
             table.set(&name, Some(Arc::new(keyspace)));

@@ -233,6 +233,8 @@ pub enum KeyspaceError {
          move, or remove the copy that it has left"
     )]
     InMove(Arc<str>),
+    #[error("keyspace {0} is being restored: finish `quorate keyspace restore` first")]
+    Restoring(Arc<str>),
     #[error(
         "lease {:x} of the keyspace has the ID of another lease in this cluster: revoke one of \
          them, or wait until it expires",
@@ -289,6 +291,7 @@ impl KeyspaceOp {
             | MoveStep::ImportExact { .. }
             | MoveStep::Serve { .. } => FeatureLevel::LINEAGES,
             MoveStep::Bind { .. } => FeatureLevel::MOVED_CREDENTIALS,
+            MoveStep::Restore(_) => FeatureLevel::TENANT_RESTORES,
             _ => FeatureLevel::KEYSPACES,
         }
     }
@@ -355,8 +358,8 @@ impl Keyspace {
         match (&self.stage, self.settings.serving) {
             (Stage::Moved { endpoints, .. }, _) => Err(KeyspaceError::Moved(endpoints.clone())),
             (Stage::Filling { .. } | Stage::Frozen { .. }, _) => Err(KeyspaceError::Moving),
-            (Stage::Active, Serving::Suspended) => Err(KeyspaceError::Suspended),
-            (Stage::Active, Serving::Active) => Ok(()),
+            (Stage::Active, Serving::Active) if self.lineage.restoring.is_none() => Ok(()),
+            (Stage::Active, _) => Err(KeyspaceError::Suspended),
         }
     }
 

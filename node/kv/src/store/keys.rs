@@ -1,22 +1,16 @@
 //! Applies puts, deletes, transactions and compactions to the store.
 
-use super::{Stop, Store};
-use crate::command::{Command, Compact, Response};
+use super::{PendingLeap, Stop, Store};
+use crate::command::{Compact, Response};
 use crate::error::{Error, Fatal};
 use crate::keyspace::{Keyspace, Origins};
 use crate::provenance::Made;
 use crate::state::ResponsePin;
 use crate::txn::{self, Check, Run};
-use crate::types::{
-    DeleteRange, Put, REVISION_MAX, Revision, Txn, TxnOpResult, revision_after_restore,
-};
+use crate::types::{DeleteRange, Put, Revision, Txn, TxnOpResult};
 use crate::unread::Unread;
 use crate::walk::View;
-use bytes::Bytes;
 use quorate_storage::revision_log::Record;
-
-/// A dummy key that is written and then deleted to make a raised store revision durable.
-const LEAP_KEY: &[u8] = b"\0quorate/revision";
 
 impl Store {
     pub(super) fn put(
@@ -101,28 +95,8 @@ impl Store {
         state.made_ms = made.unix_ms;
         state.timeline.forget(wanted.0);
         drop(state);
+        self.end_pending_leap(PendingLeap::ByLeader);
         Ok((current, Response::Compact))
-    }
-
-    pub(super) fn raise_revision(&mut self, above: Revision, command: &Command) {
-        if self.revision() <= above.0 {
-            let key = Bytes::from_static(LEAP_KEY);
-            self.leap(&key, above.min(Revision(REVISION_MAX)), command);
-        }
-    }
-
-    /// Raises a restored store's revision above any that the original cluster can have reached, and
-    /// compacts so that watchers start over.
-    pub(super) fn leap_after_restore(&mut self, command: &Command) {
-        let above = revision_after_restore(Revision(self.revision()), command.stamp_ms);
-        self.leap(&Bytes::from_static(LEAP_KEY), above, command);
-        let compact = Compact {
-            revision: Revision(self.revision()),
-            physical: false,
-        };
-        let made = self.made(command);
-        assert!(self.compact(compact, made).is_ok(), "the revision is new");
-        self.await_leap(false);
     }
 
     /// Checks that a compaction is after the last one and not in the future. Returns the current

@@ -1,7 +1,7 @@
 //! Stores the identities, the mod revisions and the tombstones of keyspaces.
 
 use super::Store;
-use crate::keyspace::{Keyspace, Keyspaces, Row, Stage, TOMBSTONES_MAX, Tombstone};
+use crate::keyspace::{Keyspace, Keyspaces, Restoring, Row, Stage, TOMBSTONES_MAX, Tombstone};
 use crate::types::Revision;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log::MetaKind;
@@ -15,6 +15,14 @@ impl Store {
                 &Row::Identity(keyspace.id),
                 identity.as_ref(),
             );
+        }
+    }
+
+    pub(super) fn save_restoring(&mut self, keyspace: &mut Keyspace, restoring: Option<Restoring>) {
+        if keyspace.lineage.restoring != restoring {
+            let row = Row::Restoring(keyspace.id);
+            self.save_row(MetaKind::Keyspace, &row, restoring.as_ref());
+            keyspace.lineage.restoring = restoring;
         }
     }
 
@@ -36,6 +44,7 @@ impl Store {
 
     pub(super) fn forget_lineage(&mut self, keyspace: &mut Keyspace) {
         self.save_identity(keyspace, None);
+        self.save_restoring(keyspace, None);
         for first in std::mem::take(&mut keyspace.lineage.origins).pages() {
             self.save_row(
                 MetaKind::Keyspace,
@@ -71,10 +80,9 @@ impl Store {
         let stays =
             |client: &&Arc<str>| after.is_some_and(|it| it.settings.clients.contains(*client));
         for client in before.settings.clients.iter().filter(|it| !stays(it)) {
-            // A copy that never served leaves the name as it was before the move bound it.
-            if is_filling(&before)
-                && (table.tombstone(client).is_some() || before.brought(client).is_some())
-            {
+            // A copy that never served leaves the name as it was before it was bound.
+            let keeps_access = self.feature_level() >= FeatureLevel::MOVED_CREDENTIALS;
+            if is_filling(&before) && (keeps_access || table.tombstone(client).is_some()) {
                 continue;
             }
             let tombstone = Tombstone {

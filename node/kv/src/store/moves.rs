@@ -14,6 +14,9 @@ use quorate_raft::mark;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// The longest description of a restore.
+const REQUEST_BYTES_MAX: usize = 1024;
+
 impl Store {
     /// Rejects even root's writes to a keyspace that a move has made inactive. They would be lost.
     pub(super) fn check_not_moving(&self, op: &Op) -> Result<(), KeyspaceError> {
@@ -92,6 +95,7 @@ impl Store {
                 credentials,
                 adopted,
             } => self.bind_clients(table, &mut keyspace, credentials, adopted)?,
+            MoveStep::Restore(restoring) => self.save_restoring(&mut keyspace, restoring.clone()),
             MoveStep::Freeze => keyspace.stage = Stage::Frozen { move_id },
             MoveStep::Seal { endpoints, .. } => {
                 let endpoints = endpoints.clone();
@@ -146,7 +150,12 @@ impl Store {
             MoveStep::Import { .. } | MoveStep::Activate => !(is_target && is_exact),
             MoveStep::ImportExact { .. } => is_exact || !is_target,
             MoveStep::Serve { above } => above.0 <= REVISION_MAX,
+            MoveStep::Restore(Some(restoring)) => restoring.request.len() <= REQUEST_BYTES_MAX,
+            MoveStep::Freeze if keyspace.lineage.restoring.is_some() => {
+                return Err(KeyspaceError::Restoring(Arc::clone(&keyspace.name)));
+            }
             MoveStep::Bind { .. }
+            | MoveStep::Restore(None)
             | MoveStep::Freeze
             | MoveStep::Thaw
             | MoveStep::Seal { .. }
@@ -166,30 +175,12 @@ impl Store {
             MoveStep::Serve { .. } => {
                 is_target || matches!(keyspace.stage, Stage::Moved { move_id, .. } if move_id == id)
             }
-            MoveStep::Freeze => keyspace.stage == Stage::Active,
+            MoveStep::Freeze | MoveStep::Restore(_) => keyspace.stage == Stage::Active,
             MoveStep::Thaw => is_frozen,
             MoveStep::Seal { below, .. } => is_frozen && self.revision() < below.0,
         };
         let changed = || KeyspaceError::Changed(Arc::clone(&keyspace.name));
         is_expected.then_some(()).ok_or_else(changed)
-    }
-
-    /// Raises the store's revision to at least `revision`, and returns the new one. Only a record
-    /// makes a revision durable, so this writes and deletes the dummy key `key`.
-    pub(super) fn leap(&mut self, key: &Bytes, revision: Revision, command: &Command) -> Revision {
-        let (made, first) = (self.made(command), revision.0.max(self.revision() + 1));
-        for version in [1, 0] {
-            let mut change = self.change(made);
-            change.leap_to(first);
-            change.import(&Entry {
-                key: key.clone(),
-                created: Revision(first),
-                version,
-                ..Entry::default()
-            });
-            change.publish();
-        }
-        Revision(self.revision())
     }
 
     /// Makes a keyspace active, and gives each of its leases its whole TTL.

@@ -1,15 +1,20 @@
 //! A member's periodic tasks.
 //!
 //! Every member publishes its name and addresses. The leader also promotes learners that were added
-//! to become voters, and corrects the time. The tasks run on every tick and never read a clock.
+//! to become voters, corrects the time, and raises the revision of restored data. The tasks run on
+//! every tick and never read a clock.
 
 use crate::core::calls::{Origin, Requested};
 use crate::core::proposals::Waiter;
 use crate::core::{Core, PROMOTE_LAG_MAX};
 use crate::peer::{MemberChange, MemberRequest};
+use quorate_api::revisions::{Predecessor, first_revision, follows_clock};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::command::stamp;
-use quorate_kv::{CLOCK_TOLERANCE_MS, Caller, Command, MemberOp, Op, RequestId};
+use quorate_kv::{
+    CLOCK_TOLERANCE_MS, Caller, Command, Compact, MemberOp, Op, PendingLeap, REVISION_MAX,
+    RequestId, Revision,
+};
 use quorate_raft::{LogIndex, Term};
 use std::sync::Arc;
 
@@ -23,6 +28,8 @@ pub struct OwnProposals {
     publishing: Option<u64>,
     /// The Raft term of the last proposed time correction, and the future timestamp that it fixes.
     corrected: Option<(Term, u64)>,
+    /// The Raft term in which this member has proposed the revision of restored data.
+    leaped: Option<Term>,
 }
 
 impl OwnProposals {
@@ -31,6 +38,7 @@ impl OwnProposals {
             last_counter: OWN_COUNTERS | first_counter,
             publishing: None,
             corrected: None,
+            leaped: None,
         }
     }
 
@@ -87,6 +95,38 @@ impl Core {
         }
     }
 
+    /// Raises the revision of restored data, and compacts so that watchers start over.
+    pub(super) fn start_history(&mut self) {
+        let term = self.raft.term();
+        let is_due = self.store.pending_leap() == Some(PendingLeap::ByLeader);
+        // An earlier leader's entries may do the same, so wait until they are applied.
+        if !is_due || !self.leads() || self.applied().term != term || self.own.leaped == Some(term)
+        {
+            return;
+        }
+        let known = self.store.reader().revision().0;
+        let now_ms = self.time.unix_ms();
+        let first = first_revision(Predecessor::Lost(known), now_ms);
+        let first = first.min(REVISION_MAX).max(known + 1);
+        let compact = Compact {
+            // A leap takes two revisions.
+            revision: Revision(first + 1),
+            physical: false,
+        };
+        if self.append_own(Op::RaiseRevision(Revision(first)))
+            && self.append_own(Op::Compact(compact))
+        {
+            self.own.leaped = Some(term);
+            if !follows_clock(known, now_ms) {
+                tracing::warn!(
+                    revision = first,
+                    "the restored revision is ahead of the clock, or the clock is wrong. To restore \
+                     an earlier snapshot later, give the cluster's revision as --min-revision"
+                );
+            }
+        }
+    }
+
     /// Appends a command on the leader, without queueing or forwarding it. Returns whether it did.
     pub(super) fn append_own(&mut self, op: Op) -> bool {
         let mut command = self.own_command(0, &Caller::NODE, op);
@@ -109,8 +149,7 @@ impl Core {
             // During a repair, publish even if nothing changed. Applying this member's own entry
             // proves that the repair is complete.
             Some(_) | None if self.wants_proof() => {}
-            // A restore raises the revision only with the next applied command, so propose one.
-            Some(_) if self.store.awaits_leap() => {}
+            Some(_) if self.store.pending_leap() == Some(PendingLeap::AtFirstCommand) => {}
             Some(_) | None => return,
         }
         let op = MemberOp::Publish {

@@ -434,6 +434,7 @@ impl Core {
         }
         self.expire_calls(ms_max);
         self.tick_feature_level(ms_max, &timeout);
+        self.start_history();
         self.promote_late_voter();
         self.undo_stalled_moves();
         self.propose_own();

@@ -41,6 +41,7 @@ impl Core {
             PeerMessage::Pong { .. }
             | PeerMessage::Time { .. }
             | PeerMessage::BackupReport { .. }
+            | PeerMessage::BackupSettings { .. }
             | PeerMessage::BackupCheck => {}
             PeerMessage::Resources { report } => self.hear_resources(from, report),
             PeerMessage::Serving { report } => self.hear_serving(from, report),
@@ -91,6 +92,13 @@ impl Core {
         for peer in Vec::from_iter(self.connected.keys().copied()) {
             let report = Arc::clone(report);
             self.send_if_understood(peer, PeerMessage::BackupReport { report });
+        }
+    }
+
+    /// Sends this follower's backup settings to the leader.
+    pub fn share_backup_settings(&mut self, settings: Arc<[u8]>) {
+        if let Some(leader) = self.raft.leader().filter(|it| self.speaks(it.0, 7)) {
+            self.send(leader.0, PeerMessage::BackupSettings { settings });
         }
     }
 

@@ -54,7 +54,12 @@ impl Driver {
             if let Some(report) = reporter.and_then(|it| it()) {
                 self.core.share_backup_report(&report);
             }
-        } else if std::mem::take(&mut reports.is_wanted) {
+            return;
+        }
+        if let Some(settings) = reports.own_settings.clone() {
+            self.core.share_backup_settings(settings);
+        }
+        if std::mem::take(&mut reports.is_wanted) {
             self.core.ask_for_backup_check();
         }
     }

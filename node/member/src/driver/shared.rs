@@ -64,17 +64,30 @@ pub struct Shared {
 /// Returns the encoded state of this member's continuous backup.
 pub type BackupReporter = Arc<dyn Fn() -> Option<Arc<[u8]>> + Send + Sync>;
 
-/// The backup status reports that the leader sends to its followers, as opaque bytes.
+/// What the members tell each other about the backup, as opaque bytes.
 #[derive(Default)]
 pub struct BackupReports {
     pub own: Option<BackupReporter>,
     /// The last report that has arrived, with its sender and the monotonic time.
     pub heard: Option<(u64, u64, Arc<[u8]>)>,
+    /// This member's backup settings, which it sends to its leader.
+    pub own_settings: Option<Arc<[u8]>>,
+    /// The last backup settings that each peer has sent, with the monotonic time.
+    pub settings: std::collections::BTreeMap<u64, (u64, Arc<[u8]>)>,
+    /// The replicated backup record when the member stopped, for its last upload.
+    pub last_record: Option<String>,
     /// A client wants the archive checked. A follower passes this on to the leader.
     pub is_wanted: bool,
 }
 
 impl Shared {
+    /// Withdraws the reader of a member that stops.
+    pub fn close_state(&self) {
+        let record = self.reader.load().as_ref().map(|it| it.backup_record());
+        self.backup_reports.lock().last_record = record;
+        self.reader.store(None);
+    }
+
     pub fn publish(&self, status: MemberStatus) {
         let serving = status.serving;
         self.status.store(Arc::new(status));

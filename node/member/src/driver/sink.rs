@@ -169,6 +169,10 @@ impl Sink for PeerSink {
                     let heard = (from, shared.now_ms(), Arc::clone(report));
                     shared.backup_reports.lock().heard = Some(heard);
                 }
+                PeerMessage::BackupSettings { settings } => {
+                    let heard = (shared.now_ms(), Arc::clone(settings));
+                    shared.backup_reports.lock().settings.insert(from, heard);
+                }
                 PeerMessage::BackupCheck => shared.backup_reports.lock().is_wanted = true,
                 _ => {
                     self.check_forward(from, message);

@@ -58,7 +58,7 @@ fn adopt(
     disk: &Arc<dyn Disk>,
     dir: &mut DataDir,
     seen: &mut PeersSeen,
-    mut store: Store,
+    store: Store,
     new: &NewMember,
     how: &Handover,
 ) -> Result<(Wal, Recovered), LifecycleError> {
@@ -81,8 +81,7 @@ fn adopt(
         membership_index: index,
     };
     let level = store.feature_level();
-    store.await_leap(how.follows_clock);
-    store.hand_to_new_cluster(&first, context, how.bump, &how.backup_record)?;
+    store.hand_to_new_cluster(&first, context, how.raise, &how.backup_record)?;
     let options = WalOptions::new(dir.directory_id(), dir.incarnation());
     let (mut wal, mut recovered) = Wal::open(Arc::clone(disk), WAL_DIR, options)?;
     recovered.hard_state = HardState { term, vote: None };

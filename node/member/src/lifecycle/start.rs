@@ -11,7 +11,8 @@ use crate::lifecycle::directory::Directory;
 use crate::lifecycle::error::LifecycleError;
 use crate::transport::Local;
 use quorate_base::env::Disk;
-use quorate_raft::{Config, Node, Repair};
+use quorate_base::feature_level::FeatureLevel;
+use quorate_raft::{Config, Node, Repair, Term};
 use quorate_storage::space::catchup_bytes_max;
 use quorate_storage::{Identity, PeerAddresses};
 use std::sync::Arc;
@@ -48,6 +49,10 @@ impl Lifecycle {
         let cleanup_at = (!leftovers(&*history_disk)?.is_empty()).then_some(log_found);
         let lacks_state = restored.repair == Some(Repair::State);
         (self.shared.lacks_state).store(lacks_state, Ordering::Release);
+        // Only data from etcd has a snapshot from before the first election, which starts term 2.
+        // No older version has run on it.
+        let is_imported = restored.snapshot.last.term == Term(1) && last.is_none();
+        self.has_created_cluster |= is_imported && level == FeatureLevel::FIRST;
         let seed = self.env.rng.next_u64();
         let raft = Node::new(self.raft_config(&identity, seed), restored)
             .map_err(LifecycleError::Contradiction)?;
@@ -74,7 +79,7 @@ impl Lifecycle {
             Ok(()) => self.shared.turns.run(Box::new(driver)),
             Err(ended) => ended,
         };
-        self.shared.reader.store(None);
+        self.shared.close_state();
         Ok(ended)
     }
 

@@ -291,6 +291,10 @@ pub(crate) enum PeerMessage {
     },
     /// Asks the leader to check the backup archive. It needs protocol 6.
     BackupCheck,
+    /// A follower's backup settings, which it sends with each ping. It needs protocol 7.
+    BackupSettings {
+        settings: Arc<[u8]>,
+    },
     /// The sender's disk health and memory limit, sent after each ping. It needs protocol 6.
     Resources {
         report: ResourceReport,
@@ -331,6 +335,7 @@ impl PeerMessage {
             // These messages need a recent protocol, and the peer may reconnect as an older
             // version.
             Self::Serving { .. }
+            | Self::BackupSettings { .. }
             | Self::CheckForwards { .. }
             | Self::ForwardRefused {
                 why: ForwardRefusal::Lost,

@@ -40,6 +40,7 @@ codec! {
         26 = Resources { report },
         27 = Serving { report },
         28 = CheckForwards { term, first, last },
+        29 = BackupSettings { settings },
     }
 
     enum ForwardRefusal {

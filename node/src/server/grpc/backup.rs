@@ -19,6 +19,9 @@ pub async fn answer(call: Call<'_>, rpc: Rpc, message: Bytes) -> Result<Bytes, S
         Rpc::BackupKeep => keep(call, message).await,
         Rpc::BackupWait => {
             let request: pb::WaitRequest = decode(message)?;
+            if request.accept_settings {
+                call.accept_backup_settings().await?;
+            }
             encode(&state(call.await_backup(request.new_base).await?))
         }
         _ => {

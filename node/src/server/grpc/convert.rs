@@ -4,7 +4,7 @@
 //!
 //! Must not know: sockets, how the values are used.
 
-use crate::service::{Member, MemberStatus, Role, Standing};
+use crate::service::{Code, Member, MemberStatus, Role, Standing, Status};
 use kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeResult, Interval, KeyChange,
     KeyValue, LeaseId, Put, PutResult, RangeRequest, RangeResult, Revision, SortOrder, SortTarget,
@@ -15,6 +15,7 @@ use quorate_api::etcdserverpb::compare::TargetUnion;
 use quorate_api::etcdserverpb::{request_op, response_op};
 use quorate_api::history::v1 as history;
 use quorate_api::limits::{ETCD_STORAGE_VERSION, ETCD_VERSION};
+use quorate_api::moment::shown;
 use quorate_api::mvccpb;
 use quorate_kv as kv;
 
@@ -204,6 +205,19 @@ pub fn member(member: &Member) -> pb::Member {
         // A member that was added as a voter is promoted automatically, so it is shown as a voter.
         is_learner: member.learner && !member.becomes_voter,
     }
+}
+
+/// Returns the error for a revision inside a leap.
+pub fn skipped(revision: i64, leap: quorate_kv::Skipped) -> Status {
+    let [before, after] = [leap.before, leap.after].map(|(revision, unix_ms)| match unix_ms {
+        0 => format!("revision {revision}"),
+        _ => format!("{} (revision {revision})", shown(unix_ms)),
+    });
+    let why = format!(
+        "quorate: revision {revision} never existed, because the cluster went from {before} to \
+         {after}. Choose one of those, or an RFC 3339 time"
+    );
+    Status::new(Code::OutOfRange, why)
 }
 
 pub fn change(change: &KeyChange) -> history::Change {

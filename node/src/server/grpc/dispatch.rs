@@ -251,6 +251,13 @@ async fn provenance(
     match rpc {
         Rpc::RevisionAt => {
             let request: history::RevisionAtRequest = decode(message)?;
+            if let revision @ 1.. = request.revision {
+                if let Some(leap) = call.skipped(Revision(revision)).await? {
+                    return Err(convert::skipped(revision, leap));
+                }
+                let unix_ms = 0;
+                return encode(&history::RevisionAtResponse { revision, unix_ms });
+            }
             let moment = match request.ago_ms {
                 0 => Moment::At(request.unix_ms),
                 ago_ms => Moment::Ago(ago_ms),

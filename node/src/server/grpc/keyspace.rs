@@ -193,5 +193,9 @@ fn keyspace(listed: &Listed, cluster_id: u64) -> pb::Keyspace {
         used_bytes: usage.bytes,
         compact_revision: keyspace.compacted.0.max(0),
         credentials: None,
+        restoring: keyspace.lineage.restoring.as_ref().map(|it| pb::Restoring {
+            revision: it.revision.0,
+            request: it.request.clone(),
+        }),
     }
 }

@@ -10,7 +10,7 @@ use quorate_api::keyspace::v1::move_request::Step;
 use quorate_api::routes::check_endpoints;
 use quorate_kv::keyspace::{
     Changes, ClientCredentials, Credential, Entry, Keyspace, KeyspaceError, KeyspaceOp, MoveStep,
-    Page,
+    Page, Restoring,
 };
 use quorate_kv::{self as kv, LeaseId, Reader, Revision};
 use std::sync::Arc;
@@ -69,7 +69,6 @@ fn read(
 
 /// Serves the `Move` call, which runs one step of a keyspace's move to another cluster.
 pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveResponse, Status> {
-    let encoded = |at: Option<pb::Progress>| Bytes::from(at.unwrap_or_default().encode_to_vec());
     let mut bytes = 0;
     let step = match request.step {
         None => return Err(call.invalid_change(KeyspaceError::InvalidStep).await),
@@ -81,28 +80,19 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
                 identity => MoveStep::PrepareExact { identity, progress },
             }
         }
-        Some(Step::Import(import)) => {
-            let is_exact = import.progress.as_ref().is_some_and(|it| it.exact);
-            let message = import.page.unwrap_or_default();
-            let modified = message
-                .entries
-                .iter()
-                .map(|it| Revision(it.mod_revision))
-                .collect();
-            let (page, progress) = (page(message), encoded(import.progress));
-            match is_exact {
-                true => MoveStep::ImportExact {
-                    page,
-                    modified,
-                    progress,
-                },
-                false => MoveStep::Import { page, progress },
-            }
-        }
+        Some(Step::Import(import)) => import_step(import),
         Some(Step::Serve(serve)) => {
-            let floor = serve.above_all.then(|| call.unreached_revision());
-            let above = Revision(serve.above_revision).max(floor.unwrap_or_default());
+            let known = serve.above_revision;
+            let floor = serve.above_all.then(|| call.unreached_revision(known));
+            let above = Revision(known).max(floor.unwrap_or_default());
             MoveStep::Serve { above }
+        }
+        Some(Step::Restore(restore)) => {
+            bytes = restore.bytes;
+            MoveStep::Restore(restore.restoring.map(|it| Restoring {
+                revision: Revision(it.revision),
+                request: it.request,
+            }))
         }
         Some(Step::Bind(bind)) => MoveStep::Bind {
             credentials: credentials(bind.credentials.unwrap_or_default()),
@@ -130,6 +120,25 @@ pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveRe
     };
     let generation = call.move_keyspace(op, bytes).await?.generation;
     Ok(pb::MoveResponse { generation })
+}
+
+fn encoded(progress: Option<pb::Progress>) -> Bytes {
+    Bytes::from(progress.unwrap_or_default().encode_to_vec())
+}
+
+fn import_step(import: pb::move_request::Import) -> MoveStep {
+    let is_exact = import.progress.as_ref().is_some_and(|it| it.exact);
+    let message = import.page.unwrap_or_default();
+    let modified = Vec::from_iter(message.entries.iter().map(|it| Revision(it.mod_revision)));
+    let (page, progress) = (page(message), encoded(import.progress));
+    match is_exact {
+        true => MoveStep::ImportExact {
+            page,
+            modified,
+            progress,
+        },
+        false => MoveStep::Import { page, progress },
+    }
 }
 
 fn credentials(message: pb::Credentials) -> ClientCredentials {

@@ -18,7 +18,7 @@ mod view;
 pub(super) use departures::Tenancy;
 pub(crate) use listing::Listed;
 pub(super) use routes::{departure, rejection};
-pub(super) use tenant::{Cost, Pending, Prepaid, Tenant, Tenants};
+pub(super) use tenant::{Cost, Pending, Prepaid, Puts, Tenant, Tenants};
 
 use super::call::Call;
 use super::errors::{Code, Status};
@@ -91,6 +91,8 @@ fn described(op: &KeyspaceOp) -> Option<&'static str> {
             }
             MoveStep::Import { .. } | MoveStep::ImportExact { .. } => return None,
             MoveStep::Bind { .. } => "received the credentials of a keyspace's clients",
+            MoveStep::Restore(Some(_)) => "started to restore a keyspace",
+            MoveStep::Restore(None) => "ended the restore of a keyspace",
             MoveStep::Freeze => "froze a keyspace to move it",
             MoveStep::Thaw => "thawed a keyspace",
             MoveStep::Seal { .. } => "moved a keyspace to another cluster",

@@ -1,5 +1,6 @@
-//! The calls that move a keyspace between clusters. The caller decides the order of the steps.
+//! The calls that move, import or restore a keyspace. The caller decides the order of the steps.
 
+use super::share::missing_bytes;
 use crate::config::AutoCompaction;
 use crate::service::call::{Call, Service};
 use crate::service::errors::{Code, Status};
@@ -28,34 +29,74 @@ impl Call<'_> {
         self.client.offload(read).await
     }
 
-    /// Returns a revision that no cluster has reached: the microseconds since the Unix epoch.
-    pub(crate) fn unreached_revision(self) -> kv::Revision {
-        kv::revision_by(self.client.service.unix_ms())
+    /// Returns a revision above any that a lost cluster can have reached. It had reached `known`.
+    pub(crate) fn unreached_revision(self, known: i64) -> kv::Revision {
+        let handle = &self.client.service.handle;
+        let own = handle.reader().map_or(0, |it| it.revision().0);
+        handle.revision_after_loss(kv::Revision(known.max(own)))
     }
 
-    /// Runs one step of a keyspace move. `bytes` is the free space that the target cluster needs.
+    /// Runs one step of a move, an import or a restore. `bytes` is the size of the writes that the
+    /// step announces. They must fit before anything changes.
     pub async fn move_keyspace(self, op: KeyspaceOp, bytes: u64) -> Result<Arc<Keyspace>, Status> {
         let service = &self.client.service;
-        let needed = bytes.max(quota::cost(&Op::Keyspace(op.clone())));
-        let is_start = matches!(&op, KeyspaceOp::Move { step, .. } if matches!(**step, MoveStep::Prepare { .. } | MoveStep::PrepareExact { .. }));
-        self.manage_keyspace(op, || service.check_target(needed, is_start))
-            .await
+        let bytes = bytes.max(quota::cost(&Op::Keyspace(op.clone())));
+        let check = || match &op {
+            KeyspaceOp::Move { name, step, .. } => {
+                service.check_compaction_mode(step)?;
+                service.check_bulk_space(name, step, bytes)
+            }
+            _ => Ok(()),
+        };
+        self.manage_keyspace(op.clone(), check).await
     }
 }
 
 impl Service {
-    fn check_target(&self, bytes: u64, is_start: bool) -> Result<(), Status> {
+    fn check_compaction_mode(&self, step: &MoveStep) -> Result<(), Status> {
+        let is_start = matches!(
+            step,
+            MoveStep::Prepare { .. } | MoveStep::PrepareExact { .. }
+        );
         let compaction = *self.settings.auto_compaction().borrow();
-        let why = if is_start && matches!(compaction, AutoCompaction::Revision { .. }) {
-            "quorate: a move raises the revision of this cluster, so compaction by revision would \
-             discard all its history: set the auto-compaction mode to periodic"
-        } else if bytes > 0 && (self.is_memory_nearly_full() || self.shortage_for(bytes).is_some())
-        {
-            "quorate: the keyspace does not fit into the quota, the disk or the memory of this \
-             cluster: free space, or choose another cluster"
+        if is_start && matches!(compaction, AutoCompaction::Revision { .. }) {
+            let why = "quorate: a move raises the revision of this cluster, so compaction by \
+                       revision would discard all its history: set the auto-compaction mode to periodic";
+            return Err(Status::new(Code::FailedPrecondition, why));
+        }
+        Ok(())
+    }
+
+    /// Rejects a bulk change after which the keyspace would exceed its share of the cluster.
+    fn check_bulk_space(&self, name: &str, step: &MoveStep, bytes: u64) -> Result<(), Status> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        let reader = self.reader()?;
+        let table = reader.keyspaces();
+        let stored_bytes = table
+            .get(name)
+            .map_or(0, |it| reader.footprint(it).stored_bytes);
+        let missing_bytes = missing_bytes(self.free_bytes(&reader), stored_bytes, bytes);
+        let cause = if missing_bytes > 0 {
+            format!(
+                "it lacks {missing_bytes} bytes to store {bytes} more and leave room for the other tenants"
+            )
+        } else if self.is_memory_nearly_full() || self.shortage_for(bytes).is_some() {
+            "it is nearly full".to_owned()
         } else {
             return Ok(());
         };
+        let remedy = match step {
+            MoveStep::Restore(_) => {
+                "enlarge it, or free space without compacting the revision that you restore"
+            }
+            _ => "free space, or choose another cluster",
+        };
+        let why = format!(
+            "quorate: the keyspace does not fit into the quota, the disk or the memory of this \
+             cluster, because {cause}: {remedy}"
+        );
         Err(Status::new(Code::FailedPrecondition, why))
     }
 }

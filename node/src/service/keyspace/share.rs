@@ -27,9 +27,16 @@ impl Share {
     }
 }
 
+/// Returns the free space that a cluster lacks for a keyspace to be within its share after it has
+/// added `bytes`. Its quota does not count, because the quotas can add up to more than the cluster.
+pub(super) fn missing_bytes(free_bytes: u64, stored_bytes: u64, bytes: u64) -> u64 {
+    let left_bytes = stored_bytes.saturating_add(bytes).div_ceil(MULTIPLE);
+    bytes.saturating_add(left_bytes).saturating_sub(free_bytes)
+}
+
 impl Service {
-    /// Returns a keyspace's usage and current limit. The storage limit is never below its quota.
-    pub(super) fn share(&self, reader: &Reader, keyspace: &Keyspace) -> Share {
+    /// Returns the bytes that can be written until the quota or the disk is full.
+    pub(super) fn free_bytes(&self, reader: &Reader) -> u64 {
         let volume = self.handle.volume();
         let space = volume.space();
         // A disk that does not report its size has a total of 0.
@@ -37,11 +44,22 @@ impl Service {
             .then(|| space.free_bytes.saturating_sub(volume.reserve_bytes()));
         let quota_bytes = self.settings.quota_backend_bytes();
         let in_quota = quota_bytes.map(|quota| quota.saturating_sub(reader.sizes().in_use));
-        let free_bytes = on_volume
-            .into_iter()
-            .chain(in_quota)
-            .min()
-            .unwrap_or(u64::MAX);
+        let limits = on_volume.into_iter().chain(in_quota);
+        limits.min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns whether a keyspace may add a write of this size, whichever user sends it.
+    pub(super) fn is_within_share(&self, reader: &Reader, keyspace: &Keyspace, bytes: u64) -> bool {
+        // A full cluster is left to the cluster's quota check, which also raises the alarm. A large
+        // write must not get that far, because the alarm would stop the other tenants too.
+        let is_cluster_full = || self.shortage_for(bytes.min(SMALL_WRITE_BYTES)).is_some();
+        self.share(reader, keyspace).allows(bytes) && self.shortage_for(bytes).is_none()
+            || is_cluster_full()
+    }
+
+    /// Returns a keyspace's usage and current limit. The storage limit is never below its quota.
+    pub(super) fn share(&self, reader: &Reader, keyspace: &Keyspace) -> Share {
+        let free_bytes = self.free_bytes(reader);
         let memory = reader.memory();
         let used_memory = memory.bytes.saturating_sub(memory.spared_bytes);
         let free_memory = self.memory_limit().state_bytes.saturating_sub(used_memory);
@@ -54,5 +72,18 @@ impl Service {
                 memory_bytes: free_memory.saturating_mul(MULTIPLE),
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bulk_change_must_leave_an_eighth_of_the_keyspace_free() {
+        assert_eq!(missing_bytes(900, 0, 800), 0);
+        assert_eq!(missing_bytes(899, 0, 800), 1);
+        assert_eq!(missing_bytes(900, 800, 800), 100);
+        assert_eq!(missing_bytes(u64::MAX, 1, u64::MAX), 0);
     }
 }

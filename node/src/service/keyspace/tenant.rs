@@ -6,14 +6,13 @@
 use super::Scope;
 use super::departures::Connections;
 use super::rate::{Bucket, WAIT_NS_MAX};
-use super::share::SMALL_WRITE_BYTES;
 use crate::service::call::{Client, LONG_ANSWERS_MAX, Service};
 use crate::service::errors::{self, Status};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
 use quorate_base::env::locks::Mutex;
-use quorate_kv::Reader;
-use quorate_kv::keyspace::{Keyspace, Keyspaces};
+use quorate_kv::keyspace::{Keyspace, Keyspaces, ROOT_PREFIX};
+use quorate_kv::{Put, Reader, Txn, quota};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -61,11 +60,32 @@ pub(in crate::service) type Tenants = Mutex<BTreeMap<Arc<str>, Arc<Tenant>>>;
 
 /// The amounts by which a write may grow the store.
 #[derive(Clone, Copy, Default)]
-pub(in crate::service) struct Cost {
+pub(in crate::service) struct Cost<'a> {
     pub quota_bytes: u64,
+    pub puts: Puts<'a>,
     /// The size of the deleted ranges' start and end keys, which count as history but not as quota.
     pub bounds_bytes: u64,
     pub leases: u64,
+}
+
+/// The puts of a write. For a client of a keyspace, their keys have no prefix yet.
+#[derive(Clone, Copy, Default)]
+pub(in crate::service) enum Puts<'a> {
+    #[default]
+    None,
+    One(&'a Put),
+    Txn(&'a Txn),
+}
+
+impl Puts<'_> {
+    /// Adds up the sizes of the puts. For a transaction, it takes the larger branch.
+    fn sum(self, size: impl Fn(&Put) -> u64) -> u64 {
+        match self {
+            Self::None => 0,
+            Self::One(put) => size(put),
+            Self::Txn(txn) => quota::sum_of_puts(txn, &size),
+        }
+    }
 }
 
 /// Counts a write toward the quota until it is applied.
@@ -168,11 +188,15 @@ impl Scope {
     }
 
     /// Checks a write against the keyspace's quota, its share of the cluster, and its write rate.
+    /// Root's writes to a keyspace are limited only by its share.
     pub(in crate::service) async fn admit_write(
         &self,
         service: &Service,
-        cost: Cost,
+        cost: Cost<'_>,
     ) -> Result<Option<Pending>, Status> {
+        if self.0.is_none() {
+            return service.check_shares(cost.puts).map(|()| None);
+        }
         let bytes = cost.quota_bytes + cost.bounds_bytes;
         let Some((keyspace, tenant)) = self.0.as_ref().filter(|_| bytes > 0) else {
             return Ok(None);
@@ -272,13 +296,44 @@ fn watch_rate(service: &Service, keyspace: &Keyspace) -> u64 {
         .saturating_mul(RESPONSE_BYTES_PER_REQUEST)
 }
 
+/// Returns by how much less than its cost a write grows a keyspace, because it replaces values.
+fn replaced_bytes(reader: &Reader, keyspace: &Keyspace, puts: Puts<'_>) -> u64 {
+    let prefix = keyspace.prefix();
+    let growth = |put: &Put| {
+        let live_bytes = reader.live_bytes(&[&prefix[..], &put.key].concat());
+        quota::put_cost(put).saturating_sub(live_bytes)
+    };
+    puts.sum(quota::put_cost) - puts.sum(growth)
+}
+
 impl Service {
+    /// Checks the puts of an unconfined caller against the share of each keyspace that they change.
+    fn check_shares(&self, puts: Puts<'_>) -> Result<(), Status> {
+        let is_stored_key = |put: &Put| put.key.starts_with(ROOT_PREFIX.as_bytes());
+        if puts.sum(|put| is_stored_key(put).into()) == 0 {
+            return Ok(());
+        }
+        let reader = self.reader()?;
+        let table = reader.keyspaces();
+        let is_rejected = |put: &Put| {
+            table.of_key(&put.key).is_some_and(|keyspace| {
+                let is_own = |put: &Put| keyspace.strip(&put.key).is_some();
+                let bytes = puts.sum(|put| u64::from(is_own(put)) * quota::put_cost(put));
+                !self.is_within_share(&reader, keyspace, bytes)
+            })
+        };
+        match puts.sum(|put| is_rejected(put).into()) {
+            0 => Ok(()),
+            _ => Err(errors::keyspace_full()),
+        }
+    }
+
     /// Reserves space for a write. Returns `None` if it exceeds the keyspace's quota or fair share.
     fn reserve_space(
         &self,
         keyspace: &Keyspace,
         tenant: &Arc<Tenant>,
-        cost: Cost,
+        cost: Cost<'_>,
     ) -> Result<Option<Pending>, Status> {
         let (reader, bytes) = (self.reader()?, cost.quota_bytes);
         let added_bytes = bytes + tenant.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -290,14 +345,13 @@ impl Service {
         let quota_bytes = keyspace.settings.limits.quota_bytes;
         let is_within_quota = quota_bytes == 0 || bytes == 0 || {
             let usage = reader.usage(keyspace);
-            usage.bytes + added_bytes <= quota_bytes
+            let excess_bytes = (usage.bytes + added_bytes).saturating_sub(quota_bytes);
+            (excess_bytes == 0 || excess_bytes <= replaced_bytes(&reader, keyspace, cost.puts))
                 && (cost.leases == 0
                     || (usage.leases + cost.leases) * QUOTA_BYTES_PER_LEASE <= quota_bytes)
         };
         let is_within_share = bytes == 0 && cost.bounds_bytes <= FREE_BOUNDS_BYTES
-            || self.share(&reader, keyspace).allows(added_bytes + cost.bounds_bytes)
-            // A full cluster is left to the cluster's quota check, which also raises the alarm.
-            || self.shortage_for(bytes.min(SMALL_WRITE_BYTES)).is_some();
+            || self.is_within_share(&reader, keyspace, added_bytes + cost.bounds_bytes);
         Ok((is_within_quota && is_within_share).then_some(pending))
     }
 

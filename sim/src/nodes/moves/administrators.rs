@@ -212,6 +212,7 @@ fn relocate(
         is_wanted: is_wanted.unwrap_or(false),
         endpoints: Vec::new(),
         adopted_users: Vec::new(),
+        allows_long_revisions: false,
     };
     let [source, target] = links.get_disjoint_mut([from, to]).ok()?;
     let mover = Mover {

@@ -1,26 +1,22 @@
 //! `quorate snapshot save` and `export`: write a snapshot file of a cluster, or of stored data.
 
 use clap::Args;
-use quorate_api::client as api;
-use quorate_api::etcdserverpb::SnapshotRequest;
+use quorate_api::etcdserverpb::ResponseHeader;
+use quorate_api::revisions::{Predecessor, first_revision};
 use quorate_backup::restore::{self, Observer};
-use quorate_node::snapshot::{self, Extras, FORMAT_METADATA, Format, Store, write_etcd};
-use ring::digest::{Context, SHA256};
+use quorate_node::snapshot::{self, Extras, Format, Store, write_etcd};
 use serde_json::json;
-use std::error::Error;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use tokio::signal::unix::{SignalKind, signal};
-use tonic::metadata::MetadataValue;
 
+use super::download::{Stale, download};
 use super::part::Part;
 use super::source::{Found, Point, Source, failed};
-use crate::client::{Client, needing_root};
 use crate::commands::backup::archive::{self, AccessArgs};
 use crate::failure::Failure;
 use crate::options::{self, Common};
-use crate::output::{Printer, progress, size};
+use crate::output::{Printer, hex, size};
 
 #[derive(Args, Debug)]
 pub struct ExportArgs {
@@ -40,6 +36,8 @@ pub struct ExportArgs {
     #[arg(long, value_name = "DIR", requires = "from")]
     source_wal_dir: Option<PathBuf>,
     #[command(flatten)]
+    stale: Stale,
+    #[command(flatten)]
     point: Point,
     #[command(flatten)]
     access: AccessArgs,
@@ -49,15 +47,50 @@ fn parse_format(name: &str) -> Result<Format, &'static str> {
     Format::of_name(name).ok_or("it is neither etcd nor quorate")
 }
 
-pub async fn save(file: &Path, common: &Common) -> Result<(), Failure> {
-    let part = download(common, file, Format::Quorate).await?;
+/// The state that a file holds.
+#[derive(Clone, Copy, Debug)]
+pub struct Saved {
+    /// The ID of the running member that it was read from, if it is known.
+    pub member: Option<u64>,
+    /// A revision that the file includes. A running member may have added later ones.
+    pub revision: i64,
+    /// The highest revision that clients are known to have seen.
+    pub highest_revision: i64,
+}
+
+impl Saved {
+    pub const fn at(revision: i64) -> Self {
+        Self {
+            member: None,
+            revision,
+            highest_revision: revision,
+        }
+    }
+
+    const fn by(header: &ResponseHeader) -> Self {
+        Self {
+            member: Some(header.member_id),
+            ..Self::at(header.revision)
+        }
+    }
+
+    /// Prints the flags with which etcd starts above every revision that clients can have seen.
+    pub fn print_etcdutl_flags(self) {
+        let lost = Predecessor::Lost(self.highest_revision);
+        let bump = first_revision(lost, archive::now_ms()) - self.revision;
+        eprintln!("To restore it with etcdutl, add --bump-revision={bump} --mark-compacted");
+    }
+}
+
+pub async fn save(file: &Path, stale: Stale, common: &Common) -> Result<(), Failure> {
+    let (part, header) = download(common, file, Format::Quorate, stale).await?;
     if extras(&part).is_some() {
         eprintln!(
             "quorate snapshot: the member's disk is full, so the file has etcd's format. It \
              restores the same data."
         );
     }
-    finish(part, file, common)
+    finish(part, file, Saved::by(&header), common)
 }
 
 pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
@@ -73,7 +106,12 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
         source_wal_dir: args.source_wal_dir.clone(),
         access,
     };
-    let part = if let Some(from) = args.from {
+    let (part, saved) = if let Some(from) = args.from {
+        if args.stale.allow_stale {
+            return Err(Failure::usage(
+                "--allow-stale needs a running cluster. Remove it, or --from.",
+            ));
+        }
         if [Some(&from), args.source_wal_dir.as_ref()]
             .into_iter()
             .flatten()
@@ -86,13 +124,14 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
         convert(&source(from), &args.point, file, format).await?
     } else {
         args.point.reject()?;
-        match download(common, file, format).await? {
-            // Older members ignore the requested format, so convert the download locally.
-            part if part.format().ok() != Some(format) => {
-                convert(&source(part.path().to_owned()), &args.point, file, format).await?
-            }
-            part => part,
+        let (mut part, header) = download(common, file, format, args.stale).await?;
+        // Older members ignore the requested format, so convert the download locally.
+        if part.format().ok() != Some(format) {
+            part = convert(&source(part.path().to_owned()), &args.point, file, format)
+                .await?
+                .0;
         }
+        (part, Saved::by(&header))
     };
     if let Some(count @ 1..) = extras(&part).map(|extras| extras.keyspaces) {
         eprintln!(
@@ -100,7 +139,11 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
              under keyspaces/NAME/, and their clients have no permissions."
         );
     }
-    finish(part, file, common)
+    finish(part, file, saved, common)?;
+    if format == Format::Etcd {
+        saved.print_etcdutl_flags();
+    }
+    Ok(())
 }
 
 fn extras(part: &Part) -> Option<Extras> {
@@ -116,7 +159,7 @@ fn is_within(file: &Path, source: &Path) -> bool {
     resolved.next().is_some_and(|it| it.starts_with(source))
 }
 
-pub fn finish(part: Part, file: &Path, common: &Common) -> Result<(), Failure> {
+pub fn finish(part: Part, file: &Path, saved: Saved, common: &Common) -> Result<(), Failure> {
     let replaces = file.exists();
     let bytes = part.finish().map_err(|error| failed(file, &error))?;
     if replaces {
@@ -125,9 +168,17 @@ pub fn finish(part: Part, file: &Path, common: &Common) -> Result<(), Failure> {
             file.display()
         );
     }
-    let row = vec![file.display().to_string(), size(bytes.cast_signed())];
-    let json = json!({"file": row[0], "bytes": bytes});
-    Printer::new(common, options::Format::Table).records(&["SAVED", "SIZE"], vec![row], &json)
+    let member = saved.member.map(hex);
+    let row = vec![
+        file.display().to_string(),
+        size(bytes.cast_signed()),
+        saved.revision.to_string(),
+        member.clone().unwrap_or_else(|| "-".to_owned()),
+    ];
+    let json =
+        json!({"file": row[0], "bytes": bytes, "revision": saved.revision, "member": member});
+    let heading = ["SAVED", "SIZE", "REVISION", "MEMBER"];
+    Printer::new(common, options::Format::Table).records(&heading, vec![row], &json)
 }
 
 /// Restores a source into a temporary directory, and writes that state to a file.
@@ -136,11 +187,12 @@ async fn convert(
     point: &Point,
     file: &Path,
     format: Format,
-) -> Result<Part, Failure> {
+) -> Result<(Part, Saved), Failure> {
     // Report an invalid path before the slow export starts.
     drop(Part::new(file).map_err(|error| failed(file, &error))?);
     let (found, scratch) = (source.find().await?, archive::scratch()?);
     let to = scratch.destination().clone();
+    let mut highest_revision = 0;
     let store = match found {
         Found::Archive(opener) => {
             let (wanted, to) = (point.selector(), to.clone());
@@ -148,12 +200,9 @@ async fn convert(
                 move |observer: Observer<'_>| restore::restore(&opener()?, &wanted, &to, observer);
             let restored = archive::work("Restoring", job).await?;
             archive::describe("Read", &restored);
+            highest_revision = restored.highest_revision.cast_signed();
             if restored.highest_revision > restored.point.revision {
-                eprintln!(
-                    "Warning: clients may have seen revision {}. Restore the file with a \
-                     --bump-revision that exceeds it, and with --mark-compacted.",
-                    restored.highest_revision
-                );
+                eprintln!("Warning: clients may have seen revision {highest_revision}.");
             }
             None
         }
@@ -173,10 +222,15 @@ async fn convert(
     let target = file.to_owned();
     let job = move |observer: Observer<'_>| {
         let store = store.map_or_else(|| to.open(), Ok)?;
-        Ok(write(&store, &target, format, observer))
+        let revision = store.reader().revision().0;
+        Ok((write(&store, &target, format, observer), revision))
     };
-    let written = archive::work("Exporting", job).await?;
-    written.map_err(|error| failed(file, &error))
+    let (written, revision) = archive::work("Exporting", job).await?;
+    let saved = Saved {
+        highest_revision: highest_revision.max(revision),
+        ..Saved::at(revision)
+    };
+    Ok((written.map_err(|error| failed(file, &error))?, saved))
 }
 
 pub fn write(
@@ -198,50 +252,6 @@ pub fn write(
         while let Some(piece) = archive.next_piece()? {
             sink(piece, archive.remaining_bytes())?;
         }
-    }
-    Ok(part)
-}
-
-async fn download(common: &Common, file: &Path, format: Format) -> Result<Part, Failure> {
-    let received = receive(&Client::new(common)?, file, format).await;
-    received.map_err(|error| needing_root(failed(file, &*error)))
-}
-
-async fn receive(client: &Client, file: &Path, format: Format) -> Result<Part, Box<dyn Error>> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut part = Part::new(file)?;
-    let open = async |channel| {
-        let mut request = tonic::Request::new(SnapshotRequest {});
-        let name = MetadataValue::from_static(format.name());
-        request.metadata_mut().insert(FORMAT_METADATA, name);
-        api::maintenance(channel).snapshot(request).await
-    };
-    let work = async {
-        let opened = client.api.open(open).await;
-        let (mut stream, _channel) = opened.map_err(client.explain("not saved"))?;
-        let broken = |status| client.refusal("not saved", &status);
-        // The last chunk is the SHA-256 of all earlier chunks. Hash each chunk as it arrives,
-        // because rereading gigabytes would take CPU time from a member on the same host.
-        let (mut digest, mut last, mut bar) = (Context::new(&SHA256), Vec::new().into(), None);
-        while let Some(piece) = stream.message().await.map_err(broken)? {
-            part.write(&piece.blob)?;
-            let bytes = piece.blob.len() as u64;
-            let total = bytes.saturating_add(piece.remaining_bytes);
-            bar.get_or_insert_with(|| progress::bytes("Saving", total))
-                .inc(bytes);
-            digest.update(&std::mem::replace(&mut last, piece.blob));
-        }
-        let mismatch = "not saved: the received data does not match its checksum. Try again.";
-        let is_intact = last == digest.finish().as_ref();
-        is_intact
-            .then_some(())
-            .ok_or(Box::<dyn Error>::from(mismatch))
-    };
-    tokio::select! {
-        done = work => done?,
-        _ = interrupt.recv() => return Err("not saved: interrupted".into()),
-        _ = terminate.recv() => return Err("not saved: interrupted".into()),
     }
     Ok(part)
 }

@@ -1,12 +1,14 @@
 //! `quorate snapshot`: saves, exports or inspects a snapshot, or restores a data directory.
 
+mod download;
 pub mod export;
+mod notes;
 pub mod part;
 pub mod source;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
-use quorate_backup::restore::{self, BUMP_DEFAULT, Restored};
+use quorate_backup::restore::{self, Raise, Restored};
 use quorate_node::snapshot::{BUMP_MAX, Staging, Summary, is_data_directory, summarize};
 use quorate_node::{NodeConfig, flags};
 use serde_json::json;
@@ -46,6 +48,8 @@ enum SnapshotCommand {
     Save {
         /// The file to write. An existing file is replaced.
         file: PathBuf,
+        #[command(flatten)]
+        stale: download::Stale,
     },
     /// Write a snapshot that etcd can restore, from a cluster or from stored data.
     #[command(after_help = "\
@@ -95,14 +99,22 @@ struct RestoreArgs {
     #[arg(long, value_name = "TEXT")]
     initial_cluster_token: Option<String>,
     /// Increase the revision by this amount and compact the history, so that clients with later
-    /// revisions reload their state. 0 keeps the revision and the history [default: up to the
-    /// time at which the cluster starts, in microseconds, or one billion below feature level 4].
+    /// revisions reload their state. 0 keeps the revision and the history [default: above any
+    /// revision that the old cluster can have reached by the time the new one starts].
     #[arg(
         long,
         value_name = "N",
         value_parser = clap::value_parser!(u64).range(..=BUMP_MAX)
     )]
     bump_revision: Option<u64>,
+    /// Also start above this revision, which the old cluster has reached after the backup.
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with = "bump_revision",
+        value_parser = clap::value_parser!(u64).range(..BUMP_MAX)
+    )]
+    min_revision: Option<u64>,
     /// Accepted for compatibility with etcdutl. --bump-revision always compacts the history.
     #[arg(
         long,
@@ -131,7 +143,7 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
     let printer = Printer::new(common, Format::Table);
     let mut file_bytes = None;
     let summary = match args.command {
-        SnapshotCommand::Save { file } => return export::save(&file, common).await,
+        SnapshotCommand::Save { file, stale } => return export::save(&file, stale, common).await,
         SnapshotCommand::Export(args) => {
             let exported = export::export(*args, common).await;
             interrupt::yield_to_exit();
@@ -206,13 +218,13 @@ impl RestoreArgs {
                 let store = source.salvage(staging.destination().clone()).await?;
                 let position = format!("{} {}", store.applied(), store.digest());
                 drop(store);
-                let how = |revision| restore::handover(None, revision, self.bump());
+                let how = |revision| restore::handover(None, revision, self.raise());
                 let restored = staging.finish(&position, how);
                 return restored.map_err(|error| failed(&source.file, &error));
             }
             Found::File(file, _scratch) => {
                 return source.read(&file, "Restoring", |snapshot| {
-                    let restored = snapshot.restore_in(self.stage(&member, false)?, self.bump());
+                    let restored = snapshot.restore_in(self.stage(&member, false)?, self.raise());
                     restored.map_err(|error| failed(&source.file, &error))
                 });
             }
@@ -232,28 +244,21 @@ impl RestoreArgs {
         self.finish(staging, &archive::work("Restoring", job).await?)
     }
 
-    fn bump(&self) -> u64 {
-        self.bump_revision.unwrap_or(BUMP_DEFAULT)
+    fn raise(&self) -> Raise {
+        let by_default = Raise::Above(self.min_revision.unwrap_or(0));
+        self.bump_revision.map_or(by_default, Raise::By)
     }
 
     fn stage(&self, member: &NodeConfig, is_standby: bool) -> Result<Staging, Failure> {
         let mut staging = self.source.stage(member, is_standby)?;
-        staging.follows_clock = self.bump_revision.is_none();
-        staging.on_fixed_bump = || {
-            eprintln!(
-                "Warning: this data is at feature level 3, so its revision rises by one billion. If \
-                 the cluster was later restored or received a keyspace, clients have seen more. In \
-                 that case, restore every member with --bump-revision={}000.",
-                archive::now_ms()
-            );
-        };
+        staging.on_restored = notes::print;
         Ok(staging)
     }
 
     fn finish(&self, staging: Staging, restored: &Restored) -> Result<Summary, Failure> {
         let spinner = progress::spinner("Creating the member");
         let position = restored.point.position.to_string();
-        let summary = staging.finish(&position, |_| restored.handover(self.bump()));
+        let summary = staging.finish(&position, |_| restored.handover(self.raise()));
         spinner.finish_and_clear();
         let summary = summary.map_err(|error| failed(&self.source.file, &error))?;
         archive::describe(if self.follow { "Promoted" } else { "Restored" }, restored);
@@ -263,7 +268,7 @@ impl RestoreArgs {
     fn member(&self) -> Result<NodeConfig, Failure> {
         if self
             .mark_compacted
-            .is_some_and(|it| it != (self.bump() > 0))
+            .is_some_and(|it| it != (self.raise() != Raise::By(0)))
         {
             return Err(Failure::usage(
                 "--mark-compacted and --bump-revision conflict. Use --mark-compacted with a \

@@ -9,20 +9,25 @@ use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_api::etcdserverpb::request_op::Request;
 use quorate_api::history::v1::RaiseRevisionRequest;
-use quorate_backup::restore::BUMP_DEFAULT;
+use quorate_api::revisions::{Predecessor, first_revision};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tonic::codegen::Bytes;
 use tonic::{Code, Response};
 
+use super::space;
 use super::store::{ALL, MARKER, Store};
 use crate::client::rpc;
+use crate::commands::backup::archive::now_ms;
 use crate::failure::Failure;
+use crate::input::revisions::LongRevisions;
 use crate::output::{hex, shown};
 
 /// Together with the marker key, a batch stays within the default limits of a transaction.
 const BATCH_KEYS: usize = 127;
 const BATCH_BYTES: usize = 512 << 10;
+/// The approximate bytes that a write stores besides its key and its value.
+const WRITE_BYTES: usize = 128;
 
 pub struct Replica {
     pub target: Store,
@@ -34,11 +39,20 @@ pub struct Replica {
     written: i64,
     pending: BTreeMap<Bytes, Request>,
     pending_bytes: usize,
+    /// The revision at which this run has last compacted the target, or 0.
+    pub compacted: i64,
+    /// The bytes that were written since then, and the most that may be.
+    history_bytes: usize,
+    history_bytes_max: usize,
 }
 
 impl Replica {
     /// Writes the marker to the target, which must be empty or an unmodified copy of this source.
-    pub async fn claim(target: Store, source: &Store) -> Result<Self, Failure> {
+    pub async fn claim(
+        target: Store,
+        source: &Store,
+        long: LongRevisions,
+    ) -> Result<Self, Failure> {
         let not_a_source = Failure::refused(
             "--from points to an unfinished copy or to the target itself. Set it to the source \
              cluster.",
@@ -47,7 +61,11 @@ impl Replica {
             return Err(not_a_source);
         };
         let (ours, marker) = target.marker().await?;
+        long.check(ours.revision, theirs.revision)?;
         let mut copy = Self {
+            history_bytes_max: space::history_bytes_max(source, &target).await,
+            history_bytes: 0,
+            compacted: 0,
             target,
             source: hex(theirs.cluster_id),
             source_revision: theirs.revision,
@@ -55,11 +73,15 @@ impl Replica {
             pending: BTreeMap::new(),
             pending_bytes: 0,
         };
+        let is_resumed = marker.is_some();
         if let Some(marker) = marker {
             copy.resume(&serde_json::from_slice(&marker.value).unwrap_or_default())?;
             copy.advance(marker.mod_revision).await?;
         }
         copy.check_alone_until(ours.revision).await?;
+        if is_resumed {
+            space::recover(&copy.target, ours.revision).await?;
+        }
         copy.write(copy.marker()).await?;
         // If the marker appears in the source, both are the same cluster. Cluster IDs cannot show
         // that, because any two clusters with the same flags have the same ID.
@@ -125,17 +147,20 @@ impl Replica {
         if self.pending.is_empty() {
             return Ok(());
         }
-        self.write(self.marker()).await
+        self.history_bytes += self.pending_bytes + WRITE_BYTES * (self.pending.len() + 1);
+        self.write(self.marker()).await?;
+        if self.history_bytes >= self.history_bytes_max {
+            self.history_bytes = 0;
+            self.compacted = self.written;
+            space::compact(&self.target, self.written).await?;
+        }
+        Ok(())
     }
 
-    /// Raises the target's revision far above the source's if needed, so that no client's cached
-    /// revision matches a copied key. Returns `Some(reason)` if the target cannot do that.
+    /// Raises the target's revision above any that clients can have seen in the source, or in the
+    /// target of an earlier attempt. Returns `Some(reason)` if it stays below the source's.
     pub async fn overtake(&mut self) -> Result<Option<String>, Failure> {
-        // A watcher resumes at `source_revision + 1`, so compaction must go beyond that.
-        if self.written > self.source_revision + 1 {
-            return Ok(None);
-        }
-        let above = self.source_revision + BUMP_DEFAULT.cast_signed();
+        let above = first_revision(Predecessor::Lost(self.source_revision), now_ms());
         let raise = async |channel| {
             let mut history = api::history(channel);
             let why = match history.raise_revision(RaiseRevisionRequest { above }).await {
@@ -151,6 +176,7 @@ impl Replica {
         };
         let why = self.target.call(raise).await?;
         self.write(self.marker()).await?;
+        // A watcher resumes at `source_revision + 1`, so compaction must go beyond that.
         Ok(why.filter(|_| self.written <= self.source_revision + 1))
     }
 
@@ -160,20 +186,8 @@ impl Replica {
         if let Some(why) = self.overtake().await? {
             return Ok(Some(why));
         }
-        let (revision, physical) = (self.written, false);
-        let compact = async |channel| {
-            let request = pb::CompactionRequest { revision, physical };
-            match api::kv(channel).compact(request).await {
-                Ok(_) => Ok(Response::new(None)),
-                // An earlier attempt has already compacted this revision.
-                Err(status) if status.code() == Code::OutOfRange => Ok(Response::new(None)),
-                Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(Some(
-                    "compacting it needs the root role".to_owned(),
-                ))),
-                Err(status) => Err(status),
-            }
-        };
-        self.target.call(compact).await
+        let is_compacted = space::compact(&self.target, self.written).await?;
+        Ok((!is_compacted).then(|| "compacting it needs the root role".to_owned()))
     }
 
     /// Deletes the marker, after which no migration writes to the target.

@@ -5,10 +5,13 @@
 //! `--finish`, so keys cannot expire in the target during the migration.
 
 mod copy;
+mod space;
 mod store;
 
 use clap::Args;
+use quorate_api::client::Scan;
 use quorate_api::etcdserverpb as pb;
+use quorate_api::mvccpb::KeyValue;
 use quorate_api::mvccpb::event::EventType;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -21,6 +24,7 @@ use crate::client::security::TlsArgs;
 use crate::client::{Client, rpc};
 use crate::commands::keys::lease::RETRY_PAUSE;
 use crate::failure::Failure;
+use crate::input::revisions::LongRevisions;
 use crate::options::{Common, Format};
 use crate::output::{Printer, progress};
 use copy::Replica;
@@ -49,6 +53,8 @@ pub struct MigrateArgs {
     /// Compare the clusters a last time, attach the leases and complete the migration.
     #[arg(long)]
     finish: bool,
+    #[command(flatten)]
+    long: LongRevisions,
     /// The user name and password for the source.
     #[arg(
         long,
@@ -92,7 +98,7 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
             .await
             .map_err(about_source)?;
         let target = Store::connect("the target", Client::new(common)?).await?;
-        let mut copy = Replica::claim(target, &source).await?;
+        let mut copy = Replica::claim(target, &source, args.long).await?;
         let revision = copy.source_revision;
         copy.overtake().await?;
         let (keys, leases) = mirror(&source, &mut copy).await?;
@@ -129,30 +135,64 @@ fn report(printer: &Printer, state: &str, revision: i64, remark: &str) -> Result
     }
 }
 
+/// The keys that the target had before the comparison. Only keys up to the last one read change.
+struct Present {
+    scan: Scan,
+    revision: i64,
+    last: Vec<u8>,
+}
+
+impl Present {
+    async fn new(copy: &Replica) -> Result<Self, Failure> {
+        Self::after(copy, Vec::new()).await
+    }
+
+    async fn after(copy: &Replica, last: Vec<u8>) -> Result<Self, Failure> {
+        let revision = copy.revision();
+        let scan = copy.target.scan(&last, revision).await?;
+        Ok(Self {
+            scan,
+            revision,
+            last,
+        })
+    }
+
+    async fn next(&mut self, copy: &Replica) -> Result<Option<KeyValue>, Failure> {
+        if copy.compacted > self.revision {
+            *self = Self::after(copy, std::mem::take(&mut self.last)).await?;
+        }
+        let next = copy.target.next(&mut self.scan).await?;
+        if let Some(kv) = &next {
+            self.last = kv.key.to_vec();
+        }
+        Ok(next)
+    }
+}
+
 /// Makes the target equal to the source at `copy.source_revision`. Returns the number of keys, and
 /// the puts that would attach their leases.
 async fn mirror(source: &Store, copy: &mut Replica) -> Result<(u64, Vec<pb::PutRequest>), Failure> {
-    let mut wanted = source.scan(copy.source_revision).await?;
-    let mut present = copy.target.scan(copy.revision()).await?;
+    let mut wanted = source.scan(b"", copy.source_revision).await?;
+    let mut present = Present::new(copy).await?;
     let (mut keys, mut leases) = (0, Vec::new());
     let total = match progress::is_shown() {
         true => source.checked(wanted.count().await)?.cast_unsigned(),
         false => 0,
     };
     let bar = progress::keys("Copying", total);
-    let mut ours = copy.target.next(&mut present).await?;
+    let mut ours = present.next(copy).await?;
     loop {
         let theirs = source.next(&mut wanted).await?;
         while let Some(gone) =
             ours.take_if(|ours| theirs.as_ref().is_none_or(|it| ours.key < it.key))
         {
             copy.set(gone.key, None).await?;
-            ours = copy.target.next(&mut present).await?;
+            ours = present.next(copy).await?;
         }
         let Some(theirs) = theirs else { break };
         let same = ours.take_if(|ours| ours.key == theirs.key);
         if same.is_some() {
-            ours = copy.target.next(&mut present).await?;
+            ours = present.next(copy).await?;
         }
         if theirs.lease != 0 {
             // Copy the key, because a slice would keep its entire page in memory.

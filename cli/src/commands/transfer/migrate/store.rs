@@ -55,9 +55,10 @@ impl Store {
         self.checked(self.client.api.range(request).await)
     }
 
-    /// Prepares a scan of all keys at a revision. Read it with [`Self::next`].
-    pub async fn scan(&self, revision: i64) -> Result<Scan, Failure> {
-        self.checked(self.client.api.scan(&KeyRange::prefix(b""), revision).await)
+    /// Prepares a scan of the keys after `key` at a revision. Read it with [`Self::next`].
+    pub async fn scan(&self, key: &[u8], revision: i64) -> Result<Scan, Failure> {
+        let range = KeyRange::from_key(&[key, &[0]].concat());
+        self.checked(self.client.api.scan(&range, revision).await)
     }
 
     /// Returns the next key of a scan other than the marker.

@@ -155,7 +155,7 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
     all
 }
 
-fn messages_of_protocol_7() -> [PeerMessage; 3] {
+fn messages_of_protocol_7() -> [PeerMessage; 4] {
     [
         PeerMessage::ForwardRefused {
             term: Term(4),
@@ -175,6 +175,9 @@ fn messages_of_protocol_7() -> [PeerMessage; 3] {
                 is_drained: false,
                 removes: 7,
             },
+        },
+        PeerMessage::BackupSettings {
+            settings: [1, 2].into(),
         },
     ]
 }

@@ -1,28 +1,29 @@
-//! `quorate keyspace import` and `export`: convert between a keyspace and an etcd snapshot.
+//! `quorate keyspace import`: creates a keyspace from an etcd snapshot.
+//!
+//! The space, the clients and the lease IDs are checked before the first key is sent, and the
+//! clients are confined only after the last one. A failed import therefore changes no access.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_api::keyspace::v1::cursor::Position;
+use quorate_api::etcdserverpb::LeaseLeasesRequest;
 use quorate_api::keyspace::v1::move_request::{Empty, Import, Prepare, Serve, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
 use quorate_backup::Scratch;
-use quorate_backup::restore::Observer;
-use quorate_node::snapshot::{Format, Snapshot, Spool};
-use quorate_operator::partitions::Side as _;
+use quorate_node::snapshot::Snapshot;
 use ring::rand::{SystemRandom, generate};
 
 use super::listing::warn_if_full;
 use super::moving::{patient, require_level};
-use super::{Limits, Named, find, list, require_active, save, stored_prefix, warn_of_partitions};
-use crate::client::Client;
+use super::{Limits, Named, find, list, save, stored_prefix};
+use crate::client::{Client, rpc};
 use crate::commands::backup::archive;
-use crate::commands::backup::snapshot::export;
-use crate::commands::backup::snapshot::part::Part;
 use crate::commands::backup::snapshot::source::failed;
 use crate::failure::Failure;
+use crate::input::revisions::LongRevisions;
 use crate::options::Common;
-use crate::output::{counted, progress};
+use crate::output::{counted, progress, size};
 
 /// An import runs as a keyspace move with this ID, so a retry recognizes its own unfinished copy.
 pub(super) const IMPORT_ID: u64 = u64::MAX;
@@ -53,25 +54,17 @@ pub struct ImportArgs {
     /// A user name or certificate common name to confine to the keyspace. Can be repeated.
     #[arg(long = "client", value_name = "NAME")]
     clients: Vec<String>,
+    /// Give the leases new IDs, as for a copy of a keyspace of this cluster. Clients then cannot
+    /// renew them.
+    #[arg(long)]
+    new_lease_ids: bool,
+    #[command(flatten)]
+    long: LongRevisions,
     #[command(flatten)]
     limits: Limits,
 }
 
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Example:
-  quorate keyspace suspend shop && quorate keyspace export shop etcd.db
-
-The file has the current keys without their prefix, with their revisions and leases. etcdutl, \
-`quorate snapshot restore` and `quorate keyspace import` read it.")]
-pub struct ExportArgs {
-    #[command(flatten)]
-    keyspace: Named,
-    /// The file to write. An existing file is replaced.
-    file: PathBuf,
-}
-
-pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
+pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     let (name, client) = (&*args.keyspace.name, Client::new(&patient(common))?);
     let listed = list(&client, name).await?;
     require_level(&listed, "an import")?;
@@ -84,6 +77,7 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
             "keyspace {name} already exists. Remove it first, or choose another name."
         )));
     }
+    check_clients(&client, name, &args.clients).await?;
     let mut scratch = unpack(&args.file, !args.skip_hash_check).await?;
     let reader = scratch.reader()?;
     if reader.keyspaces().all().len() > 0 {
@@ -92,6 +86,7 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
              `quorate keyspace export`, or `quorate keyspace restore`.",
         ));
     }
+    args.long.check(listed.revision, reader.revision().0)?;
     let mut settings = pb::Settings {
         clients: args.clients,
         ..pb::Settings::default()
@@ -103,24 +98,20 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
         name,
         generation,
     };
-    let random = generate::<[u8; 8]>(&SystemRandom::new());
-    let random = random.map_err(|_| Failure::refused("the system has no random numbers."))?;
-    let identity = u64::from_le_bytes(random.expose()).max(1);
-    target
-        .step(Step::Prepare(Prepare {
-            identity,
-            progress: exact(),
-            ..Prepare::default()
-        }))
-        .await?;
-    if let Err(failure) = target.fill(&mut scratch, settings).await {
-        let remedy = match target.step(Step::Discard(Empty {})).await {
-            Ok(()) => "Nothing was imported".to_owned(),
-            Err(_) => {
-                format!("Repeat the command, or run `quorate keyspace remove {name} --delete-keys`")
-            }
-        };
-        return Err(failure.and(&remedy));
+    let key_bytes = reader.keys_total() * stored_prefix(name).len() as u64;
+    let prepare = Prepare {
+        identity: random()?,
+        progress: exact(),
+        bytes: reader.live_total().bytes + key_bytes,
+        revision: 0,
+    };
+    let prepared = target.step(Step::Prepare(prepare)).await;
+    prepared.map_err(|failure| failure.and("Nothing was imported"))?;
+    if let Err(failure) = target
+        .fill(&mut scratch, settings, args.new_lease_ids)
+        .await
+    {
+        return Err(failure.and(&target.discard().await));
     }
     warn_if_full(&find(&target.client, name).await?);
     let (keys, leases) = (reader.keys_total() as usize, reader.leases_total() as usize);
@@ -131,6 +122,27 @@ pub async fn import(args: ImportArgs, common: &Common) -> Result<(), Failure> {
         reader.revision()
     );
     Ok(())
+}
+
+async fn check_clients(client: &Client, name: &str, clients: &[String]) -> Result<(), Failure> {
+    let others = list(client, "").await?.keyspaces;
+    for other in others.into_iter().filter(|it| it.name != name) {
+        let theirs = other.settings.unwrap_or_default().clients;
+        if let Some(taken) = clients.iter().find(|it| theirs.contains(it)) {
+            return Err(Failure::refused(format!(
+                "client {taken:?} already belongs to keyspace {}. Choose another client name.",
+                other.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a random number that is a valid identity and a valid lease ID.
+fn random() -> Result<u64, Failure> {
+    let random = generate::<[u8; 8]>(&SystemRandom::new());
+    let random = random.map_err(|_| Failure::refused("the system has no random numbers."))?;
+    Ok((u64::from_le_bytes(random.expose()) >> 1).max(1))
 }
 
 async fn unpack(file: &Path, needs_checksum: bool) -> Result<Scratch, Failure> {
@@ -181,16 +193,63 @@ impl Target<'_> {
         .await
     }
 
-    async fn fill(&mut self, scratch: &mut Scratch, settings: pb::Settings) -> Result<(), Failure> {
+    /// Removes the unfinished copy, and returns a sentence about what is left.
+    async fn discard(&mut self) -> String {
+        let name = self.name;
+        let copied = find(&self.client, name)
+            .await
+            .map_or(0, |it| it.stored_bytes);
+        match (self.step(Step::Discard(Empty {})).await, copied) {
+            (Ok(()), 0) => "Nothing was imported".to_owned(),
+            (Ok(()), bytes) => format!(
+                "Nothing was imported. The {} that were copied stay in use until the cluster is compacted",
+                size(bytes.cast_signed())
+            ),
+            (Err(_), _) => {
+                format!("Repeat the command, or run `quorate keyspace remove {name} --delete-keys`")
+            }
+        }
+    }
+
+    /// Returns the leases to create, by their IDs in the snapshot.
+    async fn leases(
+        &self,
+        scratch: &mut Scratch,
+        has_new_ids: bool,
+    ) -> Result<BTreeMap<i64, pb::Lease>, Failure> {
+        let list = rpc!(lease.lease_leases(LeaseLeasesRequest {}));
+        let existing = self.client.read("listing leases", list).await?.leases;
+        let existing = BTreeSet::from_iter(existing.iter().map(|it| it.id));
+        let mut leases = BTreeMap::new();
+        for (old, lease) in scratch.reader()?.leases() {
+            let id = if has_new_ids {
+                random()?.cast_signed()
+            } else {
+                old.0
+            };
+            if existing.contains(&id) {
+                return Err(Failure::refused(format!(
+                    "lease {id:x} of the snapshot has the ID of a lease in this cluster. Revoke \
+                     that one, or add --new-lease-ids."
+                )));
+            }
+            leases.insert(old.0, pb::Lease { id, ttl: lease.ttl });
+        }
+        Ok(leases)
+    }
+
+    async fn fill(
+        &mut self,
+        scratch: &mut Scratch,
+        settings: pb::Settings,
+        has_new_lease_ids: bool,
+    ) -> Result<(), Failure> {
+        let leases = self.leases(scratch, has_new_lease_ids).await?;
+        self.copy(scratch, &leases).await?;
         let name = self.name.to_owned();
         save(&self.client, name, self.generation, settings).await?;
         self.generation = find(&self.client, self.name).await?.generation;
         let reader = scratch.reader()?;
-        let leases = reader.leases().into_iter().map(|(id, lease)| pb::Lease {
-            id: id.0,
-            ttl: lease.ttl,
-        });
-        self.copy(scratch, &Vec::from_iter(leases)).await?;
         self.step(Step::Serve(Serve {
             above_revision: reader.revision().0,
             above_all: true,
@@ -198,9 +257,13 @@ impl Target<'_> {
         .await
     }
 
-    /// Sends the leases and then the keys, in pages. `leases` must be sorted by ID.
-    async fn copy(&mut self, scratch: &mut Scratch, leases: &[pb::Lease]) -> Result<(), Failure> {
-        for some in leases.chunks(PAGE_ITEMS_MAX) {
+    /// Sends the leases and then the keys, in pages.
+    async fn copy(
+        &mut self,
+        scratch: &mut Scratch,
+        leases: &BTreeMap<i64, pb::Lease>,
+    ) -> Result<(), Failure> {
+        for some in Vec::from_iter(leases.values().copied()).chunks(PAGE_ITEMS_MAX) {
             self.send(pb::Page {
                 leases: some.to_vec(),
                 ..pb::Page::default()
@@ -223,10 +286,7 @@ impl Target<'_> {
                     bytes = 0;
                 }
                 bytes += entry_bytes;
-                let lease = leases
-                    .binary_search_by_key(&kv.lease, |it| it.id)
-                    .ok()
-                    .map(|at| leases[at]);
+                let lease = leases.get(&kv.lease).copied();
                 page.leases.extend(lease);
                 page.entries.push(pb::Entry {
                     key: [prefix.as_bytes(), &kv.key].concat().into(),
@@ -240,64 +300,4 @@ impl Target<'_> {
         }
         self.send(page).await
     }
-}
-
-pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
-    let (name, file) = (args.keyspace.name, args.file);
-    // Report an invalid path before the slow export starts.
-    drop(Part::new(&file).map_err(|error| failed(&file, &error))?);
-    let mut client = Client::new(&patient(common))?;
-    let keyspace = find(&client, &name).await?;
-    let listed = list(&client, &name).await?;
-    require_level(&listed, "an export")?;
-    require_active(&keyspace)?;
-    warn_of_partitions(&keyspace);
-    let mut spool = Spool::new().map_err(|error| failed(&file, &error))?;
-    let prefix = stored_prefix(&name);
-    let mut from = Some(pb::Cursor {
-        position: Some(Position::Key(Default::default())),
-    });
-    let spinner = progress::spinner("Reading the keyspace");
-    while from.is_some() {
-        let (name, revision) = (name.clone(), listed.revision);
-        let request = pb::ExportRequest {
-            name,
-            revision,
-            from,
-            since: 0,
-            bytes_max: u64::MAX,
-            exact: true,
-        };
-        let read = client.export(request).await?;
-        let mut page = read.page.ok_or_else(|| {
-            Failure::refused("the cluster has compacted the revision of the export. Try again, or keep more history.")
-        })?;
-        page.entries
-            .iter_mut()
-            .for_each(|entry| entry.key = entry.key.slice(prefix.len()..));
-        spool.add(&page).map_err(|error| failed(&file, &error))?;
-        from = read.next;
-    }
-    drop(spinner);
-    let (target, revision) = (file.clone(), listed.revision.cast_unsigned());
-    let job = move |observer: Observer<'_>| {
-        let scratch = archive::scratch()?;
-        Ok(match spool.finish(scratch.destination(), revision) {
-            Ok(()) => {
-                let store = scratch.destination().open()?;
-                export::write(&store, &target, Format::Etcd, observer)
-            }
-            Err(error) => Err(error),
-        })
-    };
-    let part = archive::work("Exporting", job)
-        .await?
-        .map_err(|error| failed(&file, &error))?;
-    if keyspace.settings.is_none_or(|it| !it.suspended) {
-        eprintln!(
-            "Warning: the keyspace is not suspended, so its clients may see revisions after {revision}. \
-             Give etcdutl --bump-revision and --mark-compacted when you restore the file."
-        );
-    }
-    export::finish(part, &file, common)
 }

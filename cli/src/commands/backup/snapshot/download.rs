@@ -1,0 +1,178 @@
+//! Downloads a snapshot of a running cluster, from a member that has every acknowledged write.
+//!
+//! etcd and Quorate both serve a snapshot without a quorum, so the client must check that first.
+
+use clap::Args;
+use quorate_api::client::{self as api, Connection, KeyRange};
+use quorate_api::etcdserverpb::{RangeRequest, ResponseHeader, SnapshotRequest, StatusRequest};
+use quorate_node::snapshot::{FORMAT_METADATA, Format};
+use ring::digest::{Context, SHA256};
+use std::error::Error;
+use std::path::Path;
+use tokio::signal::unix::{SignalKind, signal};
+use tonic::metadata::MetadataValue;
+
+use super::part::Part;
+use super::source::failed;
+use crate::client::{Client, needing_root, rpc};
+use crate::failure::Failure;
+use crate::options::Common;
+use crate::output::{hex, progress};
+
+const NOT_SAVED: &str = "not saved";
+
+#[derive(Args, Clone, Copy, Debug)]
+pub struct Stale {
+    /// Without a quorum, save the member with the highest revision, even over an existing file. It
+    /// may lack acknowledged writes.
+    #[arg(long)]
+    pub allow_stale: bool,
+}
+
+/// The member that a snapshot is taken from.
+struct Origin {
+    connection: Connection,
+    /// Has the member's ID, and a revision that the snapshot includes.
+    header: ResponseHeader,
+    is_current: bool,
+}
+
+/// Returns the verified download, and the header that names its member and revision.
+pub async fn download(
+    common: &Common,
+    file: &Path,
+    format: Format,
+    stale: Stale,
+) -> Result<(Part, ResponseHeader), Failure> {
+    let client = Client::new(common)?;
+    let received = receive(&client, file, format, stale).await;
+    received.map_err(|error| needing_root(failed(file, &*error)))
+}
+
+async fn choose(client: &Client, file: &Path, stale: Stale) -> Result<Origin, Failure> {
+    let read = RangeRequest {
+        count_only: true,
+        ..KeyRange::one(&[0]).request()
+    };
+    let failure = match client.api.open(rpc!(kv.range(read.clone()))).await {
+        Ok((read, connection)) => {
+            return Ok(Origin {
+                connection,
+                header: read.header.unwrap_or_default(),
+                is_current: true,
+            });
+        }
+        Err(error) if is_denial(&error) => return Err(client.explain(NOT_SAVED)(error)),
+        Err(error) => client.explain(NOT_SAVED)(error),
+    };
+    let responding = responding(client).await;
+    let is_alone = responding.len() == 1;
+    let Some(origin) = responding.into_iter().max_by_key(|it| it.header.revision) else {
+        return Err(failure);
+    };
+    let member = hex(origin.header.member_id);
+    let doubt = format!(
+        "member {member} cannot confirm with a quorum that it has every write. Its revision is {}",
+        origin.header.revision
+    );
+    if stale.allow_stale || is_alone && !file.exists() {
+        eprintln!("Warning: {doubt}.");
+        return Ok(origin);
+    }
+    Err(Failure::refused(format!(
+        "{NOT_SAVED}: {doubt}.\nAdd the other members to --endpoints. To save this member's data \
+         anyway, add --allow-stale."
+    )))
+}
+
+fn is_denial(error: &api::Error) -> bool {
+    use tonic::Code::{InvalidArgument, PermissionDenied, Unauthenticated};
+    let code = error.status().map(tonic::Status::code);
+    matches!(
+        code,
+        Some(InvalidArgument | PermissionDenied | Unauthenticated)
+    )
+}
+
+/// Returns the members that report their status.
+async fn responding(client: &Client) -> Vec<Origin> {
+    let mut origins = Vec::new();
+    for endpoint in client.endpoints().0 {
+        let Ok(member) = client.with_endpoints(&[endpoint]) else {
+            continue;
+        };
+        let member = member.api.without_retries();
+        if let Ok((status, connection)) = member
+            .open(rpc!(maintenance.status(StatusRequest {})))
+            .await
+        {
+            origins.push(Origin {
+                connection,
+                header: status.header.unwrap_or_default(),
+                is_current: false,
+            });
+        }
+    }
+    origins
+}
+
+async fn receive(
+    client: &Client,
+    file: &Path,
+    format: Format,
+    stale: Stale,
+) -> Result<(Part, ResponseHeader), Box<dyn Error>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut part = Part::new(file)?;
+    let work = async {
+        let origin = choose(client, file, stale).await?;
+        copy(client, &origin, format, &mut part).await?;
+        Ok::<_, Box<dyn Error>>(origin.header)
+    };
+    let header = tokio::select! {
+        done = work => done?,
+        _ = interrupt.recv() => return Err("not saved: interrupted".into()),
+        _ = terminate.recv() => return Err("not saved: interrupted".into()),
+    };
+    Ok((part, header))
+}
+
+async fn copy(
+    client: &Client,
+    origin: &Origin,
+    format: Format,
+    part: &mut Part,
+) -> Result<(), Box<dyn Error>> {
+    let mut request = tonic::Request::new(SnapshotRequest {});
+    let metadata = request.metadata_mut();
+    metadata.insert(FORMAT_METADATA, MetadataValue::from_static(format.name()));
+    if origin.is_current {
+        // A load balancer may connect this call to another member.
+        metadata.insert("hasleader", MetadataValue::from_static("true"));
+    }
+    let broken = |status| client.refusal(NOT_SAVED, &status);
+    let mut maintenance = api::maintenance(origin.connection.clone());
+    let mut stream = maintenance
+        .snapshot(request)
+        .await
+        .map_err(broken)?
+        .into_inner();
+    // The last chunk is the SHA-256 of all earlier chunks. Hash each chunk as it arrives,
+    // because rereading gigabytes would take CPU time from a member on the same host.
+    let mut digest = Context::new(&SHA256);
+    let mut last = Vec::new().into();
+    let mut bar = None;
+    while let Some(piece) = stream.message().await.map_err(broken)? {
+        part.write(&piece.blob)?;
+        let bytes = piece.blob.len() as u64;
+        let total = bytes.saturating_add(piece.remaining_bytes);
+        bar.get_or_insert_with(|| progress::bytes("Saving", total))
+            .inc(bytes);
+        digest.update(&std::mem::replace(&mut last, piece.blob));
+    }
+    match last == digest.finish().as_ref() {
+        true => Ok(()),
+        false => Err("not saved: the received data does not match its checksum. Try again.".into()),
+    }
+}

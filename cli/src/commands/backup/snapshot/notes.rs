@@ -1,0 +1,74 @@
+//! Tells the user about the access and the revision that restored data will have.
+
+use quorate_api::revisions::{LONG_REVISION, becomes_long, follows_clock};
+use quorate_backup::restore::Raise;
+use quorate_node::snapshot::Contents;
+
+use crate::commands::backup::archive::now_ms;
+
+/// The feature levels of data whose cluster version 0.2.0 can have given a long revision later.
+const DOUBTFUL_LEVELS: [u32; 2] = [3, 4];
+
+pub fn print(data: Contents, raise: Raise) {
+    let state = if data.has_auth { "enabled" } else { "disabled" };
+    eprintln!("Authentication is {state} in the restored data.");
+    if let Some(warning) = warning(data, raise, now_ms()) {
+        eprintln!("Warning: {warning}.");
+    }
+}
+
+fn warning(data: Contents, raise: Raise, now_ms: u64) -> Option<&'static str> {
+    let known = match raise {
+        Raise::Above(known) => known.cast_signed(),
+        Raise::By(amount) => {
+            let first = data.revision.saturating_add_unsigned(amount);
+            return becomes_long(data.revision, first).then_some(
+                "--bump-revision gives a revision of more than 14 digits, with which clients that \
+                 use lua-cjson miss events. The default needs no such bump",
+            );
+        }
+    };
+    let highest = known.max(data.revision);
+    if !follows_clock(highest, now_ms) {
+        return Some(
+            "the revision is ahead of the clock, or the clock is wrong, so it rises by one billion. \
+             If clients have seen a higher one, restore every member with --min-revision",
+        );
+    }
+    // An archive shows the highest revision, and so does an administrator who names one.
+    let is_doubtful = known == 0 && DOUBTFUL_LEVELS.contains(&data.feature_level);
+    (is_doubtful && highest < LONG_REVISION).then_some(
+        "this data is from before version 0.3.0. If version 0.2.0 has later restored its cluster or \
+         imported a keyspace into it, clients have seen revisions of 16 digits. In that case, \
+         restore every member with --min-revision=1000000000000000",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restore_warns_if_the_revision_may_fall_or_becomes_long() {
+        let now_ms = 1_800_000_000_000;
+        for (revision, feature_level, raise, expected) in [
+            (5, 5, Raise::Above(0), ""),
+            (5, 1, Raise::Above(0), ""),
+            (5, 4, Raise::Above(0), "before version 0.3.0"),
+            (5, 4, Raise::Above(9), ""),
+            (1_790_000_000_000_000, 4, Raise::Above(0), ""),
+            (80_000_000_000_000, 5, Raise::Above(0), "ahead of the clock"),
+            (5, 4, Raise::By(1_000_000_000), ""),
+            (5, 5, Raise::By(1_790_000_000_000_000), "14 digits"),
+        ] {
+            let data = Contents {
+                revision,
+                feature_level,
+                has_auth: false,
+            };
+            let said = warning(data, raise, now_ms).unwrap_or_default();
+            assert!(said.contains(expected), "{revision} {raise:?}: {said}");
+            assert_eq!(said.is_empty(), expected.is_empty(), "{revision} {raise:?}");
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Saves snapshots while a member is cut off from the others.
+
+use super::harness::{Cluster, free_ports, http, wait_for};
+use crate::guard;
+use serde_json::Value;
+use std::process::Output;
+
+fn quorate(cluster: &Cluster, line: &str) -> Output {
+    let mut command = guard::quorate();
+    command.args(line.split(' ')).args(["-o", "json"]);
+    command.current_dir(&cluster.dir).output().expect("it runs")
+}
+
+fn json(cluster: &Cluster, line: &str) -> Value {
+    let output = quorate(cluster, line);
+    assert!(output.status.success(), "{line}: {output:?}");
+    serde_json::from_slice(&output.stdout).expect("it prints JSON")
+}
+
+#[test]
+fn snapshot_of_a_cut_off_member_never_replaces_a_file_without_consent() {
+    let mut cluster = Cluster::start();
+    let alone = format!("--endpoints={}", cluster.endpoint(0));
+    let other = format!("--endpoints={} --timeout=1m", cluster.endpoint(1));
+    let all = format!("--endpoints={} --timeout=15s", cluster.endpoints());
+    json(&cluster, &format!("put early x {alone} --timeout=1m"));
+    cluster.terminate(0);
+    cluster.wait_exit(0);
+    wait_for("a write", || {
+        quorate(&cluster, &format!("put late x {other}"))
+            .status
+            .success()
+    });
+    let listen = format!("--listen-peer-urls=http://127.0.0.1:{}", free_ports());
+    cluster.spawn_with(0, &[listen]);
+    wait_for("the member to serve its own state", || {
+        let read = http(
+            cluster.port(0),
+            "POST",
+            "/v3/kv/range",
+            r#"{"key":"AA==","serializable":true}"#,
+        );
+        read.is_ok_and(|(status, _)| status == 200)
+    });
+    let keys = |file: &str| json(&cluster, &format!("snapshot status {file}"))["keys"].take();
+
+    for verb in ["save", "export"] {
+        let saved = json(&cluster, &format!("snapshot {verb} out.db {all}"));
+        assert!(saved["revision"].as_i64() > Some(2) && saved["member"].is_string());
+        assert_eq!(keys("out.db"), 2);
+    }
+    let rejected = quorate(&cluster, &format!("snapshot save out.db {alone}"));
+    let message = String::from_utf8_lossy(&rejected.stderr);
+    assert!(
+        !rejected.status.success() && message.contains("--allow-stale"),
+        "{message}"
+    );
+    assert_eq!(keys("out.db"), 2);
+
+    for line in ["save new.db", "export out.db --allow-stale"] {
+        let output = quorate(&cluster, &format!("snapshot {line} {alone}"));
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.success() && message.contains("Warning: member"),
+            "{message}"
+        );
+    }
+    assert_eq!([keys("new.db"), keys("out.db")], [1, 1]);
+}
