@@ -1,7 +1,7 @@
 //! The administrator actions and accidents of a drill. Each leaves the production cluster running.
 
 use super::model::{Drill, pause};
-use super::{leaving, standbys};
+use super::{leaving, mistakes, standbys};
 use anyhow::{Context, Result, ensure};
 use quorate_support::shell;
 use quorate_support::site::Site;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 type Action = fn(&mut Drill) -> Result<()>;
 
-pub const ACTIONS: [(&str, Action); 21] = [
+pub const ACTIONS: [(&str, Action); 24] = [
     ("add a user", Drill::add_user),
     ("kill", kill),
     ("bucket outage", outage),
@@ -34,6 +34,9 @@ pub const ACTIONS: [(&str, Action); 21] = [
     ("copy the archive", copy_archive),
     ("start etcd on the disk", leaving::swap_binary),
     ("move to etcd and back", leaving::round_trip),
+    ("restart with a wrong setting", mistakes::wrong_setting),
+    ("save a snapshot during a partition", mistakes::cut_off_save),
+    ("restore a snapshot twice", mistakes::restore_twice),
 ];
 
 const SECOND: Duration = Duration::from_secs(1);

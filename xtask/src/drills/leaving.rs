@@ -1,6 +1,5 @@
 //! The actions that involve a real etcd.
 
-use super::actions::take_over;
 use super::model::{Drill, PATIENCE};
 use anyhow::{Result, ensure};
 use quorate_support::cluster::{Cluster, Layout};
@@ -65,6 +64,7 @@ pub fn round_trip(drill: &mut Drill) -> Result<()> {
     shell::output(&etcdctl.to_string_lossy(), &save)?;
     drop(etcd);
 
-    drill.quorate(&format!("snapshot restore {file} {}", site.identity(0)))?;
-    take_over(drill, site)
+    drop(site);
+    let attempts = 1 + drill.random.below(2);
+    super::mistakes::restore_file(drill, &file, attempts)
 }

@@ -2,17 +2,20 @@
 //! processes, through the public commands only.
 //!
 //! After each action, `model` checks that restores return the right keys and users or fail, that a
-//! backup reported as healthy can be restored, and that the revision never decreases. A seed fixes
-//! the actions, but not the timing. Every fourth seed runs the keyspace drill in `tenants` instead.
+//! backup reported as healthy can be restored, that an encrypted archive has no plaintext, and that
+//! the revision stays short and never decreases. A seed fixes the actions, but not the timing.
+//! Every fourth seed runs the keyspace drill in `tenants` instead.
 
 mod actions;
+mod bulk;
 mod leaving;
+mod mistakes;
 mod model;
 mod standbys;
 mod tenants;
 
 use crate::compat::Generator;
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use model::Drill;
 use quorate_support::releases::{self, Release};
@@ -43,6 +46,19 @@ pub struct Options {
 }
 
 const ACTIONS_PER_SEED: usize = 8;
+
+/// Checks a revision that a client has received after it had seen `seen`.
+fn check_revision(seen: u64, revision: u64) -> Result<()> {
+    ensure!(
+        revision > seen,
+        "the revision has fallen from {seen} to {revision}"
+    );
+    ensure!(
+        revision < 100_000_000_000_000,
+        "revision {revision} has more than 14 digits"
+    );
+    Ok(())
+}
 
 pub fn run(options: &Options) -> Result<()> {
     let program = match options.release {

@@ -18,6 +18,8 @@ use std::time::Duration;
 pub const PATIENCE: Duration = Duration::from_secs(45);
 /// How stale the backup health in a member's `backup status` response can be.
 const STATUS_AGE: Duration = Duration::from_secs(6);
+/// The file with the encryption key, in a drill that encrypts its backups.
+const KEY_FILE: &str = "keys";
 
 /// The keys and the user count of a cluster. Drills only ever add keys and users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,7 +59,11 @@ impl Drill {
     pub fn new(program: PathBuf, dir: PathBuf, mut random: Generator) -> Result<Self> {
         fs::create_dir_all(dir.join("bucket"))?;
         symlink("bucket", dir.join("mount"))?;
-        let size = if random.below(3) == 0 { 3 } else { 1 };
+        let size = if random.below(2) == 0 { 3 } else { 1 };
+        if random.below(2) == 0 {
+            let key = format!("{:064x}", random.below(usize::MAX));
+            fs::write(dir.join(KEY_FILE), key)?;
+        }
         let production = Self::site_at(&program, &dir, 0, size)?;
         Ok(Self {
             program,
@@ -83,10 +89,13 @@ impl Drill {
         size: usize,
     ) -> Result<Site> {
         let port = 14_000 + (std::process::id() % 20) as u16 * 300 + number % 50 * 6;
-        let flags = format!(
+        let mut flags = format!(
             "--backup-url=file://{}/mount/archive --backup-interval=1s",
             dir.display()
         );
+        if dir.join(KEY_FILE).exists() {
+            flags += &format!(" --backup-key-file={}", dir.join(KEY_FILE).display());
+        }
         Site::new(
             program,
             dir.join(format!("site{number}")),
@@ -139,7 +148,14 @@ impl Drill {
         let mut command = Command::new(&self.program);
         command.args(line.split_whitespace()).current_dir(&self.dir);
         command.env("TMPDIR", &self.dir);
+        if self.is_encrypted() {
+            command.env("QUORATE_BACKUP_KEY_FILE", self.dir.join(KEY_FILE));
+        }
         command
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.dir.join(KEY_FILE).exists()
     }
 
     /// Runs a command, and returns its output or its error.
@@ -174,11 +190,7 @@ impl Drill {
     /// Records a write, whose revision must be above every one that a client has seen.
     pub fn acknowledged(&mut self, key: String, put: &Value) -> Result<()> {
         let revision = put["header"]["revision"].as_u64().context("no revision")?;
-        let seen = std::mem::replace(&mut self.revision, revision);
-        ensure!(
-            revision > seen,
-            "the revision has fallen from {seen} to {revision}"
-        );
+        super::check_revision(std::mem::replace(&mut self.revision, revision), revision)?;
         self.state.keys.insert(key);
         Ok(())
     }
@@ -251,8 +263,14 @@ impl Drill {
         self.write()?;
         self.await_backup()?;
         self.mark()?;
+        if self.random.below(2) == 0 {
+            self.add_user()?;
+        }
+        let at_revision = format!("--at={}", self.revision);
+        let at_that_revision = self.state.clone();
         self.write()?;
         self.await_backup()?;
+        super::mistakes::check_encryption(self)?;
         let (archive, state) = (self.archive(), self.state.clone());
         let own = format!("--timeline={}", self.timeline);
         ensure!(
@@ -262,6 +280,7 @@ impl Drill {
         if !self.is_right(&archive, "", &state)? {
             self.check_failure_is_reported()?;
         }
+        self.is_right(&archive, &format!("{at_revision} {own}"), &at_that_revision)?;
         self.check_times(&own)
     }
 

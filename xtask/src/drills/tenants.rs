@@ -4,8 +4,10 @@
 //! tenant's revision has not decreased. A tenant's former cluster must reject it even as root.
 //!
 //! Each cluster starts with different passwords for the tenants' names. Only the password that was
-//! set last in a tenant's cluster may open its keyspace, wherever the keyspace has moved since.
+//! set last in a tenant's cluster may open its keyspace, wherever the keyspace has moved since. A
+//! user that belongs to no tenant keeps its access throughout.
 
+use super::bulk;
 use super::model::{PATIENCE, pause};
 use crate::compat::Generator;
 use anyhow::{Context, Result, bail, ensure};
@@ -22,7 +24,7 @@ use std::time::Duration;
 
 type Action = fn(&mut TenantDrill, usize) -> Result<()>;
 
-const ACTIONS: [(&str, Action); 6] = [
+const ACTIONS: [(&str, Action); 8] = [
     ("change a tenant's password", TenantDrill::change_password),
     ("remove a tenant and reuse its name", TenantDrill::reuse),
     ("move a tenant", TenantDrill::relocate),
@@ -32,8 +34,13 @@ const ACTIONS: [(&str, Action); 6] = [
         TenantDrill::restore_cluster,
     ),
     ("interrupt a move", TenantDrill::interrupt),
+    ("copy a tenant", bulk::copy),
+    ("restore a tenant in a nearly full cluster", bulk::fill),
 ];
-const NAMES: [&str; 2] = ["shop", "blog"];
+pub const NAMES: [&str; 2] = ["shop", "blog"];
+/// A user with the root role in both clusters.
+pub const BYSTANDER: &str = "auditor";
+pub const QUOTA_BYTES: usize = 4 << 20;
 /// The longest delay before a keyspace move is killed. A move takes about this long.
 const MOVE_MS: usize = 400;
 
@@ -53,7 +60,7 @@ struct Tenant {
 pub struct TenantDrill {
     program: PathBuf,
     dir: PathBuf,
-    random: Generator,
+    pub random: Generator,
     sites: [Site; 2],
     tenants: [Tenant; 2],
     /// The earlier states of each of the two tenants, with their timestamps.
@@ -72,7 +79,8 @@ impl TenantDrill {
             let archive = dir.join(format!("archive{number}"));
             std::fs::create_dir_all(&archive)?;
             let flags = format!(
-                "--bcrypt-cost=4 --backup-url=file://{} --backup-interval=1s",
+                "--bcrypt-cost=4 --backup-url=file://{} --backup-interval=1s \
+                 --quota-backend-bytes={QUOTA_BYTES}",
                 archive.display()
             );
             Site::new(program, dir.join(format!("site{number}")), port, 1, &flags)
@@ -104,6 +112,11 @@ impl TenantDrill {
                 )?;
                 self.passwords[who].push(password);
             }
+            admin.add_user(BYSTANDER)?;
+            admin.call(
+                "auth/user/grant",
+                &json!({"user": BYSTANDER, "role": "root"}),
+            )?;
             // A move must adopt the first name. It replaces the second, which has no roles.
             self.grant_root(cluster, 0)?;
             self.quorate(&format!(
@@ -122,6 +135,7 @@ impl TenantDrill {
             self.commands.push(format!("# {name}"));
             action(self, who)?;
             (0..2).try_for_each(|who| self.check(who))?;
+            (0..2).try_for_each(|cluster| self.check_bystander(cluster))?;
         }
         Ok(())
     }
@@ -139,7 +153,7 @@ impl TenantDrill {
         command
     }
 
-    fn quorate(&mut self, line: &str) -> Result<String> {
+    pub fn quorate(&mut self, line: &str) -> Result<String> {
         let output = self.command(line).output()?;
         let message = String::from_utf8_lossy(&output.stderr);
         if !output.status.success() {
@@ -150,7 +164,13 @@ impl TenantDrill {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    fn keyspace(&mut self, cluster: usize, verb: &str, who: usize, more: &str) -> Result<String> {
+    pub fn keyspace(
+        &mut self,
+        cluster: usize,
+        verb: &str,
+        who: usize,
+        more: &str,
+    ) -> Result<String> {
         self.quorate(&format!(
             "keyspace {verb} {} {more} --context=c{cluster} --timeout=1m",
             NAMES[who]
@@ -162,7 +182,7 @@ impl TenantDrill {
         wait::until(&line, PATIENCE, || self.quorate(&line).is_ok())
     }
 
-    fn call(&self, cluster: usize, who: usize, route: &str, body: &Value) -> Result<Value> {
+    pub fn call(&self, cluster: usize, who: usize, route: &str, body: &Value) -> Result<Value> {
         let password = self.passwords[who].last().context("no password")?;
         self.log_in(cluster, who, password)?.call(route, body)
     }
@@ -177,9 +197,37 @@ impl TenantDrill {
         client.is_ok_and(|client| client.call("kv/range", &json!({"key": "AA=="})).is_ok())
     }
 
+    pub fn home(&self, who: usize) -> usize {
+        self.tenants[who].home
+    }
+
+    pub fn admin(&self, cluster: usize, user: &str) -> Result<Admin> {
+        Admin::logged_in(self.sites[cluster].endpoint(0), user)
+    }
+
     fn call_as_root(&self, cluster: usize, route: &str, body: &Value) -> Result<()> {
-        let root = Admin::logged_in(self.sites[cluster].endpoint(0), "root")?;
-        root.call(route, body).map(drop)
+        self.admin(cluster, "root")?.call(route, body).map(drop)
+    }
+
+    /// Checks that an unrelated user can still write, at a revision of at most 14 digits.
+    pub fn check_bystander(&self, cluster: usize) -> Result<()> {
+        let put = self
+            .admin(cluster, BYSTANDER)?
+            .call("kv/put", &json!({"key": "YQ=="}));
+        let put = put.context("a user that belongs to no tenant cannot write")?;
+        super::check_revision(0, number(&put["header"]["revision"])?)
+    }
+
+    /// Starts a command, and kills it after at most `delay_ms`.
+    pub fn start_and_kill(&mut self, line: &str, delay_ms: usize) -> Result<()> {
+        let mut command = self.command(line);
+        let mut child = command
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        pause(Duration::from_millis(self.random.below(delay_ms) as u64));
+        drop(child.kill().and_then(|()| child.wait()));
+        Ok(())
     }
 
     fn grant_root(&self, cluster: usize, who: usize) -> Result<()> {
@@ -222,11 +270,7 @@ impl TenantDrill {
         let key = STANDARD.encode(self.count.to_string());
         let put = self.call(self.tenants[who].home, who, "kv/put", &json!({"key": key}))?;
         let (tenant, revision) = (&mut self.tenants[who], number(&put["header"]["revision"])?);
-        let seen = std::mem::replace(&mut tenant.revision, revision);
-        ensure!(
-            revision > seen,
-            "the revision has fallen from {seen} to {revision}"
-        );
+        super::check_revision(std::mem::replace(&mut tenant.revision, revision), revision)?;
         tenant.keys.insert(key, revision);
         pause(Duration::from_millis(50));
         self.marks[who].push((site::now()?, tenant.clone()));
@@ -281,10 +325,15 @@ impl TenantDrill {
         let (home, is_same) = (self.tenants[who].home, then.life == self.tenants[who].life);
         let archive = format!("--archive=archive{}", then.home);
         for source in ["", &archive] {
-            if self
-                .keyspace(home, "restore", who, &format!("--at={time} --yes {source}"))
-                .is_err()
-            {
+            let options = format!("--at={time} --yes {source}");
+            if self.random.below(2) == 0 {
+                let line = format!(
+                    "keyspace restore {} {options} --context=c{home}",
+                    NAMES[who]
+                );
+                self.start_and_kill(&line, MOVE_MS / 2)?;
+            }
+            if self.keyspace(home, "restore", who, &options).is_err() {
                 ensure!(
                     source.is_empty() || !is_same,
                     "the archive's time is rejected"
@@ -410,6 +459,6 @@ fn first_password(cluster: usize, who: usize) -> String {
 }
 
 /// The gateway sends 64-bit numbers as strings.
-fn number(value: &Value) -> Result<u64> {
+pub fn number(value: &Value) -> Result<u64> {
     Ok(value.as_str().context("no number")?.parse()?)
 }
