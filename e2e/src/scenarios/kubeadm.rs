@@ -1,4 +1,5 @@
-//! Follows `docs/start/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, and back.
+//! Follows `docs/start/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, and back,
+//! twice.
 //!
 //! The scenario uses a separate Kubernetes cluster, whose API server is a process and not a pod.
 //! The guide's commands that stop and start the API server are adapted to that.
@@ -44,14 +45,24 @@ mv kube-apiserver.yaml $MANIFESTS
 until kubectl label node --all node-role.kubernetes.io/control-plane=; do sleep 1; done
 kubectl create secret generic kept --from-literal=a=b
 kubectl create deployment idle --image=localhost/pause:1
+openssl x509 -noout -serial -in $PKI/server.crt > serial
 "#;
 
+/// Checks that the renewed certificate is served, and that the backup job works.
 const BACKUP: &str = r#"
 test -f /var/lib/etcd/member
-kubectl -n kube-system create job now --from=cronjob/etcd-backup
-kubectl -n kube-system wait --for=condition=Complete job/now --timeout=120s
+served() {
+  openssl s_client -connect 127.0.0.1:2379 -cert $PKI/peer.crt -key $PKI/peer.key </dev/null |
+    openssl x509 -noout -serial
+}
+renewed=$(openssl x509 -noout -serial -in $PKI/server.crt)
+test "$renewed" != "$(cat serial)"
+until [ "$(served)" = "$renewed" ]; do sleep 1; done
+echo "$renewed" > serial
+kubectl -n kube-system create job now-$ATTEMPT --from=cronjob/etcd-backup
+kubectl -n kube-system wait --for=condition=Complete job/now-$ATTEMPT --timeout=120s
 etcdutl snapshot status /var/backups/etcd/etcd.db
-kubectl create secret generic written-to-quorate --from-literal=c=d
+kubectl create secret generic written-to-quorate-$ATTEMPT --from-literal=c=d
 "#;
 
 pub fn there_and_back(outer: &Kube) -> Result<()> {
@@ -79,7 +90,7 @@ pub fn there_and_back(outer: &Kube) -> Result<()> {
 
 fn follow(kube: &Kube) -> Result<()> {
     prepare(kube)?;
-    run(kube, SETUP)?;
+    run(kube, 1, SETUP)?;
     scale(kube, 2)?;
     let others = |name| processes_of(&format!("{name}={}", kube.run().shown()));
     let clients = || anyhow::Ok([others("--root-ca-file")?, others("--root-dir")?].concat());
@@ -89,15 +100,26 @@ fn follow(kube: &Kube) -> Result<()> {
         ("Move to Quorate", BACKUP, 3),
         ("Move back to etcd", "test -d /var/lib/etcd/member", 1),
     ];
-    for (heading, then, replicas) in steps {
+    let mut seen = 0;
+    let attempts = [1, 2].map(|attempt| steps.map(|step| (attempt, step)));
+    for (attempt, (heading, then, replicas)) in attempts.concat() {
         let (stored, began) = (objects(kube)?, now());
-        run(kube, &section(heading)?).context(heading)?;
+        run(kube, attempt, &section(heading)?).context(heading)?;
         let seconds = seconds_since(began);
         let lost = Vec::from_iter(stored.difference(&objects(kube)?).cloned());
         ensure!(lost.is_empty(), "{heading}: lost {lost:?}");
         println!("  {heading}: {} objects in {seconds:.0} s", stored.len());
-        run(kube, then)?;
+        run(kube, attempt, then)?;
         scale(kube, replicas)?;
+        let version = "--output=jsonpath={.metadata.resourceVersion}";
+        let revision: i64 = kube
+            .kubectl(&["get", "deployment", "idle", version])?
+            .parse()?;
+        ensure!(
+            (seen + 1..100_000_000_000_000).contains(&revision),
+            "{heading}: the revision went from {seen} to {revision}"
+        );
+        seen = revision;
     }
     ensure!(
         clients()? == before,
@@ -145,13 +167,19 @@ fn section(heading: &str) -> Result<String> {
 }
 
 /// Runs commands as root on the node, after the guide's preparation.
-fn run(kube: &Kube, commands: &str) -> Result<()> {
+fn run(kube: &Kube, attempt: u32, commands: &str) -> Result<()> {
     let (run, dir) = (kube.run(), kube.run().join("guide"));
     let script = format!(
         "cd {dir:?}\nPATH=$PWD:$PATH\n{}\n{commands}",
         section("Prepare each node")?
     );
     let script = script
+        .replace("ATTEMPT=1", &format!("ATTEMPT={attempt}"))
+        .replace(
+            "certs renew $name",
+            "certs renew $name --config=kubeadm.json",
+        )
+        .replace("check-expiration", "check-expiration --config=kubeadm.json")
         .replace("10.0.0.1", &Node::FIRST.address(Family::V4))
         .replace("mv $MANIFESTS/kube-apiserver.yaml .", "touch $API_STOPPED")
         .replace("mv kube-apiserver.yaml $MANIFESTS", "rm $API_STOPPED");
