@@ -53,6 +53,12 @@ pub fn remove_on_exit(dir: &Path) {
     LISTENING.get_or_init(listen);
 }
 
+/// Withdraws all registrations, because the directories have become the command's result.
+pub fn keep_all() {
+    let mut dirs = TEMPORARY.lock().unwrap_or_else(PoisonError::into_inner);
+    dirs.clear();
+}
+
 /// Ends the process without running destructors, but deletes the registered directories.
 pub fn exit(code: i32) -> ! {
     let dirs = TEMPORARY.lock().unwrap_or_else(PoisonError::into_inner);

@@ -67,6 +67,22 @@ fn bulk_change_that_does_not_fit_changes_nothing_and_raises_no_alarm() {
 }
 
 #[test]
+fn tenant_that_has_filled_its_share_can_be_restored_by_deleting() {
+    let (_clusters, sh) = pool(SMALL);
+    sh.ok("keyspace add shop --client=shop --context=b");
+    let good = revision_of(&sh, &format!("put a good {SHOP} --context=b"));
+    let mut keys = 0..;
+    for value in [50_000, 1000, 10].map(|bytes| "x".repeat(bytes)) {
+        let put = |key| sh.output(&format!("put k{key} {value} {SHOP} --context=b"));
+        keys.find(|key| !put(*key).status.success());
+    }
+    sh.ok(&format!(
+        "keyspace restore shop --at={good} --yes --context=b"
+    ));
+    assert_eq!(sh.ok(&format!("get k --prefix {SHOP} --context=b")), "");
+}
+
+#[test]
 fn tenant_near_its_quota_can_replace_its_values_in_bulk() {
     let (_clusters, sh) = pool("");
     sh.ok("keyspace set shop --quota=610000");

@@ -91,6 +91,14 @@ fn restoring_an_export_modified_by_etcd_gives_tenants_no_extra_access() {
 }
 
 #[test]
+fn finished_restore_stays_if_nothing_reads_its_output() {
+    let cluster = Cluster::start();
+    let script = "quorate snapshot save a.db >/dev/null
+        quorate snapshot restore a.db --data-dir=new | true; test -d new";
+    assert_eq!(run(&cluster, script), "");
+}
+
+#[test]
 fn an_interrupted_export_leaves_no_file() {
     let cluster = Cluster::start();
     cluster.signal(0, "STOP");

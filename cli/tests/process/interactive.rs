@@ -56,9 +56,10 @@ fn long_commands_show_a_bar_on_a_terminal_and_erase_it() {
     let restore = "quorate snapshot restore backup.db --data-dir new";
     let (written, screen) = on_terminal(&cluster, restore);
     assert!(
-        written.contains("Restoring") && screen.starts_with("REVISION"),
+        written.contains("Restoring") && screen.starts_with("Authentication is disabled"),
         "{written:?}"
     );
+    assert!(!screen.contains("Restoring"), "{screen}");
     let (written, _) = on_terminal(&cluster, "quorate export app/1");
     assert!(!written.contains("Exporting"), "{written:?}");
 

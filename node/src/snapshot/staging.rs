@@ -17,7 +17,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The staging subdirectory's names: during the restore, and while its content is moved up.
 const RESTORING: &str = "restoring";
@@ -167,8 +167,8 @@ pub struct Staging {
     initial_cluster: Vec<InitialMember>,
     /// Distinguishes this restore from any other of the same data.
     life: String,
-    /// Called with the restored data and the rule for its revision, before the member is created.
-    pub on_restored: fn(Contents, Raise),
+    /// Receives a description of the restored data, and the rule for its revision.
+    pub outcome: Arc<OnceLock<(Contents, Raise)>>,
     is_standby: bool,
     dir: DataDir,
     to: Destination,
@@ -227,7 +227,7 @@ impl Staging {
             member: member.clone(),
             initial_cluster: initial_cluster.clone(),
             life,
-            on_restored: |_, _| (),
+            outcome: Arc::default(),
             is_standby,
             to: Destination::new(disk, HISTORY_DIR, dir.boot_nonce()),
             dir,
@@ -267,7 +267,7 @@ impl Staging {
             feature_level: store.feature_level().0,
             has_auth: store.reader().auth().status.enabled,
         };
-        (self.on_restored)(contents, how.raise);
+        self.outcome.get_or_init(|| (contents, how.raise));
         let token = match &mut how.raise {
             Raise::Above(known) => format!("{} {source} above {known}", self.life),
             Raise::By(amount) => {

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_api::etcdserverpb::LeaseLeasesRequest;
-use quorate_api::keyspace::v1::move_request::{Empty, Import, Prepare, Serve, Step};
+use quorate_api::keyspace::v1::move_request::{Empty, Import, Prepare, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
 use quorate_backup::Scratch;
 use quorate_node::snapshot::Snapshot;
 use ring::rand::{SystemRandom, generate};
 
 use super::listing::warn_if_full;
-use super::moving::{patient, require_level};
+use super::moving::{patient, require_level, serve_after_loss};
 use super::{Limits, Named, find, list, save, stored_prefix};
 use crate::client::{Client, rpc};
 use crate::commands::backup::archive;
@@ -249,12 +249,9 @@ impl Target<'_> {
         let name = self.name.to_owned();
         save(&self.client, name, self.generation, settings).await?;
         self.generation = find(&self.client, self.name).await?.generation;
-        let reader = scratch.reader()?;
-        self.step(Step::Serve(Serve {
-            above_revision: reader.revision().0,
-            above_all: true,
-        }))
-        .await
+        let known = scratch.reader()?.revision().0;
+        let cluster = list(&self.client, self.name).await?;
+        self.step(serve_after_loss(&cluster, known)).await
     }
 
     /// Sends the leases and then the keys, in pages.

@@ -7,6 +7,7 @@ use clap::Args;
 use quorate_api::etcdserverpb::AuthUserListRequest;
 use quorate_api::keyspace::v1::move_request::{Empty, Serve, Step};
 use quorate_api::keyspace::v1::{self as pb, Stage};
+use quorate_api::revisions::{Predecessor, first_revision};
 use quorate_api::routes;
 use quorate_operator::partitions::{
     EXACT_LEVEL, Mover, Order, Outcome, Side, is_complete, move_id,
@@ -15,6 +16,7 @@ use quorate_operator::partitions::{
 use super::import::IMPORT_ID;
 use super::{Named, client_of, find, list, list_with, require_active, set};
 use crate::client::{Client, rpc};
+use crate::commands::backup::archive::now_ms;
 use crate::failure::Failure;
 use crate::input::revisions::LongRevisions;
 use crate::options::{Common, Format};
@@ -23,6 +25,8 @@ use crate::output::{Printer, progress};
 /// The default timeout of each call. A checksum reads the whole keyspace.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 const WAIT_PAUSE: Duration = Duration::from_secs(1);
+/// Below this feature level, a member may have version 0.2.0, which would choose a long revision.
+const SHORT_LEVEL: u32 = 5;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -65,6 +69,19 @@ pub(super) fn require_level(cluster: &pb::ListResponse, action: &str) -> Result<
             "{action} needs feature level {EXACT_LEVEL}. Upgrade every member, and run `quorate feature-level raise`."
         ))),
     }
+}
+
+/// Returns the step that serves a copy whose source was last seen at the revision `known`.
+pub(super) fn serve_after_loss(cluster: &pb::ListResponse, known: i64) -> Step {
+    let above_all = cluster.feature_level >= SHORT_LEVEL;
+    let above_revision = match above_all {
+        true => known,
+        false => first_revision(Predecessor::Lost(known.max(cluster.revision)), now_ms()),
+    };
+    Step::Serve(Serve {
+        above_revision,
+        above_all,
+    })
 }
 
 /// Returns the target cluster's copy of the keyspace, if an unfinished move from this source made
@@ -153,12 +170,10 @@ pub async fn activate(client: &Client, name: &str, known: i64) -> Result<(), Fai
     }
     let action = match require_level(&cluster, "activating the copy that a move has left") {
         Err(_) if keyspace.stage() == Stage::Filling => Step::Activate(Empty {}),
-        level => level.map(|()| {
-            Step::Serve(Serve {
-                above_revision: known.max(keyspace.progress.as_ref().map_or(0, |it| it.revision)),
-                above_all: true,
-            })
-        })?,
+        level => {
+            let copied = keyspace.progress.as_ref().map_or(0, |it| it.revision);
+            level.map(|()| serve_after_loss(&cluster, known.max(copied)))?
+        }
     };
     let request = pb::MoveRequest {
         name: name.to_owned(),
@@ -252,5 +267,25 @@ impl Side for Client {
     async fn unverified_users(&mut self) -> Result<Vec<String>, Failure> {
         let call = rpc!(auth.user_list(AuthUserListRequest {}));
         Ok(self.read("listing users", call).await?.users)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_chooses_the_revision_only_if_it_has_version_0_3() {
+        for (feature_level, is_left_to_member) in [(4, false), (5, true)] {
+            let cluster = pb::ListResponse {
+                feature_level,
+                ..pb::ListResponse::default()
+            };
+            let Step::Serve(serve) = serve_after_loss(&cluster, 7) else {
+                panic!("the step does not serve");
+            };
+            assert_eq!(serve.above_all, is_left_to_member);
+            assert_eq!(serve.above_revision == 7, is_left_to_member);
+        }
     }
 }

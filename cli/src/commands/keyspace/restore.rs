@@ -141,7 +141,9 @@ impl Pause {
         changes: &[Change],
     ) -> Result<Self, Failure> {
         if feature_level >= RECORD_LEVEL {
-            let bytes: usize = changes.iter().map(|it| CHANGE_BYTES + it.bytes()).sum();
+            // A full keyspace can still delete.
+            let puts = changes.iter().filter(|it| it.after.is_some());
+            let bytes: usize = puts.map(|it| CHANGE_BYTES + it.bytes()).sum();
             record(client, keyspace, Some(restoring), bytes as u64).await?;
             return Ok(Self::Recorded);
         }

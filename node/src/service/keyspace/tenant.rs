@@ -13,7 +13,8 @@ use quorate_base::env::Clock;
 use quorate_base::env::locks::Mutex;
 use quorate_kv::keyspace::{Keyspace, Keyspaces, ROOT_PREFIX};
 use quorate_kv::{Put, Reader, Txn, quota};
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -315,8 +316,11 @@ impl Service {
         }
         let reader = self.reader()?;
         let table = reader.keyspaces();
+        let checked = RefCell::new(BTreeSet::new());
         let is_rejected = |put: &Put| {
-            table.of_key(&put.key).is_some_and(|keyspace| {
+            let keyspace = table.of_key(&put.key);
+            let unchecked = keyspace.filter(|it| checked.borrow_mut().insert(it.name.clone()));
+            unchecked.is_some_and(|keyspace| {
                 let is_own = |put: &Put| keyspace.strip(&put.key).is_some();
                 let bytes = puts.sum(|put| u64::from(is_own(put)) * quota::put_cost(put));
                 !self.is_within_share(&reader, keyspace, bytes)

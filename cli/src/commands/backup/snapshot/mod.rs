@@ -9,10 +9,11 @@ pub mod source;
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use quorate_backup::restore::{self, Raise, Restored};
-use quorate_node::snapshot::{BUMP_MAX, Staging, Summary, is_data_directory, summarize};
+use quorate_node::snapshot::{BUMP_MAX, Contents, Staging, Summary, is_data_directory, summarize};
 use quorate_node::{NodeConfig, flags};
 use serde_json::json;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use super::{archive, standby};
 use crate::failure::Failure;
@@ -137,6 +138,8 @@ struct RestoreArgs {
     follow: bool,
     #[command(flatten)]
     source: Source,
+    #[arg(skip)]
+    outcome: Arc<OnceLock<(Contents, Raise)>>,
 }
 
 pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
@@ -171,7 +174,13 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
         SnapshotCommand::Restore(args) => {
             let restored = args.restore().await;
             interrupt::yield_to_exit();
-            restored?
+            let summary = restored?;
+            // A closed pipe ends the process, and must not delete the new data directory.
+            interrupt::keep_all();
+            if let Some((data, raise)) = args.outcome.get() {
+                notes::print(*data, *raise, args.min_revision.is_some());
+            }
+            summary
         }
     };
     let Summary {
@@ -192,7 +201,7 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
 }
 
 impl RestoreArgs {
-    async fn restore(self) -> Result<Summary, Failure> {
+    async fn restore(&self) -> Result<Summary, Failure> {
         let (member, source) = (self.member()?, &self.source);
         // Do not probe `--follow`'s source: a standby must resume even if its archive is missing.
         if self.follow && is_data_directory(&source.file) {
@@ -251,7 +260,7 @@ impl RestoreArgs {
 
     fn stage(&self, member: &NodeConfig, is_standby: bool) -> Result<Staging, Failure> {
         let mut staging = self.source.stage(member, is_standby)?;
-        staging.on_restored = notes::print;
+        staging.outcome = Arc::clone(&self.outcome);
         Ok(staging)
     }
 

@@ -9,15 +9,16 @@ use crate::commands::backup::archive::now_ms;
 /// The feature levels of data whose cluster version 0.2.0 can have given a long revision later.
 const DOUBTFUL_LEVELS: [u32; 2] = [3, 4];
 
-pub fn print(data: Contents, raise: Raise) {
+/// `has_minimum` says whether the administrator has named the highest revision that clients saw.
+pub fn print(data: Contents, raise: Raise, has_minimum: bool) {
     let state = if data.has_auth { "enabled" } else { "disabled" };
     eprintln!("Authentication is {state} in the restored data.");
-    if let Some(warning) = warning(data, raise, now_ms()) {
+    if let Some(warning) = warning(data, raise, has_minimum, now_ms()) {
         eprintln!("Warning: {warning}.");
     }
 }
 
-fn warning(data: Contents, raise: Raise, now_ms: u64) -> Option<&'static str> {
+fn warning(data: Contents, raise: Raise, has_minimum: bool, now_ms: u64) -> Option<&'static str> {
     let known = match raise {
         Raise::Above(known) => known.cast_signed(),
         Raise::By(amount) => {
@@ -35,8 +36,8 @@ fn warning(data: Contents, raise: Raise, now_ms: u64) -> Option<&'static str> {
              If clients have seen a higher one, restore every member with --min-revision",
         );
     }
-    // An archive shows the highest revision, and so does an administrator who names one.
-    let is_doubtful = known == 0 && DOUBTFUL_LEVELS.contains(&data.feature_level);
+    // Even an archive knows only the clusters that have written to it.
+    let is_doubtful = !has_minimum && DOUBTFUL_LEVELS.contains(&data.feature_level);
     (is_doubtful && highest < LONG_REVISION).then_some(
         "this data is from before version 0.3.0. If version 0.2.0 has later restored its cluster or \
          imported a keyspace into it, clients have seen revisions of 16 digits. In that case, \
@@ -55,7 +56,7 @@ mod tests {
             (5, 5, Raise::Above(0), ""),
             (5, 1, Raise::Above(0), ""),
             (5, 4, Raise::Above(0), "before version 0.3.0"),
-            (5, 4, Raise::Above(9), ""),
+            (5, 4, Raise::Above(9), "before version 0.3.0"),
             (1_790_000_000_000_000, 4, Raise::Above(0), ""),
             (80_000_000_000_000, 5, Raise::Above(0), "ahead of the clock"),
             (5, 4, Raise::By(1_000_000_000), ""),
@@ -66,7 +67,9 @@ mod tests {
                 feature_level,
                 has_auth: false,
             };
-            let said = warning(data, raise, now_ms).unwrap_or_default();
+            let named = warning(data, raise, true, now_ms).unwrap_or_default();
+            assert!(!named.contains("before version"), "{revision} {raise:?}");
+            let said = warning(data, raise, false, now_ms).unwrap_or_default();
             assert!(said.contains(expected), "{revision} {raise:?}: {said}");
             assert_eq!(said.is_empty(), expected.is_empty(), "{revision} {raise:?}");
         }
