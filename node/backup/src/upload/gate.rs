@@ -11,8 +11,8 @@ use quorate_base::codec::codec;
 use quorate_base::env::locks::Mutex;
 use quorate_member::config::Backup;
 
-const SAME_SETTINGS: &str = "Give every member the same backup settings. The cluster's change when \
-                             the leader and most voters have new ones";
+const SAME_SETTINGS: &str = "Give every member the same backup settings. New settings take effect \
+                             when the leader and most voters have them";
 const ACCEPT: &str = "If you intend that, give the leader those settings too, and run `quorate \
                       backup wait --accept-settings`";
 
