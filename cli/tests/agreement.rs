@@ -419,7 +419,8 @@ const MISTAKES: &[Mistake] = &[
 fn invalid_http_requests_get_a_json_error_with_a_remedy() {
     let cluster = Cluster::start();
     let port = cluster.port(1);
-    let too_large = format!("{{\"value\":\"{}\"}}", "x".repeat(3 * MIB));
+    // This exceeds the socket buffers, so the client is still sending when it is rejected.
+    let too_large = format!("{{\"value\":\"{}\"}}", "x".repeat(24 * MIB));
     let mut mistakes = MISTAKES.to_vec();
     mistakes.push((
         "PUT",

@@ -12,7 +12,7 @@ use super::bdp::LazyPongs;
 use super::client_io::ClientIo;
 use super::connection_limit::Permit;
 use super::hold::hold;
-use super::receive::{Pieces, RequestBody, receive};
+use super::receive::{Pieces, RequestBody, discard, receive};
 use crate::server::context::{CONCURRENT_STREAMS_MAX, Context};
 use crate::server::grpc;
 use crate::server::grpc::frame::{send, send_patiently, while_open};
@@ -38,7 +38,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_kv::Caller;
 use std::borrow::Cow;
 use std::convert::Infallible;
-use std::fmt::Display;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -409,15 +408,11 @@ async fn send_payload(
     stream.send_data(Bytes::new(), true)
 }
 
-pub async fn collect<B>(
+pub async fn collect(
     connection: &Connection,
     headers: &HeaderMap,
-    body: B,
-) -> Result<(Bytes, Option<Held>), BodyError>
-where
-    B: Body<Data = Bytes> + Unpin,
-    B::Error: Display,
-{
+    mut body: Pieces,
+) -> Result<(Bytes, Option<Held>), BodyError> {
     if body.is_end_stream() {
         return Ok((Bytes::new(), None));
     }
@@ -428,8 +423,11 @@ where
         }
         Ok(bytes_max)
     };
-    let (bytes, held) = receive(connection, headers, body, check).await?;
-    Ok((bytes, Some(held)))
+    let received = receive(connection, headers, &mut body, check).await;
+    if let (Err(BodyError::TooLarge { .. }), Either::Left(rest)) = (&received, body) {
+        tokio::spawn(discard(rest));
+    }
+    received.map(|(bytes, held)| (bytes, Some(held)))
 }
 
 async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> Response<Payload> {

@@ -25,6 +25,8 @@ use tokio::time::{Instant, timeout_at};
 /// The memory charged for an open request before its body arrives, and the overhead per header.
 const OPEN_REQUEST_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 128;
+/// A client that sends more than this beyond the size limit is disconnected.
+const DISCARDED_BYTES_MAX: usize = 32 << 20;
 
 /// The grace period of a transfer in either direction. After it, the client must have averaged at
 /// least [`PACE_BYTES_PER_S`].
@@ -92,6 +94,17 @@ where
         }
         whole.extend(&piece, whole_max);
         whole_max = bytes_max(whole.start(), whole.len)?;
+    }
+}
+
+/// Reads the rest of a rejected HTTP/1 body. Closing the connection would reset it, and a client
+/// that first sends its whole request would never read the response.
+pub async fn discard(mut body: Incoming) {
+    let (began, mut bytes) = (Instant::now(), 0);
+    while bytes < DISCARDED_BYTES_MAX
+        && let Ok(Some(Ok(frame))) = timeout_at(due(began, bytes), body.frame()).await
+    {
+        bytes += frame.data_ref().map_or(0, Bytes::len);
     }
 }
 
