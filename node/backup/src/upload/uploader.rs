@@ -115,7 +115,12 @@ impl Uploader {
         };
         let (cluster, epoch) = (u128::from_be_bytes(uuid), status.epoch);
         let is_trusted = shared.trusted_reader().is_ok();
-        self.source = is_trusted.then(|| (Writer { cluster, epoch }, reader.log()));
+        let log = reader.log();
+        // A snapshot replaces the log, and a new segment can have the ID and nonce of an old one.
+        if !self.source.as_ref().is_some_and(|(_, it)| it.is_same(&log)) {
+            self.place = None;
+        }
+        self.source = is_trusted.then_some((Writer { cluster, epoch }, log));
         self.named = shared.record().timeline;
         shared
             .hold
