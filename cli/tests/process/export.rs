@@ -83,7 +83,7 @@ fn restoring_an_export_modified_by_etcd_gives_tenants_no_extra_access() {
     assert_eq!(run(&cluster, &read("root")), "keyspaces/shop/a 1 ");
     assert!(run(&cluster, &format!("! {}", read("shop"))).contains("permission denied"));
 
-    // Data from etcd forms a new cluster, so there is no rollback window to wait for.
+    // Data from etcd forms a new cluster, which does not wait for the rollback window.
     wait_for("the feature level to rise", || {
         let status = run(&cluster, "quorate status -o json --user root:root");
         !status.contains(r#""feature_level":1"#)
