@@ -12,6 +12,8 @@ const RELEASE: &str = "quorate";
 /// How long a Ready operator may take until its first reconcile pass. It may have to wait for the
 /// Lease of a killed operator to expire.
 const PASS_MAX: Duration = Duration::from_secs(60);
+/// How long a CRD and its objects may take to be deleted.
+const DELETION_MAX: Duration = Duration::from_secs(60);
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=quorate-operator";
 
 /// Installs the chart. If a reused test cluster already has a Helm release, upgrades it to this
@@ -27,14 +29,7 @@ pub fn ensure_installed(kube: &Kube) -> Result<()> {
         return install(kube);
     }
     // The chart includes the CRDs, and does not adopt CRDs that were applied separately.
-    kube.kubectl(&[
-        "delete",
-        "crd",
-        manifests::CRD_NAME,
-        manifests::KEYSPACE_CRD_NAME,
-        "--ignore-not-found",
-        "--timeout=60s",
-    ])?;
+    delete_crds(kube)?;
     install(kube)
 }
 
@@ -86,11 +81,8 @@ pub fn uninstall(kube: &Kube) -> Result<()> {
 
 /// Removes the release, its namespace and the CRD, where they exist.
 pub fn remove(kube: &Kube) -> Result<()> {
-    let delete =
-        |kind, name| kube.kubectl(&["delete", kind, name, "--ignore-not-found", "--timeout=90s"]);
     // The operator must still be running, because it removes the finalizers of the clusters.
-    delete("crd", manifests::KEYSPACE_CRD_NAME)?;
-    delete("crd", manifests::CRD_NAME)?;
+    delete_crds(kube)?;
     helm(
         kube,
         &[
@@ -101,7 +93,37 @@ pub fn remove(kube: &Kube) -> Result<()> {
             "--timeout=60s",
         ],
     )?;
-    delete("namespace", SYSTEM).map(drop)
+    let args = [
+        "delete",
+        "namespace",
+        SYSTEM,
+        "--ignore-not-found",
+        "--timeout=90s",
+    ];
+    kube.kubectl(&args).map(drop)
+}
+
+/// Deletes both CRDs with their objects, and waits until they are gone.
+///
+/// The API server's first attempt fails if no client has listed the resource yet. Its retry can
+/// then lose a write conflict with that attempt, after which it waits for five minutes, or for a
+/// change of the CRD. So each round that times out changes an annotation.
+fn delete_crds(kube: &Kube) -> Result<()> {
+    for name in [manifests::KEYSPACE_CRD_NAME, manifests::CRD_NAME] {
+        let mut round = 0;
+        wait::try_until(&format!("the CRD {name} is deleted"), DELETION_MAX, || {
+            let args = ["delete", "crd", name, "--ignore-not-found", "--timeout=10s"];
+            let deleted = kube.kubectl(&args).is_ok();
+            if !deleted {
+                round += 1;
+                let mark = format!("e2e.quorate.dev/deletion-round={round}");
+                // This fails if the CRD has just gone, which the next round notices.
+                kube.try_kubectl(&["annotate", "--overwrite", "crd", name, &mark], "")?;
+            }
+            Ok(deleted)
+        })?;
+    }
+    Ok(())
 }
 
 pub fn test(kube: &Kube) -> Result<()> {
