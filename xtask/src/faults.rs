@@ -114,8 +114,8 @@ impl Build {
         eprintln!("faults: building the operator's tests with injected bugs");
         let mut command = shell::command("cargo");
         command.current_dir(&workspace);
-        // Share the target directory, to reuse the dependencies that are already built.
-        command.env("CARGO_TARGET_DIR", shell::target());
+        // In a shared target directory, cargo would take the copy's crates for those of this tree.
+        command.env("CARGO_TARGET_DIR", shell::target().join("faults-build"));
         command.args([
             "test",
             "--locked",
