@@ -21,6 +21,9 @@ pub(crate) struct Progress {
     /// While probing, the lowest acknowledged index that answers the probe. An acknowledgment of a
     /// lower index is for an earlier append, and rejections of later appends may still follow it.
     probe_answer: LogIndex,
+    /// The highest index that was in flight when a window was given up. Rejections of that window
+    /// can still arrive between acknowledgments, if it has used two connections (B18).
+    abandoned: LogIndex,
     /// Appends in flight, while replicating: last index and payload bytes of each.
     window: VecDeque<(LogIndex, usize)>,
     window_bytes: usize,
@@ -77,6 +80,7 @@ impl Progress {
             next,
             flow: Flow::Probe { waiting: false },
             probe_answer: LogIndex(0),
+            abandoned: LogIndex(0),
             window: VecDeque::new(),
             window_bytes: 0,
             commit_sent: LogIndex(0),
@@ -227,7 +231,11 @@ impl Progress {
         let stale = match self.flow {
             // While probing, only a rejection of the entry before `next` answers our probe.
             Flow::Probe { .. } => refused != self.next.previous() || refused <= self.matched,
-            Flow::Replicate => refused <= self.matched,
+            // If a repeated append is lost too, the peer rejects a question about the last one.
+            Flow::Replicate => {
+                let is_old = refused <= self.abandoned && refused != self.next.previous();
+                refused <= self.matched || is_old
+            }
             Flow::Snapshot => true,
         };
         if stale {
@@ -260,6 +268,9 @@ impl Progress {
     }
 
     pub fn probe(&mut self, next: LogIndex, waiting: bool) {
+        if self.flow == Flow::Replicate {
+            self.abandoned = self.abandoned.max(self.next.previous());
+        }
         self.next = next;
         self.flow = Flow::Probe { waiting };
         self.probe_answer = next.previous();
