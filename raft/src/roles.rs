@@ -25,7 +25,7 @@ impl Node {
             // Pre-votes and their grants name a term that has not started, so do not adopt it.
             Message::PreVote { .. } | Message::PreVoteResponse { granted: true } => return true,
             Message::Vote { transfer, .. } if *term > ours && !transfer => {
-                if let Some(leader) = self.common.leader_in_contact() {
+                if let Some(leader) = self.common.leader_in_contact(*from) {
                     mark!("election: refused for a leader in contact");
                     let why = Refusal::LeaderAlive(leader);
                     out.notices.push(Notice::VoteRefused {
@@ -54,12 +54,27 @@ impl Node {
             return false;
         }
         if *term > ours {
+            let has_no_successor = self.has_no_successor(message);
             self.adopt_term(*term, out);
+            if has_no_successor {
+                self.common.timer.expire();
+            }
         }
         if message.is_a_leaders() {
             self.follow_leader(*from, out);
         }
         true
+    }
+
+    /// Returns whether a message of a higher term deposes this leader without naming a successor.
+    /// Its sender may have lost an election. The other followers would then wait for a whole
+    /// election timeout, so the former leader asks for pre-votes at its next tick (A24).
+    const fn has_no_successor(&self, message: &Message) -> bool {
+        let is_response = matches!(
+            message,
+            Message::AppendResponse { .. } | Message::HeartbeatResponse { .. }
+        );
+        is_response && matches!(&self.role, Role::Leader(leader) if leader.transfer.is_none())
     }
 
     /// Rejects a request of an older term with a response that carries our term. Otherwise a member

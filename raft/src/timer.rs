@@ -30,6 +30,11 @@ impl Timer {
         self.elapsed = 0;
     }
 
+    /// Makes the timeout pass at the next tick, unless the timer is restarted first.
+    pub fn expire(&mut self) {
+        self.elapsed = u32::MAX;
+    }
+
     /// Picks a new timeout for a new term. The elapsed ticks are kept, so that a candidate with an
     /// outdated log cannot delay the other members by raising the term.
     pub fn new_term(&mut self, config: &Config, term: Term) {

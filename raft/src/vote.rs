@@ -11,10 +11,11 @@ use crate::types::{EntryId, HardState, MemberId, Term};
 
 impl Common {
     /// Returns the leader if we are in contact with it. A vote request for a higher term must then
-    /// be rejected without adopting that term (thesis §4.2.3).
-    pub fn leader_in_contact(&self) -> Option<MemberId> {
+    /// be rejected without adopting that term (thesis §4.2.3). A leader that is itself the
+    /// `candidate` has stepped down, so it needs no protection (A24).
+    pub fn leader_in_contact(&self, candidate: MemberId) -> Option<MemberId> {
         // A leader needs no timer check, because it steps down when it loses its quorum.
-        let leader = self.leader()?;
+        let leader = self.leader().filter(|leader| *leader != candidate)?;
         let fresh = leader == self.id() || self.timer.is_fresh(&self.config);
         fresh.then_some(leader)
     }
@@ -32,7 +33,7 @@ impl Common {
             Some(Refusal::OldTerm)
         } else if self.repair.is_some() {
             Some(Refusal::Repairing)
-        } else if let Some(leader) = self.leader_in_contact() {
+        } else if let Some(leader) = self.leader_in_contact(candidate) {
             Some(Refusal::LeaderAlive(leader))
         } else if term == self.term() && self.vote_is_taken(candidate).is_some() {
             self.vote_is_taken(candidate)
