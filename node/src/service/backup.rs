@@ -20,7 +20,7 @@ const POLLS_PER_UPLOAD: u32 = 20;
 const STATUS_POLLS: u32 = 40;
 /// The oldest archive check, in ms, that `backup_status` reports if no fresh one completes.
 const CHECK_AGE_MS_MAX: u64 = 6_000;
-/// How long a leader may take to accept settings. A blocked leader tries every five seconds.
+/// How long a leader may take to accept settings. It first finishes its current upload.
 const ACCEPT_MS_MAX: u64 = 12_000;
 
 impl Call<'_> {

@@ -1,6 +1,6 @@
 //! Runs members whose backup settings differ, and checks what reaches the archive.
 
-use super::super::harness::{Cluster, wait_for};
+use super::super::harness::{Cluster, json, wait_for};
 use super::live::leader;
 use super::{Shell, random_key};
 use quorate_support::shell;
@@ -120,4 +120,35 @@ fn url_changes_only_when_most_members_have_the_new_one() {
     sh.ok("put a 1");
     wait_for("the backup", || sh.output("backup wait").status.success());
     assert_eq!(sh.pairs("--archive second"), "a=1");
+}
+
+#[test]
+fn leader_without_the_key_does_not_start_a_backup_in_plaintext() {
+    let mut sh = Shell::new();
+    let url = format!("--backup-url=file://{}", sh.path("archive").display());
+    let key_file = format!("--backup-key-file={}", sh.write("keys", &random_key()));
+    std::fs::create_dir(sh.path("archive")).unwrap();
+    let mut cluster = Cluster::start();
+    sh.endpoints = cluster.endpoints();
+    sh.ok("put a 1");
+    // The member without the key has the flag first, and then becomes the leader.
+    let odd = (leader(&cluster) + 1) % 3;
+    restart(&mut cluster, odd, std::slice::from_ref(&url));
+    let (_, status) = json(cluster.port(odd), "GET", "/status", "").unwrap();
+    sh.ok(&format!(
+        "move-leader {}",
+        status["member_id"].as_str().unwrap()
+    ));
+    sh.endpoints = cluster.endpoint(odd);
+    wait_for_problem(&sh, "until the leader and most voters have the same");
+    assert_eq!(key_ids(&sh, "archive"), BTreeSet::new());
+
+    for slot in [(odd + 1) % 3, (odd + 2) % 3, odd] {
+        restart(&mut cluster, slot, &[url.clone(), key_file.clone()]);
+    }
+    wait_for("the backup", || sh.output("backup wait").status.success());
+    assert!(!key_ids(&sh, "archive").contains(&[0; 8]));
+
+    std::fs::remove_file(sh.path("keys")).unwrap();
+    wait_for_problem(&sh, "cannot read its backup settings");
 }

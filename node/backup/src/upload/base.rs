@@ -58,6 +58,11 @@ pub(super) fn upload_kept(
     name: &str,
     progress: Progress<'_>,
 ) -> Result<Base, Error> {
+    let began_ms = shared.now_ms();
+    while shared.expects_settings(began_ms) {
+        shared.check_running()?;
+        sleep(LOG_PAUSE);
+    }
     let (archive, folder) = (shared.open()?, format!("{KEPT}/{name}"));
     if !archive
         .list(&format!("{folder}/base"), None, None)?

@@ -15,17 +15,23 @@ const SAME_SETTINGS: &str = "Give every member the same backup settings. New set
                              when the leader and most voters have them";
 const ACCEPT: &str = "If you intend that, give the leader those settings too, and run `quorate \
                       backup wait --accept-settings`";
+const UNDECIDED: &str = "nothing is uploaded until the leader and most voters have the same backup \
+                         settings. Give them to every member, or run `quorate backup wait \
+                         --accept-settings` to take those of the leader";
 
 /// A member's settings, as it reports them to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Declared {
     pub settings: Settings,
-    /// Whether an administrator asks the cluster to accept them.
-    pub is_accepted: bool,
+    /// The term whose leader an administrator asks to accept them. A later leader must not, because
+    /// the administrator may have been told that the request has failed.
+    pub accepted_in: Option<u64>,
+    /// Why the member cannot read its files now. `settings` then describes an earlier version.
+    pub problem: Option<String>,
 }
 
 codec! {
-    struct Declared { settings, is_accepted }
+    struct Declared { settings, accepted_in, problem }
     struct Settings { url, key, retention_ms }
 }
 
@@ -36,12 +42,31 @@ pub(super) struct Declaring {
     pub declared: Declared,
 }
 
+/// The voters of the cluster, as one member knows them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Voters {
+    pub count: usize,
+    pub term: u64,
+    /// Whether one of them has a version before 0.3.0, which reports no settings.
+    pub has_silent: bool,
+}
+
+impl Voters {
+    /// Returns whether nothing may be uploaded until the leader has recorded the first settings.
+    /// An upgrade keeps the backup running, but restored data waits in any case.
+    pub const fn await_settings(self, record: &Record) -> bool {
+        record.settings.is_none() && (record.restored.is_some() || !self.has_silent)
+    }
+}
+
 pub(super) struct Gate {
     opener: Opener,
     url: String,
     retention_ms: u64,
     /// The first key in the member's file when it was last readable.
     key: Mutex<Option<u64>>,
+    /// Why the member's files were unreadable at the last attempt.
+    problem: Mutex<Option<String>>,
 }
 
 impl Gate {
@@ -51,6 +76,7 @@ impl Gate {
             url: backup.url.trim_end_matches('/').to_owned(),
             retention_ms: backup.retention_ms.unwrap_or(0),
             key: Mutex::default(),
+            problem: Mutex::default(),
         }
     }
 
@@ -64,9 +90,17 @@ impl Gate {
         self.key.lock().map(|key| self.with_key(key))
     }
 
+    /// Returns why the member's files were unreadable when they were last read.
+    pub fn problem(&self) -> Option<String> {
+        self.problem.lock().clone()
+    }
+
     /// Returns the archive with the cluster's key, wherever the member's file has it.
-    pub fn open(&self, record: &Record) -> Result<Archive, Error> {
+    pub fn open(&self, record: &Record, voters: Voters) -> Result<Archive, Error> {
         let (own, mut archive) = self.load()?;
+        if voters.await_settings(record) && !needs_consent(record, &own) {
+            return Err(Error::Setting(UNDECIDED.to_owned()));
+        }
         if let Some(agreed) = &record.settings {
             archive.keys.write_with(agreed.key);
         }
@@ -93,7 +127,9 @@ impl Gate {
     }
 
     fn load(&self) -> Result<(Settings, Archive), Error> {
-        let archive = (self.opener)()?;
+        let opened = (self.opener)();
+        *self.problem.lock() = opened.as_ref().err().map(ToString::to_string);
+        let archive = opened?;
         let key = archive.keys.writing_id();
         *self.key.lock() = Some(key);
         Ok((self.with_key(key), archive))
@@ -109,7 +145,8 @@ impl Gate {
 }
 
 fn rejected(record: &Record, own: &Settings) -> Error {
-    let why = difference(record, own).unwrap_or_default();
+    let agreed = record.settings.as_ref().unwrap_or(own);
+    let why = difference(record, agreed, own).unwrap_or_default();
     Error::Setting(format!("this member uploads nothing, because it has {why}"))
 }
 
@@ -123,27 +160,34 @@ pub(super) fn adopts(
     record: &Record,
     own: &Settings,
     members: &[Declaring],
-    voters: usize,
+    voters: Voters,
 ) -> bool {
     let mut agreeing = members.iter().filter(|it| it.declared.settings == *own);
-    let has_majority = 2 * agreeing.clone().filter(|it| it.is_voter).count() > voters;
-    // Members before version 0.3.0 report nothing, so the first settings need no majority.
-    let is_wanted = (has_majority || record.settings.is_none()) && !needs_consent(record, own);
-    let is_accepted = agreeing.any(|it| it.declared.is_accepted);
+    let has_majority = 2 * agreeing.clone().filter(|it| it.is_voter).count() > voters.count;
+    let is_upgrading = record.settings.is_none() && !voters.await_settings(record);
+    let is_wanted = (has_majority || is_upgrading) && !needs_consent(record, own);
+    let is_accepted = agreeing.any(|it| it.declared.accepted_in == Some(voters.term));
     record.settings.as_ref() != Some(own) && (is_wanted || is_accepted)
 }
 
-/// Describes the first member whose settings differ from the cluster's.
+/// Describes the first member that cannot read its settings, or whose settings differ from the
+/// cluster's. Until the cluster has some, those of the first member stand in for them.
 pub(super) fn dissent(record: &Record, members: &[Declaring]) -> Option<String> {
-    members.iter().find_map(|member| {
-        let why = difference(record, &member.declared.settings)?;
-        Some(format!("member {} has {why}", member.name))
+    let first = &members.first()?.declared.settings;
+    let agreed = record.settings.as_ref().unwrap_or(first);
+    members.iter().find_map(|Declaring { name, declared, .. }| {
+        if let Some(why) = &declared.problem {
+            return Some(format!(
+                "member {name} cannot read its backup settings: {why}"
+            ));
+        }
+        let why = difference(record, agreed, &declared.settings)?;
+        Some(format!("member {name} has {why}"))
     })
 }
 
 /// Describes how a member's settings differ from the cluster's, with the remedy.
-fn difference(record: &Record, own: &Settings) -> Option<String> {
-    let agreed = record.settings.as_ref().unwrap_or(own);
+fn difference(record: &Record, agreed: &Settings, own: &Settings) -> Option<String> {
     let what = if own.key == 0 && record.is_encrypted() {
         "no encryption key, but the backup is encrypted".to_owned()
     } else if record.retired_keys.contains(&own.key) {
@@ -173,6 +217,12 @@ fn difference(record: &Record, own: &Settings) -> Option<String> {
 mod tests {
     use super::*;
 
+    const THREE: Voters = Voters {
+        count: 3,
+        term: 7,
+        has_silent: false,
+    };
+
     fn with_key(key: u64) -> Settings {
         Settings {
             key,
@@ -192,7 +242,8 @@ mod tests {
             is_voter: true,
             declared: Declared {
                 settings: with_key(*key),
-                is_accepted: is_accepted && number + 1 == keys.len(),
+                accepted_in: (is_accepted && number + 1 == keys.len()).then_some(THREE.term),
+                problem: None,
             },
         };
         keys.iter().enumerate().map(member).collect()
@@ -202,8 +253,10 @@ mod tests {
     fn leader_adopts_its_settings_with_a_majority_or_with_consent() {
         // The first member leads, and the last one has received the consent, if any.
         type Keys = &'static [u64];
-        let cases: [(&str, Keys, Keys, bool, bool); 11] = [
-            ("the first settings", &[], &[1], false, true),
+        let cases: [(&str, Keys, Keys, bool, bool); 13] = [
+            ("the first settings", &[], &[1, 1], false, true),
+            ("the first report", &[], &[1], false, false),
+            ("the first leader differs", &[], &[0, 1, 1], false, false),
             ("no change", &[1], &[1, 1, 1], true, false),
             ("a rotation", &[1], &[2, 2, 1], false, true),
             (
@@ -235,9 +288,34 @@ mod tests {
         ];
         for (case, recorded, keys, is_accepted, expected) in cases {
             let members = members(keys, is_accepted);
-            let adopted = adopts(&record_of(recorded), &with_key(keys[0]), &members, 3);
+            let adopted = adopts(&record_of(recorded), &with_key(keys[0]), &members, THREE);
             assert_eq!(adopted, expected, "{case}");
         }
+    }
+
+    #[test]
+    fn first_settings_need_no_majority_during_an_upgrade_unless_the_data_was_restored() {
+        let mixed = Voters {
+            has_silent: true,
+            ..THREE
+        };
+        for (restored, expected) in [(None, true), (Some(5), false)] {
+            let record = Record {
+                restored,
+                ..Record::default()
+            };
+            let adopted = adopts(&record, &with_key(0), &members(&[0], false), mixed);
+            assert_eq!(adopted, expected);
+            assert_eq!(mixed.await_settings(&record), !expected);
+        }
+    }
+
+    #[test]
+    fn consent_does_not_reach_the_next_leader() {
+        let later = Voters { term: 8, ..THREE };
+        let members = members(&[0, 0], true);
+        assert!(adopts(&record_of(&[1]), &with_key(0), &members, THREE));
+        assert!(!adopts(&record_of(&[1]), &with_key(0), &members, later));
     }
 
     #[test]
@@ -247,5 +325,12 @@ mod tests {
         let said = dissent(&record, &members(&[2, 1], false)).unwrap();
         assert!(said.starts_with("member m1 has the retired"), "{said}");
         assert!(said.ends_with("--accept-settings`"), "{said}");
+
+        let said = dissent(&record_of(&[]), &members(&[0, 1], false)).unwrap();
+        assert!(said.starts_with("member m1 has an encryption"), "{said}");
+        let mut unreadable = members(&[2, 2], false);
+        unreadable[1].declared.problem = Some("no such file".to_owned());
+        let said = dissent(&record, &unreadable).unwrap();
+        assert!(said.starts_with("member m1 cannot read"), "{said}");
     }
 }

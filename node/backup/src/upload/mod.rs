@@ -19,7 +19,7 @@ use crate::archive::{Archive, Opener};
 use crate::error::Error;
 use crate::names::{Base, KEPT};
 use crate::record::Record;
-use gate::{Declared, Declaring, Gate};
+use gate::{Declared, Declaring, Gate, Voters};
 use quorate_base::codec::{self, encoded};
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::{sleep, spawn, wait_for};
@@ -32,7 +32,6 @@ use quorate_storage::revision_log::{Hold, LogReader};
 use report::State;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use uploader::{BARRIER_TIMEOUT, Uploader};
@@ -45,7 +44,11 @@ const DURABLE_TIMEOUT_MS: u64 = 10_000;
 /// The age at which a leader's backup report is ignored. Leaders send one at least every 25 s.
 const REPORT_AGE_MS_MAX: u64 = 30_000;
 /// How long a request to accept a member's settings is valid. Its caller repeats it.
-const ACCEPT_MS: u64 = 5_000;
+const ACCEPT_MS: u64 = 1_000;
+/// How long the members may take to report their first settings, before that counts as a failure.
+const AGREEMENT_MS: u64 = 10_000;
+/// The first peer protocol in which members report their settings.
+const SETTINGS_PROTOCOL: u32 = 7;
 const NO_DATA: &str = "this member has no data to upload, because it is stopping or being repaired";
 
 /// The sizes and periods that users do not set. Tests make them small.
@@ -118,8 +121,8 @@ struct Shared {
     settings: Backup,
     tuning: Tuning,
     gate: Gate,
-    /// The monotonic time until which an administrator accepts this member's settings.
-    accepted_until_ms: AtomicU64,
+    /// The term in which an administrator accepts this member's settings, and until what time.
+    consent: Mutex<Option<(u64, u64)>>,
     quota: Box<dyn Fn() -> Option<u64> + Send + Sync>,
     handle: Handle,
     hold: Arc<Hold>,
@@ -164,7 +167,7 @@ impl Archiver {
         let shared = Arc::new(Shared {
             hold: hold.expect("the member was started with the backup settings"),
             gate: Gate::new(setup.opener, &setup.settings),
-            accepted_until_ms: AtomicU64::new(0),
+            consent: Mutex::default(),
             settings: setup.settings,
             tuning: setup.tuning,
             quota: setup.quota,
@@ -223,7 +226,7 @@ impl Archiver {
     pub fn accept_settings(&self) -> bool {
         let shared = &self.shared;
         let until_ms = shared.now_ms() + ACCEPT_MS;
-        shared.accepted_until_ms.store(until_ms, Ordering::Relaxed);
+        *shared.consent.lock() = Some((shared.handle.status().term, until_ms));
         let own = shared.gate.settings();
         own.is_some() && shared.record().settings == own
     }
@@ -343,16 +346,34 @@ impl Shared {
 
     /// Opens the archive, unless this member's settings differ from the cluster's.
     fn open(&self) -> Result<Archive, Error> {
-        Ok(self
-            .gate
-            .open(&self.known_record()?)?
-            .counted(&self.metrics))
+        let archive = self.gate.open(&self.known_record()?, self.voters())?;
+        Ok(archive.counted(&self.metrics))
+    }
+
+    fn voters(&self) -> Voters {
+        let status = self.handle.status();
+        let voters = status.members.iter().filter(|member| !member.learner);
+        let known = voters.clone().map(|it| status.versions.members.get(&it.id));
+        Voters {
+            count: voters.count(),
+            term: status.term,
+            has_silent: known.flatten().any(|it| it.protocol < SETTINGS_PROTOCOL),
+        }
+    }
+
+    /// Returns whether the first settings can still be expected, for a wait that has begun then.
+    fn expects_settings(&self, since_ms: u64) -> bool {
+        let is_patient = self.now_ms() < since_ms + AGREEMENT_MS;
+        is_patient && self.gate.problem().is_none() && self.voters().await_settings(&self.record())
     }
 
     fn declared(&self) -> Option<Declared> {
+        let consent = *self.consent.lock();
+        let consent = consent.filter(|(_, until_ms)| self.now_ms() < *until_ms);
         Some(Declared {
             settings: self.gate.settings()?,
-            is_accepted: self.now_ms() < self.accepted_until_ms.load(Ordering::Relaxed),
+            accepted_in: consent.map(|(term, _)| term),
+            problem: self.gate.problem(),
         })
     }
 
@@ -385,7 +406,8 @@ impl Shared {
             behind_ms.map_or(0, |it| self.handle.time().unix_ms.saturating_sub(it));
         let times = (self.now_ms(), self.settings.interval_ms, recorded_lag_ms);
         let mut report = self.state.lock().report(digest, times);
-        if report.health == Health::Ok
+        // The members' reports name the member, which this member's own failure does not.
+        if matches!(report.health, Health::Ok | Health::Misconfigured)
             && let Some(why) = gate::dissent(&record, &self.declaring())
         {
             report.health = Health::Misconfigured;

@@ -68,6 +68,8 @@ pub(super) struct Uploader {
     pub base_ms: u64,
     refresh_ms: u64,
     declare_ms: u64,
+    /// The leader's ID, and the monotonic time at which this member has learned it.
+    leader: (u64, u64),
 }
 
 impl Uploader {
@@ -89,6 +91,7 @@ impl Uploader {
             base_ms: 0,
             refresh_ms: 0,
             declare_ms: 0,
+            leader: (0, 0),
         }
     }
 
@@ -110,6 +113,9 @@ impl Uploader {
     /// Reads the member's identity and quota, which can change at any time.
     fn observe(&mut self) {
         let (shared, status) = (&self.shared, self.shared.handle.status());
+        if status.leader == 0 || status.leader != self.leader.0 {
+            self.leader = (status.leader, shared.now_ms());
+        }
         let (Some(reader), Some(uuid)) = (shared.handle.reader(), status.cluster_uuid) else {
             return;
         };
@@ -133,7 +139,7 @@ impl Uploader {
         let shared = &self.shared;
         if shared.now_ms() >= self.declare_ms {
             self.declare_ms = shared.now_ms() + DECLARE_MS;
-            // The next upload reports the error.
+            // The gate keeps the error for the report.
             drop(shared.gate.reload());
         }
         if let Some(declared) = shared.declared() {
@@ -144,9 +150,7 @@ impl Uploader {
     /// Returns whether this leader should record `own` as the cluster's settings.
     fn adopts(&self, own: &Settings) -> bool {
         let shared = &self.shared;
-        let members = Arc::clone(&shared.handle.status().members);
-        let voters = members.iter().filter(|member| !member.learner).count();
-        gate::adopts(&shared.record(), own, &shared.declaring(), voters)
+        gate::adopts(&shared.record(), own, &shared.declaring(), shared.voters())
     }
 
     fn adopt_settings(&mut self) -> Result<(), Error> {
@@ -160,6 +164,7 @@ impl Uploader {
                 .change_record(&seen, |record| record.adopt(own))?;
             tracing::info!(url, key, "recorded the backup settings of the cluster");
             self.survey_ms = 0;
+            self.shared.state.lock().log_problem = None;
         }
         Ok(())
     }
@@ -187,8 +192,16 @@ impl Uploader {
             true => now_ms >= self.round_ms || has_base || is_asked,
             false => now_ms >= self.round_ms && self.shared.state.lock().held_bytes > 0,
         };
+        // Consent is valid only for a moment, so it does not wait for the next attempt.
+        let is_adopting = leads
+            && self
+                .shared
+                .gate
+                .settings()
+                .is_some_and(|it| self.adopts(&it));
         self.is_hurried = signals.is_hurried || signals.is_awaited;
-        if !is_wanted && !self.is_hurried {
+        let is_early = !is_adopting && self.shared.expects_settings(self.leader.1);
+        if is_early || !(is_wanted || is_adopting || self.is_hurried) {
             return;
         }
         let result = match leads {
