@@ -60,6 +60,7 @@ named! {
         Suspended,
         Updating,
         Moving,
+        Restoring,
         Deleting,
         Unreachable,
         WaitingForCa = "WaitingForCA",

@@ -126,7 +126,13 @@ pub fn warnings(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Warning> {
 
 /// Returns whether the current spec generation has already been applied once.
 fn was_applied(keyspace: &KvKeyspace) -> bool {
-    let applied = [Reason::Ready, Reason::Suspended, Reason::Moving].map(|it| Some(it.name()));
+    let applied = [
+        Reason::Ready,
+        Reason::Suspended,
+        Reason::Moving,
+        Reason::Restoring,
+    ];
+    let applied = applied.map(|it| Some(it.name()));
     keyspace.status.as_ref().is_some_and(|status| {
         status.observed_generation == keyspace.metadata.generation
             && applied.contains(&status.phase.as_deref())
@@ -158,6 +164,8 @@ fn summary(
         return (Reason::Moving, message);
     } else if !plan.steps.is_empty() && !was_applied(keyspace) {
         (Reason::Updating, "The spec is being applied.")
+    } else if let Some(message) = places.iter().find_map(|it| restoring(it, observed)) {
+        return (Reason::Restoring, message);
     } else if keyspace.spec.suspend {
         let message = "Clients are rejected while spec.suspend is true.";
         (Reason::Suspended, message)
@@ -181,6 +189,16 @@ fn summary(
         return (Reason::Ready, message);
     };
     (reason, message.to_owned())
+}
+
+fn restoring(place: &PartitionStatus, observed: &Observed) -> Option<String> {
+    let stored = observed.stored(&place.cluster).ok()??;
+    Some(format!(
+        "Partition {} rejects its clients until its restore to revision {} has finished. If \
+         `quorate keyspace restore` was interrupted, run it again.",
+        place.name,
+        stored.restoring.as_ref()?.revision
+    ))
 }
 
 fn moving(place: &PartitionStatus, observed: &Observed) -> Option<String> {

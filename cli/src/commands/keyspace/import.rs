@@ -99,8 +99,9 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
         generation,
     };
     let key_bytes = reader.keys_total() * stored_prefix(name).len() as u64;
+    let identity = random()?;
     let prepare = Prepare {
-        identity: random()?,
+        identity,
         progress: exact(),
         bytes: reader.live_total().bytes + key_bytes,
         revision: 0,
@@ -110,6 +111,7 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     if let Err(failure) = target
         .fill(&mut scratch, settings, args.new_lease_ids)
         .await
+        && !target.serves(identity).await
     {
         return Err(failure.and(&target.discard().await));
     }
@@ -193,6 +195,12 @@ impl Target<'_> {
         .await
     }
 
+    /// Returns whether the last step has taken effect, although its response may have been lost.
+    async fn serves(&self, identity: u64) -> bool {
+        let found = find(&self.client, self.name).await;
+        found.is_ok_and(|it| it.identity == identity && it.stage() == Stage::Active)
+    }
+
     /// Removes the unfinished copy, and returns a sentence about what is left.
     async fn discard(&mut self) -> String {
         let name = self.name;
@@ -205,9 +213,10 @@ impl Target<'_> {
                 "Nothing was imported. The {} that were copied stay in use until the cluster is compacted",
                 size(bytes.cast_signed())
             ),
-            (Err(_), _) => {
-                format!("Repeat the command, or run `quorate keyspace remove {name} --delete-keys`")
-            }
+            (Err(_), _) => format!(
+                "Run `quorate keyspace list`. Unless the keyspace is active, repeat the command, or \
+                 run `quorate keyspace remove {name} --delete-keys`"
+            ),
         }
     }
 

@@ -169,7 +169,8 @@ pub async fn activate(client: &Client, name: &str, known: i64) -> Result<(), Fai
         return Err(Failure::refused(format!("keyspace {name} {why}.")));
     }
     let action = match require_level(&cluster, "activating the copy that a move has left") {
-        Err(_) if keyspace.stage() == Stage::Filling => Step::Activate(Empty {}),
+        // This step cannot raise the revision above `known`.
+        Err(_) if keyspace.stage() == Stage::Filling && known == 0 => Step::Activate(Empty {}),
         level => {
             let copied = keyspace.progress.as_ref().map_or(0, |it| it.revision);
             level.map(|()| serve_after_loss(&cluster, known.max(copied)))?

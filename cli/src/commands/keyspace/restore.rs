@@ -65,11 +65,15 @@ pub async fn run(args: RestoreArgs, common: &Common) -> Result<(), Failure> {
     warn_of_partitions(&keyspace);
     let range = KeyRange::prefix(stored_prefix(name).as_bytes());
     let at = point(&keyspace, args.at);
+    let unreadable = |failure| match keyspace.restoring {
+        Some(_) => suggest_archive(failure).and(&format!(
+            "To give up the unfinished restore, run `quorate keyspace resume {name} --force`"
+        )),
+        None => suggest_archive(failure),
+    };
     let mut then = match args.archive.scan(&range, Some(at)).await? {
         Some(scan) => scan,
-        None => Scan::new(&client, &range, at)
-            .await
-            .map_err(suggest_archive)?,
+        None => Scan::new(&client, &range, at).await.map_err(unreadable)?,
     };
     check_same_tenant(&keyspace, &mut then, args.force)?;
     let mut all = changes_to(&mut then, &client, &range).await?;

@@ -131,6 +131,21 @@ async fn keyspace_gets_partition_service_and_certificate_then_stays_idle() {
 }
 
 #[tokio::test]
+async fn keyspace_is_not_ready_during_an_unfinished_restore() {
+    let around = Around::new().await;
+    apply(&around, json!({}));
+    pool(&around).await;
+    assert_eq!(settle(&around).await, Some(Reason::Ready));
+    for (restoring, expected) in [
+        (Some(Default::default()), Reason::Restoring),
+        (None, Reason::Ready),
+    ] {
+        around.group().keyspaces.get_mut("shop").unwrap().restoring = restoring;
+        assert_eq!(settle(&around).await, Some(expected));
+    }
+}
+
+#[tokio::test]
 async fn a_keyspace_is_created_and_deleted_despite_a_fault_at_any_write() {
     let around = Around::new().await;
     pool(&around).await;
