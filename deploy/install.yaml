@@ -466,6 +466,16 @@ spec:
                         - Fail
                         - New
                         type: string
+                      minRevision:
+                        description: |-
+                          Highest revision that clients have seen, if the backup cannot know it. The new cluster
+                          starts above it. Needed only for a revision that is ahead of the clock or has over 14
+                          digits.
+                        format: int64
+                        maximum: 4503599627370495.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
                       region:
                         description: Region of an S3 bucket.
                         maxLength: 64

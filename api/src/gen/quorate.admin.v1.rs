@@ -285,6 +285,9 @@ pub struct RestoreRequest {
     /// Without `follow`: finish with the data that a standby has, and do not contact the bucket.
     #[prost(bool, tag = "13")]
     pub force: bool,
+    /// A revision that clients are known to have seen. The new cluster starts above it.
+    #[prost(int64, tag = "14")]
+    pub min_revision: i64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreResponse {}

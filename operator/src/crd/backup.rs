@@ -143,6 +143,12 @@ pub struct RestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub timeline: Option<String>,
+    /// Highest revision that clients have seen, if the backup cannot know it. The new cluster
+    /// starts above it. Needed only for a revision that is ahead of the clock or has over 14
+    /// digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 4_503_599_627_370_495_i64))]
+    pub min_revision: Option<i64>,
     /// Action when the archive can be listed and is empty: `Fail` waits, and `New` creates an empty
     /// cluster.
     #[serde(default)]

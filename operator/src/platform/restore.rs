@@ -68,6 +68,7 @@ impl Source {
                 .map(ToString::to_string)
                 .unwrap_or_default(),
             timeline: spec.timeline.clone().unwrap_or_default(),
+            min_revision: spec.min_revision.unwrap_or(0),
             allow_empty: spec.if_empty == IfEmpty::New,
             ..pb::RestoreRequest::default()
         };

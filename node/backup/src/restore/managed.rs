@@ -40,6 +40,8 @@ pub struct Request {
     pub follows: bool,
     /// Whether to finish with the data that the standby already has, without contacting the bucket.
     pub is_forced: bool,
+    /// A revision that clients are known to have seen, or 0.
+    pub min_revision: u64,
 }
 
 /// The stage that a restore request has reached.
@@ -78,6 +80,8 @@ struct State {
     generation: u64,
     request: Option<Request>,
     progress: Option<Progress>,
+    /// The `min_revision` of the request that `progress` describes.
+    min_revision: u64,
     has_thread: bool,
     /// Whether the member is bootstrapping from the restored data, which must not change then.
     is_taken: bool,
@@ -148,6 +152,7 @@ impl Restorer {
             bytes: (0, 0),
             restored: None,
         });
+        state.min_revision = request.min_revision;
         state.request = Some(request);
         self.changed.notify_all();
         Ok(())
@@ -172,11 +177,12 @@ impl Restorer {
             ))
         })?;
         let was_taken = std::mem::replace(&mut state.is_taken, true);
+        let raise = Raise::Above(state.min_revision);
         drop(state);
         if !was_taken {
             Standby::tidy(&self.to).inspect_err(|_| self.state.lock().is_taken = false)?;
         }
-        Ok(restored.handover(Raise::Above(0)))
+        Ok(restored.handover(raise))
     }
 
     /// Makes the restored data final after the bootstrap, so that no standby resumes from it.

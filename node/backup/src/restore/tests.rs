@@ -93,6 +93,7 @@ impl Node {
             allows_empty: false,
             follows: false,
             is_forced: false,
+            min_revision: 0,
         };
         change(&mut request);
         self.restorer.request(request).unwrap();
@@ -115,6 +116,15 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.restorer.abort();
     }
+}
+
+#[test]
+fn new_cluster_starts_above_the_minimum_revision() {
+    let node = Node::new();
+    let progress = node.send("plain", |request| request.min_revision = 1000);
+    let position = progress.restored.unwrap().point.position.to_string();
+    let handover = node.restorer.take(&position).unwrap();
+    assert_eq!(handover.raise, super::Raise::Above(1000));
 }
 
 fn finish(_: &mut Request) {}

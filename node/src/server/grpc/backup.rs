@@ -4,6 +4,7 @@
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use crate::service::{Call, Status};
+use crate::snapshot::BUMP_MAX;
 use bytes::Bytes;
 use quorate_api::admin::v1 as admin;
 use quorate_api::backup::v1 as pb;
@@ -114,7 +115,12 @@ pub fn restore_request(asked: admin::RestoreRequest) -> Result<Request, String> 
             ));
         }
     };
+    let min_revision = u64::try_from(asked.min_revision).ok();
+    let min_revision = min_revision
+        .filter(|it| *it < BUMP_MAX)
+        .ok_or_else(|| format!("the minimum revision must be at least 0, and below {BUMP_MAX}"))?;
     Ok(Request {
+        min_revision,
         opener: Location::new(&asked.url, access)?.opener(),
         token: asked.token,
         url: asked.url,

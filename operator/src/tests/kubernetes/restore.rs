@@ -61,7 +61,7 @@ fn egress(around: &Around) -> String {
 async fn node_receives_every_field_and_secret_of_the_restore() {
     let around = Around::new().await;
     let fields = json!({"endpoint": "https://s3:9000", "region": "north", "caSecretName": "ca",
-        "encryption": {"secretName": "keys"}, "at": END, "timeline": "one"});
+        "encryption": {"secretName": "keys"}, "at": END, "timeline": "one", "minRevision": 9});
     apply_restore(&around, 3, &fields);
     set_secret(&around, "ca", "ca.crt", "pem");
     let mut operator = Operator::new(&around);
@@ -83,6 +83,7 @@ async fn node_receives_every_field_and_secret_of_the_restore() {
         keys: "key".to_owned(),
         at: END.to_string(),
         timeline: "one".to_owned(),
+        min_revision: 9,
         token: request(&around).token,
         ..pb::RestoreRequest::default()
     };

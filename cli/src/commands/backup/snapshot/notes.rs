@@ -1,6 +1,8 @@
 //! Tells the user about the access and the revision that restored data will have.
 
-use quorate_api::revisions::{LONG_REVISION, becomes_long, follows_clock};
+use quorate_api::revisions::{
+    LONG_REVISION, Predecessor, becomes_long, first_revision, follows_clock,
+};
 use quorate_backup::restore::Raise;
 use quorate_node::snapshot::Contents;
 
@@ -30,6 +32,14 @@ fn warning(data: Contents, raise: Raise, has_minimum: bool, now_ms: u64) -> Opti
         }
     };
     let highest = known.max(data.revision);
+    // The data continues after `highest`, and a margin may follow.
+    let first = first_revision(Predecessor::Lost(highest + 1), now_ms);
+    if becomes_long(highest, first) {
+        return Some(
+            "the new revision has more than 14 digits, with which clients that use lua-cjson miss \
+             events. Set --min-revision no higher than the revision that clients have seen",
+        );
+    }
     if !follows_clock(highest, now_ms) {
         return Some(
             "the revision is ahead of the clock, or the clock is wrong, so it rises by one billion. \
@@ -59,6 +69,7 @@ mod tests {
             (5, 4, Raise::Above(9), "before version 0.3.0"),
             (1_790_000_000_000_000, 4, Raise::Above(0), ""),
             (80_000_000_000_000, 5, Raise::Above(0), "ahead of the clock"),
+            (5, 5, Raise::Above(99_999_999_999_999), "14 digits"),
             (5, 4, Raise::By(1_000_000_000), ""),
             (5, 5, Raise::By(1_790_000_000_000_000), "14 digits"),
         ] {

@@ -106,6 +106,7 @@ impl Node {
             allows_empty: true,
             follows,
             is_forced: false,
+            min_revision: 0,
         };
         self.restorer.request(request).unwrap();
         loop {
