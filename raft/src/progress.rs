@@ -153,6 +153,12 @@ impl Progress {
         self.matched < self.next.previous()
     }
 
+    /// Returns the `prev` of an empty append that asks whether the window has arrived. Its last
+    /// entry may be trimmed, in which case this is the start of the log.
+    pub fn question(&self, first_kept: LogIndex) -> LogIndex {
+        self.next.previous().max(first_kept)
+    }
+
     /// Records that an append was sent, with or without entries, and that a response is expected.
     pub fn asked(&mut self) {
         self.round_after_append = None;
@@ -227,13 +233,13 @@ impl Progress {
 
     /// Handles the rejection of the append whose `prev` had index `refused`. The logs may match at
     /// `agree`. Returns `false` if the rejection is stale.
-    pub fn refused(&mut self, refused: LogIndex, agree: LogIndex) -> bool {
+    pub fn refused(&mut self, refused: LogIndex, agree: LogIndex, first_kept: LogIndex) -> bool {
         let stale = match self.flow {
             // While probing, only a rejection of the entry before `next` answers our probe.
             Flow::Probe { .. } => refused != self.next.previous() || refused <= self.matched,
             // If a repeated append is lost too, the peer rejects a question about the last one.
             Flow::Replicate => {
-                let is_old = refused <= self.abandoned && refused != self.next.previous();
+                let is_old = refused <= self.abandoned && refused != self.question(first_kept);
                 refused <= self.matched || is_old
             }
             Flow::Snapshot => true,

@@ -56,9 +56,7 @@ impl Leader {
                     "append: a full window is lost",
                     !peer.has_room(&common.config)
                 );
-                // The entry before the lost appends may be trimmed. If so, use the start of the log
-                // as `prev`.
-                let index = peer.next.previous().max(common.log.first_kept());
+                let index = peer.question(common.log.first_kept());
                 if let Some(term) = common.log.kept_term_at(index) {
                     send_append(common, to, peer, EntryId { term, index }, Vec::new(), out);
                 }
@@ -104,7 +102,7 @@ impl Leader {
                 peer.answers();
                 peer.repairing = false;
                 let agree = common.log.newest_kept_before(hint.index, hint.term);
-                if peer.refused(refused, agree) {
+                if peer.refused(refused, agree, common.log.first_kept()) {
                     self.replicate(common, from, out);
                 }
                 Turn::Stay
@@ -159,7 +157,7 @@ impl Leader {
             }
             AppendOutcome::Conflict { refused, hint } => {
                 let agree = common.log.newest_kept_before(hint.index, hint.term);
-                peer.refused(refused, agree);
+                peer.refused(refused, agree, common.log.first_kept());
             }
             AppendOutcome::Matched { .. } | AppendOutcome::Repairing { .. } => {
                 return common.ignore(from, "receipt: beyond our log", out);

@@ -72,7 +72,10 @@ impl Node {
     const fn has_no_successor(&self, message: &Message) -> bool {
         let is_response = matches!(
             message,
-            Message::AppendResponse { .. } | Message::HeartbeatResponse { .. }
+            Message::AppendResponse { .. }
+                | Message::HeartbeatResponse { .. }
+                | Message::VoteResponse { granted: false }
+                | Message::PreVoteResponse { granted: false }
         );
         is_response && matches!(&self.role, Role::Leader(leader) if leader.transfer.is_none())
     }
