@@ -236,7 +236,7 @@ fn member_whose_backup_url_differs_from_the_leaders_is_misconfigured() {
     site.start(2, &typo).unwrap();
     sh.endpoints = site.endpoint(2);
     wait_for_health(&sh, "Misconfigured");
-    sh.fails("backup status", "the same backup flags");
+    sh.fails("backup status", "the same backup settings");
 }
 
 #[test]

@@ -164,17 +164,18 @@ pub(super) fn adopts(
 ) -> bool {
     let mut agreeing = members.iter().filter(|it| it.declared.settings == *own);
     let has_majority = 2 * agreeing.clone().filter(|it| it.is_voter).count() > voters.count;
-    let is_upgrading = record.settings.is_none() && !voters.await_settings(record);
-    let is_wanted = (has_majority || is_upgrading) && !needs_consent(record, own);
+    let is_wanted = has_majority && !needs_consent(record, own);
     let is_accepted = agreeing.any(|it| it.declared.accepted_in == Some(voters.term));
     record.settings.as_ref() != Some(own) && (is_wanted || is_accepted)
 }
 
 /// Describes the first member that cannot read its settings, or whose settings differ from the
-/// cluster's. Until the cluster has some, those of the first member stand in for them.
+/// cluster's. Until the cluster has some, the most common ones stand in for them.
 pub(super) fn dissent(record: &Record, members: &[Declaring]) -> Option<String> {
-    let first = &members.first()?.declared.settings;
-    let agreed = record.settings.as_ref().unwrap_or(first);
+    let all = members.iter().map(|it| &it.declared.settings);
+    // In a tie, the advice must not be to remove a key.
+    let rank = |one: &&Settings| (all.clone().filter(|it| it == one).count(), one.key != 0);
+    let agreed = record.settings.as_ref().or(all.clone().max_by_key(rank))?;
     members.iter().find_map(|Declaring { name, declared, .. }| {
         if let Some(why) = &declared.problem {
             return Some(format!(
@@ -188,7 +189,7 @@ pub(super) fn dissent(record: &Record, members: &[Declaring]) -> Option<String> 
 
 /// Describes how a member's settings differ from the cluster's, with the remedy.
 fn difference(record: &Record, agreed: &Settings, own: &Settings) -> Option<String> {
-    let what = if own.key == 0 && record.is_encrypted() {
+    let what = if own.key == 0 && (record.is_encrypted() || agreed.key != 0) {
         "no encryption key, but the backup is encrypted".to_owned()
     } else if record.retired_keys.contains(&own.key) {
         format!("the retired encryption key {:016x}", own.key)
@@ -294,19 +295,19 @@ mod tests {
     }
 
     #[test]
-    fn first_settings_need_no_majority_during_an_upgrade_unless_the_data_was_restored() {
+    fn upgrade_records_no_settings_of_a_minority_but_uploads_unless_the_data_was_restored() {
         let mixed = Voters {
             has_silent: true,
             ..THREE
         };
-        for (restored, expected) in [(None, true), (Some(5), false)] {
+        for (restored, expected) in [(None, false), (Some(5), true)] {
             let record = Record {
                 restored,
                 ..Record::default()
             };
             let adopted = adopts(&record, &with_key(0), &members(&[0], false), mixed);
-            assert_eq!(adopted, expected);
-            assert_eq!(mixed.await_settings(&record), !expected);
+            assert!(!adopted);
+            assert_eq!(mixed.await_settings(&record), expected);
         }
     }
 
@@ -327,7 +328,9 @@ mod tests {
         assert!(said.ends_with("--accept-settings`"), "{said}");
 
         let said = dissent(&record_of(&[]), &members(&[0, 1], false)).unwrap();
-        assert!(said.starts_with("member m1 has an encryption"), "{said}");
+        assert!(said.starts_with("member m0 has no encryption"), "{said}");
+        let said = dissent(&record_of(&[]), &members(&[1, 0, 0], false)).unwrap();
+        assert!(said.starts_with("member m0 has an encryption"), "{said}");
         let mut unreadable = members(&[2, 2], false);
         unreadable[1].declared.problem = Some("no such file".to_owned());
         let said = dissent(&record, &unreadable).unwrap();

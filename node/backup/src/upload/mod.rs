@@ -18,7 +18,7 @@ pub use report::{Health, Report};
 use crate::archive::{Archive, Opener};
 use crate::error::Error;
 use crate::names::{Base, KEPT};
-use crate::record::Record;
+use crate::record::{Record, Settings};
 use gate::{Declared, Declaring, Gate, Voters};
 use quorate_base::codec::{self, encoded};
 use quorate_base::env::locks::{Condvar, Mutex};
@@ -370,10 +370,13 @@ impl Shared {
     fn declared(&self) -> Option<Declared> {
         let consent = *self.consent.lock();
         let consent = consent.filter(|(_, until_ms)| self.now_ms() < *until_ms);
+        let problem = self.gate.problem();
+        // A member that has never read its files reports empty settings, which match no others.
+        let unread = problem.as_ref().map(|_| Settings::default());
         Some(Declared {
-            settings: self.gate.settings()?,
+            settings: self.gate.settings().or(unread)?,
             accepted_in: consent.map(|(term, _)| term),
-            problem: self.gate.problem(),
+            problem,
         })
     }
 
@@ -405,13 +408,20 @@ impl Shared {
         let recorded_lag_ms =
             behind_ms.map_or(0, |it| self.handle.time().unix_ms.saturating_sub(it));
         let times = (self.now_ms(), self.settings.interval_ms, recorded_lag_ms);
-        let mut report = self.state.lock().report(digest, times);
+        let state = self.state.lock();
+        let mut report = state.report(digest, times);
+        let has_conflict = state.conflict.is_some();
+        drop(state);
         // The members' reports name the member, which this member's own failure does not.
         if matches!(report.health, Health::Ok | Health::Misconfigured)
+            && !has_conflict
             && let Some(why) = gate::dissent(&record, &self.declaring())
         {
             report.health = Health::Misconfigured;
-            report.problem = Some(why);
+            report.problem = Some(match self.voters().await_settings(&record) {
+                true => format!("nothing is uploaded yet, because {why}"),
+                false => why,
+            });
         }
         Report {
             settings: self.compared_settings(),

@@ -117,7 +117,7 @@ impl Report {
             (self.health, self.is_failing) = (Health::Misconfigured, true);
             self.problem = Some(format!(
                 "the leader backs up to {theirs}, but this member would back up to {ours}. Give \
-                 every member the same backup flags"
+                 every member the same backup settings"
             ));
         }
         Self {
