@@ -522,9 +522,11 @@ spec:
                     - message: a standby follows the end of the archive; remove at or follow
                       rule: "!(self.follow && has(self.at))"
                     - message: >-
-                        ifEmpty New cannot be combined with at, timeline or follow, which expect data;
-                        remove one
-                      rule: self.ifEmpty != 'New' || !(self.follow || has(self.at) || has(self.timeline))
+                        ifEmpty New cannot be combined with at, timeline, minRevision or follow, which
+                        expect data; remove one
+                      rule: >-
+                        self.ifEmpty != 'New' || !(self.follow || has(self.at) || has(self.timeline) ||
+                        has(self.minRevision))
                 type: object
                 x-kubernetes-validations:
                 - message: set exactly one of new, adopt, restore

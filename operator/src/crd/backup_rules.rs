@@ -49,8 +49,8 @@ pub const NOT_KEPT: &str = "must not end in kept/NAME, which is a kept snapshot 
 pub const INTERVAL_RANGE: &str = "must be a duration from 1s to 1h, as in 5s";
 pub const TARGET_SYNTAX: &str = "must be a revision, or a time as in 2026-01-31T14:30:00Z";
 pub const FOLLOW_OR_AT: &str = "a standby follows the end of the archive; remove at or follow";
-pub const NEW_OR_TARGET: &str =
-    "ifEmpty New cannot be combined with at, timeline or follow, which expect data; remove one";
+pub const NEW_OR_TARGET: &str = "ifEmpty New cannot be combined with at, timeline, minRevision or follow, which expect \
+     data; remove one";
 pub const NEEDS_VERSION: &str =
     "spec.backup.url and spec.bootstrap.restore need a spec.version above 0.1.0; raise it";
 
@@ -167,7 +167,7 @@ fn restore() -> [BuiltRule; 4] {
         rule(RESTORE, "!(self.follow && has(self.at))", FOLLOW_OR_AT),
         rule(
             RESTORE,
-            "self.ifEmpty != 'New' || !(self.follow || has(self.at) || has(self.timeline))",
+            "self.ifEmpty != 'New' || !(self.follow || has(self.at) || has(self.timeline) || has(self.minRevision))",
             NEW_OR_TARGET,
         ),
         rule(

@@ -160,12 +160,12 @@ fn summary(
     }
     let (reason, message) = if keyspace.metadata.deletion_timestamp.is_some() {
         (Reason::Deleting, "The keyspace is being deleted.")
+    } else if let Some(message) = places.iter().find_map(|it| restoring(it, observed)) {
+        return (Reason::Restoring, message);
     } else if let Some(message) = places.iter().find_map(|it| moving(it, observed)) {
         return (Reason::Moving, message);
     } else if !plan.steps.is_empty() && !was_applied(keyspace) {
         (Reason::Updating, "The spec is being applied.")
-    } else if let Some(message) = places.iter().find_map(|it| restoring(it, observed)) {
-        return (Reason::Restoring, message);
     } else if keyspace.spec.suspend {
         let message = "Clients are rejected while spec.suspend is true.";
         (Reason::Suspended, message)

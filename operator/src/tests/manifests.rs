@@ -333,6 +333,10 @@ fn backup_and_restore_errors_name_the_field_and_the_remedy() {
             "{url: 'file:///a', ifEmpty: New, follow: true}",
             "ifEmpty New cannot be combined",
         ),
+        (
+            "{url: 'file:///a', ifEmpty: New, minRevision: 7}",
+            "ifEmpty New cannot be combined",
+        ),
     ];
     let backup = backup.map(|(it, said)| (format!("backup: {it}"), said));
     let restore = restore.map(|(it, said)| (format!("bootstrap: {{restore: {it}}}"), said));

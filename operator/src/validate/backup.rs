@@ -112,7 +112,8 @@ pub(super) fn restore(spec: &RestoreSpec, found: &mut Findings) -> Restore {
         found.refuse(RESTORE, FOLLOW_OR_AT);
     }
     let allow_empty = spec.if_empty == IfEmpty::New;
-    if allow_empty && (spec.follow || at.is_some() || spec.timeline.is_some()) {
+    let has_target = at.is_some() || spec.timeline.is_some() || spec.min_revision.is_some();
+    if allow_empty && (spec.follow || has_target) {
         found.refuse(RESTORE, NEW_OR_TARGET);
     }
     Restore {
