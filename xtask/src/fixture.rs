@@ -69,6 +69,7 @@ pub fn run(name: &str) -> Result<()> {
         }
         if format >= 6 {
             write_moved_credentials(&client)?;
+            write_unfinished_restore(&client)?;
         }
         let file = dir.join("snapshot.db");
         client.json(&format!(
@@ -268,6 +269,19 @@ fn write_moved_credentials(client: &Client) -> Result<()> {
         "bind": {"credentials": {"clients": clients}},
     });
     admin.call("keyspace/move", &bind).map(drop)
+}
+
+/// Adds a keyspace whose restore was interrupted.
+fn write_unfinished_restore(client: &Client) -> Result<()> {
+    let admin = Admin::logged_in(client.endpoint.clone(), "root")?;
+    admin.call("keyspace/set", &json!({"name": "restoring"}))?;
+    let listed = admin.call("keyspace/list", &json!({"name": "restoring"}))?;
+    let begin = json!({
+        "name": "restoring",
+        "generation": listed["keyspaces"][0]["generation"],
+        "restore": {"restoring": {"revision": 7, "request": "1h"}},
+    });
+    admin.call("keyspace/move", &begin).map(drop)
 }
 
 /// Adds a keyspace with keys, a lease and a compaction, and a suspended one. Returns the commands
