@@ -185,8 +185,11 @@ impl Core {
             let mut voters = self.raft.membership().all_voters();
             voters.any(|id| id.0 != self.id() && !self.connected.contains_key(&id.0))
         };
+        // If the next entry to commit is durable here, it waits for the followers instead.
+        let blocks_commit = is_stalled(self.uncommitted_ms(), election_ms)
+            && self.raft.durable() <= self.raft.commit();
         let is_stuck = self.leads()
-            && (is_stalled(self.uncommitted_ms(), election_ms) || lacks_voter())
+            && (blocks_commit || lacks_voter())
             && self.has_stalled_disk(self.id())
             && self.others_may_be_quorum(is_slow);
         match self.resources.resigning_since_ms {

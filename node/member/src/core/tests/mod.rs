@@ -9,6 +9,7 @@ mod limits;
 mod message_filter;
 mod messages;
 mod refusals;
+mod stalled;
 mod views;
 
 use crate::core::Core;
