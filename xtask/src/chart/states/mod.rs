@@ -289,7 +289,8 @@ fn denied_bucket(setup: Setup<'_>) -> Result<()> {
 
 /// One tenant is at its quota, another at its rate limit, and a third is suspended.
 fn full_tenant(setup: Setup<'_>) -> Result<()> {
-    let mut world = setup.start()?;
+    // A burst may include the largest request, which would postpone the throttling by a minute.
+    let mut world = setup.with("--max-request-bytes=16384").start()?;
     let endpoint = [world.cluster.endpoint(0)];
     let admin = Admin::enable(endpoint[0].clone())?;
     for (prefix, settings) in [
