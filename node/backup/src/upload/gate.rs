@@ -26,7 +26,7 @@ pub(super) struct Declared {
     /// The term whose leader an administrator asks to accept them. A later leader must not, because
     /// the administrator may have been told that the request has failed.
     pub accepted_in: Option<u64>,
-    /// Why the member cannot read its files now. `settings` then describes an earlier version.
+    /// Why the member cannot read its files now. `settings` is then outdated or empty.
     pub problem: Option<String>,
 }
 
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn upgrade_records_no_settings_of_a_minority_but_uploads_unless_the_data_was_restored() {
+    fn upgrade_waits_for_settings_only_if_the_data_was_restored() {
         let mixed = Voters {
             has_silent: true,
             ..THREE
