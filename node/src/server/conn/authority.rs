@@ -1,12 +1,16 @@
-//! Replaces the malformed `:authority` of old Go clients, for which h2 would reset the request.
+//! Replaces an `:authority` that is not a host and a port, for which h2 would reset the request.
 //!
-//! etcd's client 3.4 sends `http://HOST:PORT`, and 3.5.0 sends `#initially=[HOST:PORT]`. No gRPC
-//! call depends on this header, so its bytes are overwritten before h2 reads them.
+//! etcd accepts any value. Its Go client 3.4 sends `http://HOST:PORT`, and gRPC's C core sends its
+//! whole list of addresses or the path of a socket. No gRPC call depends on this header, so its
+//! bytes are overwritten before h2 reads them.
 //!
 //! The new value is not longer than the old one. Our HPACK table therefore keeps every entry that
 //! the client's table keeps, and the client's references to it stay valid.
 
+use super::huffman;
 use bytes::{Buf as _, BytesMut};
+use http::uri::Authority;
+use std::borrow::Cow;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -17,14 +21,14 @@ const HEAD_BYTES: usize = 9;
 /// h2 rejects larger frames.
 const FRAME_BYTES_MAX: usize = 16 << 10;
 const HEADERS: u8 = 1;
-const PADDED_OR_PRIORITY: u8 = 0x28;
+const PADDED: u8 = 0x08;
+const PRIORITY: u8 = 0x20;
+const PRIORITY_BYTES: usize = 5;
 /// The index of `:authority` in HPACK's static table.
 const AUTHORITY: usize = 1;
 /// The most HPACK fields to scan for `:authority`: two table size updates and five pseudo-headers.
 const FIELDS_MAX: usize = 7;
-const MALFORMED: [&[u8]; 3] = [b"#i", b"http:/", b"https:/"];
-/// The prefixes in `MALFORMED`, in HPACK's Huffman code.
-const MALFORMED_HUFFMAN: [&[u8]; 3] = [b"\xff\xa3", b"\x9d\x29\xae\xe3", b"\x9d\x29\xad\x17\x18"];
+/// The Huffman code of `X`, which is as long as the letter.
 const HUFFMAN_X: u8 = 0xfc;
 
 /// Wraps an HTTP/2 connection, from its first byte on.
@@ -113,14 +117,27 @@ fn check_frames(input: &mut [u8], skipped: &mut usize) -> usize {
             return at;
         };
         let len = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
-        if head[3] == HEADERS && head[4] & PADDED_OR_PRIORITY == 0 && len <= FRAME_BYTES_MAX {
-            let Some(block) = rest.get_mut(..len) else {
+        if head[3] == HEADERS && len <= FRAME_BYTES_MAX {
+            let Some(payload) = rest.get_mut(..len) else {
                 return at;
             };
-            correct(block);
+            header_block(payload, head[4]).and_then(correct);
         }
         *skipped = HEAD_BYTES + len;
     }
+}
+
+/// Returns the payload of a HEADERS frame without its padding and priority (RFC 9113, section 6.2).
+fn header_block(payload: &mut [u8], flags: u8) -> Option<&mut [u8]> {
+    let is_padded = flags & PADDED != 0;
+    let padding = if is_padded { *payload.first()? } else { 0 };
+    let priority = if flags & PRIORITY == 0 {
+        0
+    } else {
+        PRIORITY_BYTES
+    };
+    let end = payload.len().checked_sub(padding.into())?;
+    payload.get_mut(usize::from(is_padded) + priority..end)
 }
 
 /// Overwrites a malformed authority in a header block (RFC 7541, section 6).
@@ -139,24 +156,41 @@ fn correct(block: &mut [u8]) -> Option<()> {
         }
         let mut is_authority = index == AUTHORITY;
         if index == 0 {
-            let len = integer(block, &mut at, 7)?;
-            is_authority = block.get(at..at + len)? == b":authority";
-            at += len;
+            is_authority = *string(block, &mut at)?.decoded()? == *b":authority";
         }
-        let is_huffman = *block.get(at)? >= 0x80;
-        let len = integer(block, &mut at, 7)?;
+        let value = string(block, &mut at)?;
         if is_authority {
-            let (malformed, filler) = match is_huffman {
-                true => (MALFORMED_HUFFMAN, HUFFMAN_X),
-                false => (MALFORMED, b'X'),
-            };
-            let value = block.get_mut(at..at + len)?;
-            let is_malformed = malformed.iter().any(|start| value.starts_with(start));
-            return is_malformed.then(|| value.fill(filler));
+            let is_malformed = value
+                .decoded()
+                .is_none_or(|it| Authority::try_from(&*it).is_err());
+            let filler = if value.is_huffman { HUFFMAN_X } else { b'X' };
+            return is_malformed.then(|| value.bytes.fill(filler));
         }
-        at += len;
     }
     None
+}
+
+/// A string literal of a header block.
+struct Literal<'a> {
+    bytes: &'a mut [u8],
+    is_huffman: bool,
+}
+
+impl Literal<'_> {
+    fn decoded(&self) -> Option<Cow<'_, [u8]>> {
+        match self.is_huffman {
+            true => huffman::decode(self.bytes).map(Cow::Owned),
+            false => Some(Cow::Borrowed(self.bytes)),
+        }
+    }
+}
+
+fn string<'a>(block: &'a mut [u8], at: &mut usize) -> Option<Literal<'a>> {
+    let is_huffman = *block.get(*at)? >= 0x80;
+    let len = integer(block, at, 7)?;
+    let bytes = block.get_mut(*at..*at + len)?;
+    *at += len;
+    Some(Literal { bytes, is_huffman })
 }
 
 /// Reads an integer that starts in the low `bits` of a byte, and takes at most three bytes.
@@ -189,6 +223,49 @@ mod tests {
     fn frame(kind: u8, authority: &[u8]) -> Vec<u8> {
         let block = [b"\x83\x00\x05:path\x02/a\x41", authority].concat();
         [&[0, 0, block.len() as u8, kind, 4, 0, 0, 0, 1], &block[..]].concat()
+    }
+
+    #[test]
+    fn every_value_that_h2_rejects_is_replaced_in_every_form_of_frame() {
+        #[rustfmt::skip]
+        let values: [(&str, &[u8], bool); 7] = [
+            ("a:1,b:2", b"\x1d\xc0\xfd\x47\x70\x5f", false),
+            ("[::1]:1,[::1]:2", b"\xff\xdd\xcb\x81\xff\xe5\xc0\xfd\x7f\xee\xe5\xc0\xff\xf2\xe0\xbf", false),
+            ("run%2Fa.sock", b"\xb2\xda\x95\x16\x11\xae\x83\x93\xaf", false),
+            ("/run/a.sock", b"\x62\xcb\x6a\x60\x6b\xa0\xe4\xeb", false),
+            ("#i=[a:1]", b"\xff\xa3\x41\xff\xb1\xdc\x0f\xff\x3f", false),
+            ("localhost", b"\xa0\xe4\x1d\x13\x9d\x09", true),
+            ("[::1]:2379", b"\xff\xdd\xcb\x81\xff\xe5\xc1\x32\xeb\xff", true),
+        ];
+        let forms: [(u8, &[u8], &[u8]); 4] = [
+            (0, b"", b""),
+            (PADDED, b"\x02", b"\0\0"),
+            (PRIORITY, b"\0\0\0\0\x0f", b""),
+            (PADDED | PRIORITY, b"\x01\0\0\0\0\x0f", b"\0"),
+        ];
+        for (text, huffman, is_valid) in values {
+            for (bit, value, filler) in [(0, text.as_bytes(), b'X'), (0x80, huffman, HUFFMAN_X)] {
+                for (flags, before, after) in forms {
+                    let frame = |value: &[u8]| {
+                        let payload =
+                            [before, &[0x83, 0x41, bit | value.len() as u8], value, after];
+                        let len = payload.concat().len() as u8;
+                        [
+                            &[0, 0, len, HEADERS, flags, 0, 0, 0, 1],
+                            &payload.concat()[..],
+                        ]
+                        .concat()
+                    };
+                    let mut found = frame(value);
+                    assert_eq!(check_frames(&mut found, &mut 0), found.len());
+                    let expected = match is_valid {
+                        true => frame(value),
+                        false => frame(&vec![filler; value.len()]),
+                    };
+                    assert_eq!(found, expected, "{text} {bit} {flags}");
+                }
+            }
+        }
     }
 
     #[tokio::test]

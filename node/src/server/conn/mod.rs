@@ -11,6 +11,7 @@ pub mod connection;
 pub mod connection_limit;
 mod gather;
 pub mod hold;
+mod huffman;
 pub mod listeners;
 pub mod monitor_port;
 pub mod read_ahead;

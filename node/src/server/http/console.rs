@@ -57,6 +57,14 @@ pub fn owns(path: &str) -> bool {
 /// the page itself contains no data.
 pub fn is_link(head: &request::Parts) -> bool {
     head.method == Method::GET && matches!(head.uri.path(), "/console" | "/console/")
+        || is_visit(head)
+}
+
+/// Returns whether a browser has opened the member's address. It is sent to the console.
+pub fn is_visit(head: &request::Parts) -> bool {
+    let accepted = head.headers.get(header::ACCEPT);
+    let accepted = accepted.and_then(|it| it.to_str().ok()).unwrap_or_default();
+    head.method == Method::GET && head.uri.path() == "/" && accepted.contains("text/html")
 }
 
 /// Returns whether a request is restricted to reads. That is the case if the console is read-only,
@@ -92,18 +100,23 @@ pub async fn answer(
             let samples = context.service.samples(after_ms.cast_unsigned());
             Ok(reply::json(StatusCode::OK, &samples))
         }
-        None if path == "/console" => {
-            let mut response = reply::text(StatusCode::PERMANENT_REDIRECT, "");
-            let location = HeaderValue::from_static("console/");
-            response.headers_mut().insert(header::LOCATION, location);
-            Ok(response)
-        }
+        None if path == "/console" => Ok(redirect(StatusCode::PERMANENT_REDIRECT)),
+        // A browser would remember a permanent redirect for any later server on this port.
+        None if path == "/" => Ok(redirect(StatusCode::FOUND)),
         None => Err(Problem::missing(
             format!("there is nothing at {path}"),
             "The console is at /console/.",
         )),
     });
     Ok(response?.map(Payload::Whole))
+}
+
+/// The location is relative, so that it also works behind a proxy with a path prefix.
+fn redirect(status: StatusCode) -> Response<Bytes> {
+    let mut response = reply::text(status, "");
+    let location = HeaderValue::from_static("console/");
+    response.headers_mut().insert(header::LOCATION, location);
+    response
 }
 
 impl File {

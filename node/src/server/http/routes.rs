@@ -137,7 +137,7 @@ async fn routed(
 ) -> (&'static str, Result<Response<Payload>, Problem>) {
     let context = &*connection.context;
     let path = head.uri.path();
-    if console::owns(path) {
+    if console::owns(path) || console::is_visit(head) {
         return ("/console", console::answer(connection, head, body).await);
     }
     if let Some(route) = gateway::route(path).filter(|_| context.config.gateway) {

@@ -522,6 +522,17 @@ async fn cross_origin_and_dns_rebinding_requests_are_rejected() {
 }
 
 #[tokio::test]
+async fn browser_at_the_root_is_sent_to_the_console_even_from_another_site() {
+    let served = Served::joined();
+    let request = "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+                   Accept: text/html,*/*\r\nSec-Fetch-Site: cross-site\r\n\r\n";
+    let reply = raw(&served, request.as_bytes()).await;
+    assert_eq!(reply.status, 302);
+    assert!(reply.head.contains("location: console/"), "{}", reply.head);
+    assert_eq!(get(&served, "/").await.json()["code"], "NotFound");
+}
+
+#[tokio::test]
 async fn non_http_input_closes_only_its_own_connection() {
     let served = Served::joined();
     for nonsense in [
