@@ -210,6 +210,59 @@ groups:
           summary: The time on member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is off by {{ $value | humanizeDuration }}.
           description: Its machine's clock differs from the other members', or the last revision is dated in the future. Reads and restores by time may be rejected.
           runbook_url: docs/runbook.md#quorateclockwrong
+      - alert: QuorateMemberCertificateExpires
+        expr: |
+          min by (namespace, cluster, pod, port, certificates) (
+            quorate_tls_earliest_expiry_timestamp_seconds{job="quorate-member"} - time()
+              and quorate_tls_renewal_due_timestamp_seconds{job="quorate-member"} <= time()
+          )
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A {{ $labels.certificates }} certificate of the {{ $labels.port }} port of member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is due for renewal.
+          description: The time until it expires is {{ $value | humanizeDuration }}. The member's log names the certificate.
+          runbook_url: docs/runbook.md#quoratemembercertificateexpires
+      # This is the last day of the 14 days of notice, and the same fraction of a shorter notice.
+      - alert: QuorateMemberCertificateExpiresSoon
+        expr: |
+          min by (namespace, cluster, pod, port, certificates) (
+            quorate_tls_earliest_expiry_timestamp_seconds{job="quorate-member"} - time()
+              < (
+                quorate_tls_earliest_expiry_timestamp_seconds{job="quorate-member"}
+                  - quorate_tls_renewal_due_timestamp_seconds{job="quorate-member"}
+              ) / 14
+          )
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A {{ $labels.certificates }} certificate of the {{ $labels.port }} port of member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is about to expire, or has expired.
+          description: The time until it expires is {{ $value | humanizeDuration }}. After that, new connections that depend on it fail.
+          runbook_url: docs/runbook.md#quoratemembercertificateexpires
+      - alert: QuorateCertificateReloadFailed
+        expr: |
+          max by (namespace, cluster, pod, port) (quorate_tls_reload_failing{job="quorate-member"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} cannot load the certificate files of its {{ $labels.port }} port.
+          description: It still uses the previous certificates, but may not start again with these files. Its log gives the cause.
+          runbook_url: docs/runbook.md#quoratecertificatereloadfailed
+      # Port scanners and TCP probes cause the other reasons.
+      - alert: QuorateHandshakesFailing
+        expr: |
+          sum by (namespace, cluster, port, reason) (
+            rate(quorate_tls_handshake_failures_total{job="quorate-member", reason=~"expired|not_yet_valid|unknown_authority|wrong_name|revoked|no_certificate|not_allowed|bad_certificate|refused_by_other"}[5m])
+          ) > 0.05
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: TLS handshakes on the {{ $labels.port }} port of {{ $labels.namespace }}/{{ $labels.cluster }} fail with the reason {{ $labels.reason }}.
+          description: A client or a peer cannot connect because of a certificate. No request metric shows that. The members' logs give its address.
+          runbook_url: docs/runbook.md#quoratehandshakesfailing
       - alert: QuorateDiskSlow
         expr: |
           histogram_quantile(0.99,

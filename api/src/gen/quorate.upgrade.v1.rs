@@ -24,6 +24,9 @@ pub struct VersionsResponse {
     /// That member's serving state, such as "serving" or "cut-off". Versions before 0.3.0 send none.
     #[prost(string, tag = "7")]
     pub serving: ::prost::alloc::string::String,
+    /// Describes a certificate or CA of that member that has expired or soon will. Empty if there is none.
+    #[prost(string, tag = "8")]
+    pub certificate_warning: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberVersion {

@@ -634,3 +634,41 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="QuorateLeaderFlapping"}', value: 1}
+  - name: a certificate is due before it is about to expire
+    interval: 1m
+    input_series:
+      - series: 'quorate_tls_earliest_expiry_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", port="client", certificates="ca"}'
+        values: '18000x300'
+      - series: 'quorate_tls_renewal_due_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", port="client", certificates="ca"}'
+        values: '3600x300'
+    promql_expr_test:
+      - expr: sum by (alertname, reason) (ALERTS{alertstate="firing"})
+        eval_time: 59m
+        exp_samples: []
+      - expr: sum by (alertname, reason) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples:
+          - {labels: '{alertname="QuorateMemberCertificateExpires"}', value: 1}
+      - expr: sum by (alertname, reason) (ALERTS{alertstate="firing"})
+        eval_time: 290m
+        exp_samples:
+          - {labels: '{alertname="QuorateMemberCertificateExpires"}', value: 1}
+          - {labels: '{alertname="QuorateMemberCertificateExpiresSoon"}', value: 1}
+  - name: unusable certificate files and failing handshakes alert, but a renewal and a port scan do not
+    interval: 1m
+    input_series:
+      - series: 'quorate_tls_reload_failing{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", port="client"}'
+        values: '0 1 0x18 1x30'
+      - series: 'quorate_tls_handshake_failures_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", port="client", side="accept", reason="closed"}'
+        values: '0+600x50'
+      - series: 'quorate_tls_handshake_failures_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", port="client", side="accept", reason="expired"}'
+        values: '0x20 60+60x30'
+    promql_expr_test:
+      - expr: sum by (alertname, reason) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: sum by (alertname, reason) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="QuorateCertificateReloadFailed"}', value: 1}
+          - {labels: '{alertname="QuorateHandshakesFailing", reason="expired"}', value: 1}

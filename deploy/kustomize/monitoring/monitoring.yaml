@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f8e2d410c3e23f38. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest a299a7561f101db0. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -309,6 +309,67 @@ spec:
               or
             quorate_clock_timestamp_lead_seconds{job="quorate-member"} > 0
           )
+        for: 15m
+        labels:
+          severity: warning
+      - alert: QuorateMemberCertificateExpires
+        annotations:
+          description: The time until it expires is {{ $value | humanizeDuration }}. The
+            member's log names the certificate.
+          runbook_url: docs/runbook.md#quoratemembercertificateexpires
+          summary: A {{ $labels.certificates }} certificate of the {{ $labels.port }}
+            port of member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} is due for renewal.
+        expr: |
+          min by (namespace, cluster, pod, port, certificates) (
+            quorate_tls_earliest_expiry_timestamp_seconds{job="quorate-member"} - time()
+              and quorate_tls_renewal_due_timestamp_seconds{job="quorate-member"} <= time()
+          )
+        for: 10m
+        labels:
+          severity: warning
+      - alert: QuorateMemberCertificateExpiresSoon
+        annotations:
+          description: The time until it expires is {{ $value | humanizeDuration }}. After
+            that, new connections that depend on it fail.
+          runbook_url: docs/runbook.md#quoratemembercertificateexpires
+          summary: A {{ $labels.certificates }} certificate of the {{ $labels.port }}
+            port of member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} is about to expire, or has expired.
+        expr: |
+          min by (namespace, cluster, pod, port, certificates) (
+            quorate_tls_earliest_expiry_timestamp_seconds{job="quorate-member"} - time()
+              < (
+                quorate_tls_earliest_expiry_timestamp_seconds{job="quorate-member"}
+                  - quorate_tls_renewal_due_timestamp_seconds{job="quorate-member"}
+              ) / 14
+          )
+        for: 1m
+        labels:
+          severity: critical
+      - alert: QuorateCertificateReloadFailed
+        annotations:
+          description: It still uses the previous certificates, but may not start again
+            with these files. Its log gives the cause.
+          runbook_url: docs/runbook.md#quoratecertificatereloadfailed
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} cannot load the certificate files of its {{ $labels.port }} port.
+        expr: |
+          max by (namespace, cluster, pod, port) (quorate_tls_reload_failing{job="quorate-member"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+      - alert: QuorateHandshakesFailing
+        annotations:
+          description: A client or a peer cannot connect because of a certificate. No
+            request metric shows that. The members' logs give its address.
+          runbook_url: docs/runbook.md#quoratehandshakesfailing
+          summary: TLS handshakes on the {{ $labels.port }} port of {{ $labels.namespace
+            }}/{{ $labels.cluster }} fail with the reason {{ $labels.reason }}.
+        expr: |
+          sum by (namespace, cluster, port, reason) (
+            rate(quorate_tls_handshake_failures_total{job="quorate-member", reason=~"expired|not_yet_valid|unknown_authority|wrong_name|revoked|no_certificate|not_allowed|bad_certificate|refused_by_other"}[5m])
+          ) > 0.05
         for: 15m
         labels:
           severity: warning

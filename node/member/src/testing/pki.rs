@@ -28,7 +28,13 @@ pub struct TestLeaf {
 impl TestCa {
     /// Generates a CA with a new key and with `name` as its common name.
     pub fn new(name: &str) -> Self {
+        Self::until(name, 4000)
+    }
+
+    /// Like [`Self::new`], for a CA that expires on January 1 of `year`.
+    pub fn until(name: &str, year: i32) -> Self {
         let mut params = CertificateParams::default();
+        params.not_after = date_time_ymd(year, 1, 1);
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

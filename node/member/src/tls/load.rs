@@ -2,6 +2,7 @@
 //!
 //! This module assumes that the settings are validated. It does not decide when files are reloaded.
 
+use super::expiry::{Expiry, Purpose};
 use super::settings::{Callers, Own, PortName, PortTls, Version};
 use super::verify::{CalleeVerifier, CallerVerifier};
 use quorate_api::tls::client::any_certificate;
@@ -35,6 +36,7 @@ pub(super) struct Loaded {
     /// The configuration for outgoing connections. Only a peer port that can accept a peer has one.
     pub(super) client: Option<Arc<ClientConfig>>,
     pub(super) leaf: Certificate,
+    pub(super) expiries: Vec<Expiry>,
     pub(super) roots: Option<Arc<RootCertStore>>,
     /// The digest of the trusted CA certificates, or empty if there are none.
     pub(super) bundle_hash: String,
@@ -119,24 +121,33 @@ pub(super) fn load(
             ));
         }
     }
-    let callees = match (port, &trust, &settings.own) {
-        (PortName::Peer, Some(trust), _) => Some(callee_verifier(settings, trust)),
-        (PortName::Peer, None, Own::SelfSigned { .. }) => Some(any_certificate()),
-        (PortName::Peer | PortName::Client | PortName::Admin, ..) => None,
-    };
-    let client = callees.map(|callees| client_config(settings, callees, &crypto, &time, &pair));
+    let callees = callee_verifier(port, settings, trust.as_ref());
+    let dial_with = settings.dial_with.as_ref().filter(|_| callees.is_some());
+    let dial_pair = dial_with.map(|(certificate, key)| read_pair(&crypto, certificate, key));
+    let dial_pair = dial_pair.transpose()?;
+    let expiries = expiries(&pair, dial_pair.as_ref(), trust.as_deref());
+    let dial_pair = dial_pair.unwrap_or_else(|| pair.clone());
+    let client = callees.map(|callees| client_config(settings, callees, &crypto, &time, dial_pair));
     let client = client.transpose()?.map(Arc::new);
     let server = server_config(port, settings, verifier, &crypto, &time, pair)?;
     Ok(Loaded {
         server: Arc::new(server),
         client,
         leaf,
+        expiries,
         roots: trust.as_ref().map(|trust| Arc::clone(trust.roots())),
         bundle_hash: trust
             .map(|it| bundle_hash(it.certificates()))
             .unwrap_or_default(),
         doubts,
     })
+}
+
+fn expiries(own: &CertifiedKey, dial: Option<&CertifiedKey>, trust: Option<&Trust>) -> Vec<Expiry> {
+    let own = Expiry::of(Purpose::Serve, &own.cert);
+    let dial = dial.and_then(|pair| Expiry::of(Purpose::Dial, &pair.cert));
+    let trust = trust.and_then(|trust| Expiry::of(Purpose::Trust, trust.certificates()));
+    [own, dial, trust].into_iter().flatten().collect()
 }
 
 fn crypto(settings: &PortTls) -> CryptoProvider {
@@ -301,11 +312,20 @@ fn server_config(
     Ok(config)
 }
 
-fn callee_verifier(settings: &PortTls, trust: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
-    Arc::new(CalleeVerifier {
-        trust: Arc::clone(trust),
-        allowed: settings.allowed.clone(),
-    })
+/// Returns `None` for a port that does not dial.
+fn callee_verifier(
+    port: PortName,
+    settings: &PortTls,
+    trust: Option<&Arc<Trust>>,
+) -> Option<Arc<dyn ServerCertVerifier>> {
+    match (port, trust, &settings.own) {
+        (PortName::Peer, Some(trust), _) => Some(Arc::new(CalleeVerifier {
+            trust: Arc::clone(trust),
+            allowed: settings.allowed.clone(),
+        })),
+        (PortName::Peer, None, Own::SelfSigned { .. }) => Some(any_certificate()),
+        (PortName::Peer | PortName::Client | PortName::Admin, ..) => None,
+    }
 }
 
 fn client_config(
@@ -313,12 +333,8 @@ fn client_config(
     verifier: Arc<dyn ServerCertVerifier>,
     crypto: &Arc<CryptoProvider>,
     time: &Arc<DoorTime>,
-    pair: &CertifiedKey,
+    pair: CertifiedKey,
 ) -> Result<ClientConfig, LoadError> {
-    let pair = match &settings.dial_with {
-        None => pair.clone(),
-        Some((certificate, key)) => read_pair(crypto, certificate, key)?,
-    };
     let time = Arc::clone(time) as Arc<dyn TimeProvider>;
     let mut config = ClientConfig::builder_with_details(Arc::clone(crypto), time)
         .with_protocol_versions(&versions(settings))?

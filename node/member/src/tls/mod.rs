@@ -21,6 +21,7 @@
 //! Caveat: session resumption is disabled on ports that request client certificates, because a
 //! resumed session would not verify them again.
 
+mod expiry;
 mod load;
 mod port;
 mod settings;
@@ -126,6 +127,12 @@ impl Ports {
     /// Reloads the certificate files of each port whose files have changed.
     pub fn refresh(&self) {
         self.all().for_each(Port::refresh);
+    }
+
+    /// Describes the certificate or CA that expires first, if its renewal is overdue.
+    pub fn expiry_warning(&self) -> Option<String> {
+        let warnings = self.all().flat_map(Port::expiry_warnings);
+        warnings.min().map(|(_, warning)| warning)
     }
 
     /// Returns the ports that use TLS, in the order client, peer, admin.

@@ -5,12 +5,13 @@
 //! module uses no sockets.
 
 use super::TlsError;
+use super::expiry::Expiry;
 use super::load::{LoadError, Loaded, load};
 use super::settings::{Allowed, Own, PortName, PortTls};
 use crate::metrics::TlsPortMetrics;
 use arc_swap::ArcSwap;
 use quorate_api::tls::certificate::utc;
-use quorate_api::tls::{FileError, HandshakeFailure, Reason};
+use quorate_api::tls::{Certificate, FileError, HandshakeFailure, Reason};
 use quorate_base::env::Clock;
 use quorate_base::env::locks::Mutex;
 use quorate_base::file_stamp::FileStamp;
@@ -132,6 +133,21 @@ impl Port {
         }
     }
 
+    /// Describes each overdue renewal with the time of its expiry, after reloading changed files.
+    pub(super) fn expiry_warnings(&self) -> Vec<(i64, String)> {
+        self.refresh();
+        let describe = |expiry: &Expiry| {
+            let warning = expiry.warning(self.name.label(), self.now_s())?;
+            Some((expiry.certificate.not_after_s, warning))
+        };
+        let current = self.current.load();
+        current.expiries.iter().filter_map(describe).collect()
+    }
+
+    fn now_s(&self) -> i64 {
+        i64::try_from(self.clock.unix_ms() / 1000).unwrap_or(i64::MAX)
+    }
+
     /// Returns whether this port appears to accept every client of `other`, because both trust the
     /// same CA and this port does not restrict names.
     pub(super) fn admits_callers_of(&self, other: &Self) -> bool {
@@ -165,6 +181,7 @@ impl Port {
         match load(self.name, &self.settings, &self.clock) {
             Ok(loaded) if self.is_worse(&loaded) => {
                 self.metrics.reload_failed.inc();
+                self.metrics.reload_failing.set(1);
                 tracing::error!(
                     port = self.name.label(),
                     reason = loaded.doubts.join("; "),
@@ -175,12 +192,14 @@ impl Port {
             Ok(loaded) => {
                 self.current.store(Arc::new(loaded));
                 self.metrics.reloaded.inc();
+                self.metrics.reload_failing.set(0);
                 self.announce("certificate replaced");
             }
             // Files can mismatch while they are being replaced. The next handshake checks again.
             Err(error) => {
                 read.again = matches!(error, LoadError::File(FileError::Read { .. }));
                 self.metrics.reload_failed.inc();
+                self.metrics.reload_failing.set(1);
                 if changed {
                     tracing::warn!(
                         port = self.name.label(),
@@ -239,7 +258,7 @@ impl Port {
     /// Returns whether the new certificate is expired or not yet valid, while the current one is
     /// valid.
     fn is_worse(&self, loaded: &Loaded) -> bool {
-        let now_s = i64::try_from(self.clock.unix_ms() / 1000).unwrap_or(i64::MAX);
+        let now_s = self.now_s();
         let valid =
             |loaded: &Loaded| (loaded.leaf.not_before_s..=loaded.leaf.not_after_s).contains(&now_s);
         !valid(loaded) && valid(&self.current.load())
@@ -257,6 +276,18 @@ impl Port {
             trusted = %current.bundle_hash,
             "{what}"
         );
+        for expiry in &current.expiries {
+            let Certificate {
+                not_after_s,
+                subject,
+                ..
+            } = &expiry.certificate;
+            self.metrics
+                .set_expiry(expiry.purpose.label(), *not_after_s, expiry.due_s());
+            if let Some(warning) = expiry.warning(self.name.label(), self.now_s()) {
+                tracing::warn!(%subject, "{warning}");
+            }
+        }
         for doubt in &current.doubts {
             tracing::error!(port = self.name.label(), "{doubt}");
         }

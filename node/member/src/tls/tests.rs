@@ -1,6 +1,7 @@
 //! Tests ports with in-memory handshakes: which clients are accepted, why others are rejected, and
 //! how changed files are reloaded.
 
+use super::expiry::{Expiry, Purpose};
 use super::{Allowed, Callers, Port, PortName, PortTls, Ports, Settings, Version};
 use crate::metrics::Metrics;
 use crate::testing::pki::{LOCAL, TestCa, TestLeaf, put, put_leaf};
@@ -324,6 +325,58 @@ fn changed_files_are_reloaded_without_a_restart() {
     assert_eq!(port.report(), third);
     put(dir.path(), "a-ca.crt", &ca.pem);
     assert_eq!(port.report(), second);
+}
+
+#[test]
+fn expiry_of_any_certificate_that_a_port_depends_on_is_reported() {
+    let dir = TempDir::new().unwrap();
+    let ca = TestCa::new("ca");
+    let leaf = ca.leaf("a", LOCAL);
+    let mut settings = peer(dir.path(), "a", &leaf, &ca.pem);
+    settings.dial_with = Some(put_leaf(dir.path(), "dial", &leaf));
+    let ports = Ports {
+        peer: Some(Arc::new(open(PortName::Peer, &settings))),
+        ..Ports::default()
+    };
+    let expired = |name| TestCa::until(name, 2020).pem;
+    for (file, valid, added, what) in [
+        (
+            "a.crt",
+            &leaf.cert,
+            "other",
+            Some("a CA in the certificate chain"),
+        ),
+        (
+            "dial.crt",
+            &leaf.cert,
+            "other",
+            Some("a CA in the client certificate chain"),
+        ),
+        ("a-ca.crt", &ca.pem, "other", Some("a trusted CA")),
+        ("a-ca.crt", &ca.pem, "ca", None),
+    ] {
+        put(dir.path(), file, &(valid.clone() + &expired(added)));
+        let warning = ports.expiry_warning();
+        let found = warning
+            .as_deref()
+            .and_then(|it| it.split_once(" of the peer port expired on 2020"));
+        assert_eq!(found.map(|(what, _)| what), what, "{warning:?}");
+        put(dir.path(), file, valid);
+        assert_eq!(ports.expiry_warning(), None);
+    }
+}
+
+#[test]
+fn renewal_is_overdue_two_weeks_before_the_expiry_or_in_the_last_fifth() {
+    let pem = TestCa::new("ca").pem;
+    let set = files::certificates("ca", pem.as_bytes()).unwrap();
+    let mut expiry = Expiry::of(Purpose::Trust, &set).unwrap();
+    for (lifetime_h, due_h) in [(365 * 24, 351 * 24), (25, 20)] {
+        expiry.certificate.not_before_s = 0;
+        expiry.certificate.not_after_s = lifetime_h * 3600;
+        assert_eq!(expiry.warning("peer", due_h * 3600 - 1), None);
+        assert!(expiry.warning("peer", due_h * 3600).is_some());
+    }
 }
 
 #[test]

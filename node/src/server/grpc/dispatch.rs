@@ -79,7 +79,7 @@ pub async fn answer(
         Rpc::RevisionAt | Rpc::Changes | Rpc::RaiseRevision => {
             Box::pin(provenance(service, call, rpc, message)).await
         }
-        Rpc::Versions => Box::pin(upgrade::versions(call, message)).await,
+        Rpc::Versions => Box::pin(upgrade::versions(call, &context.tls, message)).await,
         Rpc::RaiseFeatureLevel => Box::pin(upgrade::raise_feature_level(call, message)).await,
         Rpc::BackupStatus | Rpc::BackupWait | Rpc::BackupKeep => {
             Box::pin(backup::answer(call, rpc, message)).await

@@ -4,13 +4,15 @@ use super::protobuf::{decode, encode};
 use crate::service::{Call, MemberStatus, Status};
 use bytes::Bytes;
 use quorate_api::upgrade::v1 as pb;
+use quorate_member::tls::Ports;
 
-pub async fn versions(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {
+pub async fn versions(call: Call<'_>, tls: &Ports, message: Bytes) -> Result<Bytes, Status> {
     let _: pb::VersionsRequest = decode(message)?;
     let standing = call.status().await?;
     encode(&pb::VersionsResponse {
         clock_warning: standing.clock_warning().unwrap_or_default(),
         disk_warning: standing.disk_warning().unwrap_or_default(),
+        certificate_warning: tls.expiry_warning().unwrap_or_default(),
         serving: standing.member.serving.as_str().to_owned(),
         ..response(&standing.member)
     })

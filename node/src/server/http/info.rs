@@ -72,6 +72,8 @@ struct StatusJson<'a> {
     clock_warning: Option<String>,
     /// Names the members whose disks are stalled.
     disk_warning: Option<String>,
+    /// Describes a certificate or CA that has expired or soon will.
+    certificate_warning: Option<String>,
     inflight_requests: usize,
     members: Vec<MemberJson<'a>>,
 }
@@ -134,6 +136,7 @@ pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
         clock_skew_ms: standing.clock_skew_ms,
         clock_warning: standing.clock_warning(),
         disk_warning: standing.disk_warning(),
+        certificate_warning: context.tls.expiry_warning(),
         inflight_requests: standing.inflight_requests,
         members: member
             .members

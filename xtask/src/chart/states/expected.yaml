@@ -190,6 +190,12 @@ clock skew:
   finally:
     Serving: 2
     Clock skew: {m2: 3600 ±1%, m*: 0}
+bad certificates:
+  alerts: [QuorateMemberCertificateExpires, QuorateMemberCertificateExpiresSoon, QuorateCertificateReloadFailed, QuorateHandshakesFailing]
+  finally:
+    Time until certificates expire: {"client port, server": 172000 to 172800, "client port, ca": -120 to 0}
+    Failed TLS handshakes: {client refused_by_other: 5 to 25, "client *?": 0 to 25}
+    Rejected certificate files: {m0 client: 1}
 denied bucket:
   alerts: [QuorateBackupLagging, QuorateBackupNoBase, QuorateBackupUnhealthy]
   finally:

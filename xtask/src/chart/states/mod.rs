@@ -16,17 +16,18 @@ use base64::engine::general_purpose::STANDARD;
 use load::Load;
 use quorate_support::keyspaces::Admin;
 use quorate_support::s3::Key;
-use quorate_support::{cluster, http, shell, wait, wrappers};
+use quorate_support::{certificates, cluster, http, shell, wait, wrappers};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use world::{PATIENCE, Setup, World};
 
 type State = fn(Setup<'_>) -> Result<()>;
 
-const STATES: [(&str, State); 17] = [
+const STATES: [(&str, State); 18] = [
     ("busy", busy),
     ("idle", |setup| setup.start()?.check()),
     ("rolling restart", rolling_restart),
@@ -42,6 +43,7 @@ const STATES: [(&str, State); 17] = [
     ("stalled disk", |setup| stalled(setup, &[2])),
     ("all disks stalled", |setup| stalled(setup, &[0, 1, 2])),
     ("clock skew", clock_skew),
+    ("bad certificates", bad_certificates),
     ("denied bucket", denied_bucket),
     ("full tenant", full_tenant),
 ];
@@ -262,6 +264,48 @@ fn clock_skew(setup: Setup<'_>) -> Result<()> {
     world.cluster.set_program(&shifted.program);
     world.cluster.restart(2)?;
     world.check()
+}
+
+/// The CA has expired, a new key does not match its certificate, and clients keep failing.
+fn bad_certificates(mut setup: Setup<'_>) -> Result<()> {
+    setup.members = 1;
+    let dir = setup.dir.join("certificates");
+    certificates::create(&dir)?;
+    let file = |name: &str| dir.join(name).display().to_string();
+    let (ca, key) = (file("ca.crt"), file("ca.key"));
+    let expired = ["x509", "-in", &ca, "-signkey", &key, "-days", "0"];
+    fs::write(&ca, shell::output("openssl", &expired)?)?;
+    let mut world = setup.start()?;
+    let secure = format!("https://127.0.0.1:{}", world.cluster.port(0) + 2);
+    let mut flags = certificates::member_flags(&dir)[..3].to_vec();
+    let plain = world.cluster.endpoint(0);
+    flags.push(format!("--listen-client-urls=http://{plain},{secure}"));
+    world.cluster.kill(0);
+    world.cluster.spawn(0, &flags)?;
+    world.cluster.wait_healthy()?;
+    fs::copy(file("client.key"), file("server.key"))?;
+    let program = world.setup.server.program.display().to_string();
+    let other_ca = file("peer-ca.crt");
+    let put = [
+        "put",
+        "a",
+        "b",
+        "--endpoints",
+        &secure,
+        "--cacert",
+        &other_ca,
+    ];
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Relaxed) && shell::output(&program, &put).is_err() {
+                std::thread::sleep(Duration::from_millis(200));
+            }
+        });
+        let checked = world.check();
+        is_over.store(true, Relaxed);
+        checked
+    })
 }
 
 /// Checks the panels and alerts while the backup bucket denies every request.
