@@ -4,6 +4,8 @@
 # the first start: the keys that begin with `initial-` are ignored at later starts.
 name: default
 data-dir: /var/lib/quorate/default
+# Keep one hour of history. Without compaction, the history grows until it fills the quota.
+auto-compaction-retention: 1h
 
 listen-client-urls: http://localhost:2379
 advertise-client-urls: http://localhost:2379

@@ -6,10 +6,11 @@ use quorate_base::env::Disk;
 use quorate_base::env::real::{RealDisk, SystemRng};
 use quorate_member::{LifecycleError, WAL_DIR, format1};
 use quorate_storage::{format, guard};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -79,6 +80,48 @@ fn lacks_hard_links(dir: &Path, link: impl Fn(&Path, &Path) -> io::Result<()>) -
     ];
     let errno = linked.err().as_ref().and_then(Errno::from_io_error);
     errno.is_some_and(|it| unsupported.contains(&it))
+}
+
+/// Returns whether a start has failed because a command such as `quorate wal inspect` is reading
+/// the directory.
+pub(crate) fn is_being_read(dir: &Path, error: &RunError) -> bool {
+    let RunError::Replica(LifecycleError::Storage(error)) = error else {
+        return false;
+    };
+    // A member on a full disk may have been unable to record its process ID.
+    let has_no_member =
+        || File::open(dir.join("lock")).is_ok_and(|it| it.try_lock_shared().is_ok());
+    matches!(error, quorate_storage::Error::Locked { holder: None, .. }) && has_no_member()
+}
+
+/// Replaces the error of a failed start if this user may not write to the directory, as after a
+/// restore under `sudo`.
+pub(crate) fn explain_denial(dir: &Path, error: RunError) -> RunError {
+    let is_denied = |path: &PathBuf| {
+        let wanted = Access::READ_OK | Access::WRITE_OK;
+        accessat(CWD, path, wanted, AtFlags::EACCESS) == Err(Errno::ACCESS)
+    };
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let existing = dir.ancestors().find(|it| it.exists()).map(Path::to_owned);
+    let entries = ["lock", "identity", WAL_DIR, "history"].map(|name| dir.join(name));
+    let denied = existing.into_iter().chain(entries).find(is_denied);
+    let found = denied.and_then(|path| Some((fs::metadata(&path).ok()?, path)));
+    let (RunError::Replica(_), 1, Some((metadata, path))) = (&error, error.exit_code(), found)
+    else {
+        return error;
+    };
+    let user = rustix::process::geteuid().as_raw();
+    let remedy = match path.starts_with(&dir) {
+        true if metadata.uid() == user => format!("Run `chmod -R u+rwX` on {dir:?}"),
+        true => format!("Run `chown -R {user}` on {dir:?} as root"),
+        false => format!("Create {dir:?} for that user, or choose another --data-dir"),
+    };
+    RunError::Replica(LifecycleError::Failed(format!(
+        "permission denied: the member runs as user {user}, but {path:?} belongs to user {} and has \
+         mode {:04o}. {remedy}",
+        metadata.uid(),
+        metadata.mode() & 0o7777
+    )))
 }
 
 /// Returns the error for a start in the directory of a removed member.

@@ -126,6 +126,11 @@ impl Node {
     /// # Errors
     /// The same as for [`Node::start`].
     pub fn start_with(options: NodeOptions) -> Result<Self, RunError> {
+        let dir = options.config.data_dir.clone();
+        Self::assemble(options).map_err(|error| data_dir::explain_denial(&dir, error))
+    }
+
+    fn assemble(options: NodeOptions) -> Result<Self, RunError> {
         let (limits, mut config) = (options.limits(), options.config);
         let descriptors = raise_descriptor_limit();
         let metrics = Arc::new(Metrics::default());
@@ -274,7 +279,11 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let (disk_timeout_ms, data_dir) = (options.disk_timeout_ms, options.config.data_dir.clone());
     // Declared first, so the watchdog outlives the node, whose drop can block on a hung disk.
     let (_watchdog, mut node);
-    node = Node::start_with(options)?;
+    node = tokio::select! {
+        biased;
+        node = start_after_readers(options) => node?,
+        _ = signal.received() => return Ok(()),
+    };
     if ends_when_removed && node.member.was_removed_before() {
         return Err(data_dir::removed(&data_dir));
     }
@@ -306,6 +315,20 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     }
     node.stop().await;
     Ok(())
+}
+
+/// Starts a node, and waits while other commands read its data directory. A supervisor does not
+/// restart a member whose directory was rejected.
+async fn start_after_readers(options: NodeOptions) -> Result<Node, RunError> {
+    loop {
+        match Node::start_with(options.clone()) {
+            Err(error) if data_dir::is_being_read(&options.config.data_dir, &error) => {
+                tracing::warn!("waiting for another command that is reading the data directory");
+                tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            }
+            started => return started,
+        }
+    }
 }
 
 /// Reports the contents of a stopped member's log, and how a start would treat it. It is read-only.

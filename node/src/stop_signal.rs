@@ -2,9 +2,12 @@
 //!
 //! A dedicated thread does that, because any other thread can be blocked on a stalled disk, even
 //! while the node starts. Ending the process at any point is as safe as a crash.
+//!
+//! SIGHUP is ignored, because people send it to reload files, which a member does on its own. Only
+//! a member that runs on a terminal still ends with it.
 
 use quorate_base::env::threads::spawn;
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -59,6 +62,10 @@ fn register() -> io::Result<(Runtime, [Signal; 2])> {
     let entered = runtime.enter();
     let terminate = signal(SignalKind::terminate())?;
     let interrupt = signal(SignalKind::interrupt())?;
+    if !io::stderr().is_terminal() {
+        // The handler stays installed after its stream is dropped.
+        drop(signal(SignalKind::hangup())?);
+    }
     drop(entered);
     Ok((runtime, [terminate, interrupt]))
 }

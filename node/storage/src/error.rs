@@ -12,10 +12,7 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The device failed. Data written since the last successful sync may be lost.
-    #[error(
-        "cannot {action} {path}: {source}. The member must stop, because a retry could report \
-         success for data that was lost"
-    )]
+    #[error("cannot {action} {path}: {source}. {}", consequence(source))]
     Io {
         /// The operation that failed, as a verb for the message, such as "sync".
         action: &'static str,
@@ -64,7 +61,8 @@ pub enum Error {
     Locked {
         /// The data directory whose lock is already held.
         path: String,
-        /// The process ID recorded in the lock file, or `None` if it cannot be read.
+        /// The process ID of the member that has the lock. It is `None` if it cannot be read, or if
+        /// only readers have the lock.
         holder: Option<u32>,
     },
     /// The directory holds data of another program, or in a format that this version cannot read.
@@ -157,6 +155,17 @@ pub enum Error {
         /// The total number of missing chunks, including the first.
         missing: u32,
     },
+}
+
+fn consequence(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => "Check its owner and its mode",
+        io::ErrorKind::NotFound => "Check the path, and that its volume is mounted",
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "Use a writable volume. If this one was writable before, check the kernel's log"
+        }
+        _ => "The member must stop, because a retry could report success for data that was lost",
+    }
 }
 
 fn holder_text(holder: Option<u32>) -> String {

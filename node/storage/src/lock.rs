@@ -12,8 +12,9 @@ pub struct Lock {
 
 impl Lock {
     /// Acquires the lock, or returns an error naming its holder. `holder` is this process's PID.
+    /// The error names no holder if only readers have the lock.
     pub fn take(disk: &dyn Disk, holder: u32) -> Result<Self, Error> {
-        let file = taken(disk, OpenMode::OpenOrCreate)?;
+        let file = taken(disk, false)?;
         // The PID is only for error messages, so it needs no sync and a failed write is harmless.
         // Pad it with spaces to overwrite a longer PID of an earlier process.
         let _ = file.write_all_at(format!("{holder:<15}\n").as_bytes(), 0);
@@ -27,19 +28,28 @@ pub(crate) fn for_reading(disk: &dyn Disk) -> Result<Option<Lock>, Error> {
     let is_there = disk
         .exists(LOCK_FILE)
         .context("look for", || disk.display(LOCK_FILE))?;
-    let file = is_there.then(|| taken(disk, OpenMode::ReadOnly));
+    let file = is_there.then(|| taken(disk, true));
     Ok(file.transpose()?.map(|_file| Lock { _file }))
 }
 
-fn taken(disk: &dyn Disk, mode: OpenMode) -> Result<Box<dyn File>, Error> {
+fn taken(disk: &dyn Disk, is_reader: bool) -> Result<Box<dyn File>, Error> {
     let shown = || disk.display(LOCK_FILE);
+    let mode = match is_reader {
+        true => OpenMode::ReadOnly,
+        false => OpenMode::OpenOrCreate,
+    };
     let file = disk.open(LOCK_FILE, mode).context("open", shown)?;
-    if file.try_lock().context("lock", shown)? {
+    if !is_reader && file.try_lock().context("lock", shown)? {
+        return Ok(file);
+    }
+    let has_no_writer = file.try_lock_shared().context("lock", shown)?;
+    if is_reader && has_no_writer {
         return Ok(file);
     }
     Err(Error::Locked {
         path: disk.display(""),
-        holder: read_holder(&*file),
+        // Readers leave the PID of the last member in the file.
+        holder: read_holder(&*file).filter(|_| !has_no_writer),
     })
 }
 

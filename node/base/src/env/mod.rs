@@ -239,6 +239,10 @@ pub trait File: Send + Sync {
     fn drop_cache(&self, offset: u64, len: u64) -> io::Result<()>;
     /// Tries to acquire the file's exclusive lock. Returns `false` if another handle holds it.
     fn try_lock(&self) -> io::Result<bool>;
+    /// Tries to acquire a lock that readers share. By default, it is the exclusive lock.
+    fn try_lock_shared(&self) -> io::Result<bool> {
+        self.try_lock()
+    }
 }
 
 /// Reads until `buf` is full or the file ends, and returns the number of bytes read.

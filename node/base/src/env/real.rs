@@ -355,16 +355,40 @@ impl File for RealFile {
     }
 
     fn try_lock(&self) -> io::Result<bool> {
-        match rustix::fs::flock(&self.file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(true),
-            Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
-            Err(errno) => Err(errno.into()),
-        }
+        try_flock(&self.file, FlockOperation::NonBlockingLockExclusive)
+    }
+
+    fn try_lock_shared(&self) -> io::Result<bool> {
+        try_flock(&self.file, FlockOperation::NonBlockingLockShared)
+    }
+}
+
+fn try_flock(file: &std::fs::File, operation: FlockOperation) -> io::Result<bool> {
+    match rustix::fs::flock(file, operation) {
+        Ok(()) => Ok(true),
+        Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
+        Err(errno) => Err(errno.into()),
     }
 }
 
 /// Tells systemd that this process is ready, if it has asked for that (`Type=notify`).
 pub fn notify_supervisor() -> io::Result<()> {
+    notify("READY=1")
+}
+
+/// Tells systemd that this process works, if it has asked for that (`WatchdogSec`).
+pub fn reassure_supervisor() -> io::Result<()> {
+    let is_ours = |pid: String| pid == std::process::id().to_string();
+    let is_watched = std::env::var_os("WATCHDOG_USEC").is_some()
+        && std::env::var("WATCHDOG_PID").ok().is_none_or(is_ours);
+    if is_watched {
+        notify("WATCHDOG=1")
+    } else {
+        Ok(())
+    }
+}
+
+fn notify(state: &str) -> io::Result<()> {
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     let Ok(name) = std::env::var("NOTIFY_SOCKET") else {
         return Ok(());
@@ -373,9 +397,9 @@ pub fn notify_supervisor() -> io::Result<()> {
         Some(name) => platform::abstract_address(name)?,
         None => SocketAddr::from_pathname(name)?,
     };
-    UnixDatagram::unbound()?
-        .send_to_addr(b"READY=1", &address)
-        .map(drop)
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(std::time::Duration::from_secs(1)))?;
+    socket.send_to_addr(state.as_bytes(), &address).map(drop)
 }
 
 #[cfg(test)]

@@ -130,6 +130,10 @@ impl File for TimedFile {
         self.file.drop_cache(offset, len)
     }
 
+    fn try_lock_shared(&self) -> io::Result<bool> {
+        self.file.try_lock_shared()
+    }
+
     fn try_lock(&self) -> io::Result<bool> {
         self.file.try_lock()
     }
