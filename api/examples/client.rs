@@ -1,50 +1,24 @@
 //! Uses Quorate from Rust with this crate's client: `cargo run -p quorate-api --example client`
 
-use quorate_api::client::{self, Client, KeyRange, Options};
-use quorate_api::etcdserverpb::compare::{CompareTarget, TargetUnion};
-use quorate_api::etcdserverpb::request_op::Request;
-use quorate_api::etcdserverpb::{
-    Compare, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestOp, TxnRequest,
-    WatchCreateRequest,
-};
+use quorate_api::client::{Client, Error, KeyRange};
+use quorate_api::etcdserverpb::WatchCreateRequest;
+use std::time::Duration;
 
 const KEY: &str = "examples/rust/greeting";
-
-fn put(value: &'static str, lease: i64) -> PutRequest {
-    PutRequest {
-        key: KEY.into(),
-        value: value.into(),
-        lease,
-        ..Default::default()
-    }
-}
+const TTL: Duration = Duration::from_secs(10);
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::new(&Options {
-        endpoints: vec![std::env::var("ENDPOINT").unwrap_or("localhost:2379".into())],
-        ..Options::default()
-    })?;
+async fn main() -> Result<(), Error> {
+    let client = Client::at(&std::env::var("ENDPOINT").unwrap_or("localhost:2379".into()))?;
 
-    client.put(put("hello", 0)).await?;
+    client.set(KEY, "hello").await?;
     let seen = client.get(KEY.as_bytes()).await?.unwrap_or_default();
     println!("read: {}", seen.value.escape_ascii());
 
     // Write only if the key has not changed since we read it.
-    let unchanged = Compare {
-        key: KEY.into(),
-        target: CompareTarget::Mod.into(),
-        target_union: Some(TargetUnion::ModRevision(seen.mod_revision)),
-        ..Default::default()
-    };
-    let request = Some(Request::RequestPut(put("hello, world", 0)));
-    let swap = TxnRequest {
-        compare: vec![unchanged],
-        success: vec![RequestOp { request }],
-        failure: vec![],
-    };
-    println!("swapped: {}", client.txn(swap.clone()).await?.succeeded);
-    println!("swapped again: {}", client.txn(swap).await?.succeeded);
+    let swap = || client.compare_and_set(KEY, seen.mod_revision, "hello, world");
+    println!("swapped: {}", swap().await?.is_some());
+    println!("swapped again: {}", swap().await?.is_some());
 
     // Start the watch right after the revision that we read, so that it misses no change.
     let create = WatchCreateRequest {
@@ -57,17 +31,19 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("watched: {}", changed.value.escape_ascii());
     }
 
-    // A key with a lease is deleted when the lease expires or is revoked.
-    let request = LeaseGrantRequest { ttl: 60, id: 0 };
-    let grant = async |connection| client::lease(connection).lease_grant(request).await;
-    let id = client.mutate(grant).await?.id;
-    client.put(put("for now", id)).await?;
-    let request = LeaseRevokeRequest { id };
-    let revoke = async |connection| client::lease(connection).lease_revoke(request).await;
-    client.mutate(revoke).await?;
-    let left = client
-        .range(KeyRange::one(KEY.as_bytes()).request())
-        .await?;
-    println!("keys after the lease: {}", left.count);
-    Ok(())
+    // The keys of a session are deleted when it is closed, or when its lease expires.
+    let session = client.session(TTL).await?;
+    session.set(KEY, "for now").await?;
+    session.close().await?;
+    let request = KeyRange::one(KEY.as_bytes()).request();
+    println!(
+        "keys after the lease: {}",
+        client.range(request).await?.count
+    );
+
+    // This write fails if the lock was lost in the meantime.
+    let lock = client.lock("examples/rust/lock", TTL).await?;
+    lock.set(KEY, "guarded").await?;
+    println!("fencing token: {}", lock.token());
+    lock.release().await
 }

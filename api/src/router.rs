@@ -24,7 +24,7 @@ impl Router {
     /// `options`. Without a table, every key goes to the endpoints in `options`.
     pub async fn connect(options: &Options) -> Result<Self, Error> {
         let client = Client::new(options)?.without_routing();
-        let routes = client.read(read_routes).await?;
+        let routes = client.query_without_login(read_routes).await?;
         Self::of(client, routes)
     }
 

@@ -3,7 +3,7 @@
 //! Each command declares its own options in a file under `commands`, and the shared options are in
 //! `options`. Commands do not import this file.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
@@ -82,7 +82,7 @@ pub enum Command {
     /// Show when a key changed and who changed it.
     History(keys::history::HistoryArgs),
     /// Delete a key or a range of keys.
-    #[command(alias = "rm")]
+    #[command(aliases = ["rm", "delete"])]
     Del(keys::del::DelArgs),
     /// List all keys with a prefix.
     List(keys::list::ListArgs),
@@ -134,6 +134,7 @@ pub enum Command {
     /// Show the status of each endpoint.
     Status(cluster::status::StatusArgs),
     /// Check that each endpoint serves a linearizable read.
+    #[command(alias = "health")]
     EndpointHealth(cluster::endpoint_health::EndpointHealthArgs),
     /// Run status, endpoint-health or hashkv by its name in etcdctl.
     #[command(
@@ -215,6 +216,23 @@ pub fn tree() -> clap::Command {
     }
     template += &format!("\n{header}Global options:{header:#}\n{{options}}{{after-help}}");
     tree.help_template(template)
+}
+
+/// Returns whether an argument is a flag that only `quorate node` has.
+pub fn is_flag_of_node(argument: &OsStr) -> bool {
+    let Some(flag) = argument.to_str().and_then(|it| it.strip_prefix("--")) else {
+        return false;
+    };
+    let name = flag.split('=').next().unwrap_or(flag);
+    let is_named = |global: &clap::Arg| {
+        global.get_long() == Some(name)
+            || global
+                .get_all_aliases()
+                .is_some_and(|it| it.contains(&name))
+    };
+    !["help", "version"].contains(&name)
+        && quorate_node::flags::exists(name)
+        && !Cli::command().get_arguments().any(is_named)
 }
 
 impl Command {

@@ -1,4 +1,4 @@
-//! Hints for etcdctl commands and flags that have a different name in Quorate.
+//! Hints for commands and flags that people know from etcdctl or other tools.
 //!
 //! Where the meaning is the same, the etcdctl spelling is a hidden alias and needs no hint.
 
@@ -6,7 +6,19 @@ use clap::error::{ContextKind, ErrorKind};
 
 use crate::output::text::printable;
 
-const COMMANDS: [(&str, &str); 4] = [
+const START: &str = "use `quorate up` for a local cluster, or `quorate node` for one member";
+const CONSOLE: &str = "every member serves the console; open its client address in a browser, \
+                       such as http://localhost:2379/console/";
+
+const COMMANDS: [(&str, &str); 12] = [
+    ("server", START),
+    ("serve", START),
+    ("start", START),
+    ("run", START),
+    ("console", CONSOLE),
+    ("gui", CONSOLE),
+    ("ui", CONSOLE),
+    ("dashboard", CONSOLE),
     (
         "restore",
         "use `quorate snapshot restore` for a snapshot or a backup, or `quorate revert` for keys",

@@ -19,6 +19,8 @@ pub enum Failure {
     DataDirectory(String),
     /// A child process failed with this exit code.
     Child(u8, String),
+    /// Ctrl-C has ended the work. The process ends with SIGINT, so that a shell stops its script.
+    Interrupted(String),
 }
 
 impl Failure {
@@ -36,6 +38,7 @@ impl Failure {
         | Failure::Usage(text)
         | Failure::OutcomeUnknown(text)
         | Failure::Child(_, text)
+        | Failure::Interrupted(text)
         | Failure::DataDirectory(text)) = &mut self;
         text.push_str(&format!("\n{sentence}."));
         self
@@ -48,6 +51,7 @@ impl Failure {
             Failure::OutcomeUnknown(_) => 3,
             Failure::DataDirectory(_) => 4,
             Failure::Child(code, _) => *code,
+            Failure::Interrupted(_) => 130,
         }
     }
 }
@@ -59,6 +63,7 @@ impl fmt::Display for Failure {
             | Failure::Usage(text)
             | Failure::OutcomeUnknown(text)
             | Failure::Child(_, text)
+            | Failure::Interrupted(text)
             | Failure::DataDirectory(text) => f.write_str(&printable(text)),
         }
     }

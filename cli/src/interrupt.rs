@@ -4,7 +4,7 @@
 //! [`Stoppable`] exists, the first signal only asks the work to stop, and the work cleans up. Any
 //! other signal deletes the registered directories and ends the process.
 //!
-//! A command that runs until it is stopped waits for [`stop_signals`] instead.
+//! A command that runs until it is stopped uses [`crate::signals`] instead.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,21 +77,6 @@ pub fn exit(code: i32) -> ! {
 /// command fail, and that failure must not end the process before the deletion is complete.
 pub fn yield_to_exit() {
     drop(TEMPORARY.lock());
-}
-
-/// Returns a future that completes on SIGINT, SIGTERM or SIGHUP.
-pub fn stop_signals() -> Result<impl Future<Output = ()>, Failure> {
-    let wrong = |error| Failure::refused(format!("cannot install signal handlers: {error}"));
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(wrong)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(wrong)?;
-    let mut hangup = signal(SignalKind::hangup()).map_err(wrong)?;
-    Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
-        }
-    })
 }
 
 /// Listens on a separate thread, because the command's thread can block on the terminal.

@@ -29,6 +29,7 @@ mod interrupt;
 mod kubectl;
 mod options;
 mod output;
+mod signals;
 
 /// The parser of `quorate txn`, for the fuzzer. It is not a stable interface.
 #[doc(hidden)]
@@ -65,6 +66,9 @@ pub fn main() -> ExitCode {
         Ok(code) => code,
         Err(failure) => {
             eprintln!("{verb}: {failure}");
+            if matches!(failure, Failure::Interrupted(_)) {
+                _ = signal_hook::low_level::emulate_default_handler(signal_hook::consts::SIGINT);
+            }
             ExitCode::from(failure.exit_code())
         }
     }
@@ -77,6 +81,14 @@ fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
     let called = argv.first().map(Path::new).and_then(Path::file_name);
     if called.is_some_and(|name| name == "etcd") {
         return node(launch::CalledAs::Etcd, &argv[1..]);
+    }
+    // A container engine appends etcd's command line to the image's entrypoint.
+    let first = argv.get(1).map(Path::new).and_then(Path::file_name);
+    if first.is_some_and(|name| name == "etcd") {
+        return node(launch::CalledAs::Etcd, &argv[2..]);
+    }
+    if argv.len() == 2 && argv[1] == lock::guard::COMMAND {
+        return (String::new(), Ok(lock::guard::main()));
     }
     if called.is_some_and(|name| name == "kubectl-quorate") {
         return ("kubectl quorate".into(), block_on(kubectl::run(&argv[1..])));
@@ -100,6 +112,12 @@ fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
     // A member parses its etcd-style flags itself, including `--help`.
     if argv.get(1).is_some_and(|verb| verb == "node") {
         return node(launch::CalledAs::QuorateNode, &argv[2..]);
+    }
+    if argv
+        .get(1)
+        .is_some_and(|first| args::is_flag_of_node(first))
+    {
+        return node(launch::CalledAs::QuorateNode, &argv[1..]);
     }
     let matches = args::tree().try_get_matches_from(argv);
     match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {

@@ -19,6 +19,7 @@ pub struct Common {
     /// Comma-separated endpoints, as host:port or https://host:port.
     #[arg(
         long,
+        aliases = ["endpoint", "server"],
         global = true,
         value_name = "LIST",
         env = "QUORATE_ENDPOINTS",

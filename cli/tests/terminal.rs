@@ -163,7 +163,7 @@ impl Terminal {
         screen
     }
 
-    fn press(&mut self, key: u8) {
+    pub fn press(&mut self, key: u8) {
         (&*self.pty).write_all(&[key]).expect("a terminal");
     }
 

@@ -160,7 +160,7 @@ async fn put_key(client: &Client, key: String) -> Result<(), api::Error> {
         ..PutRequest::default()
     };
     let call = async |channel| api::kv(channel).put(request).await;
-    client.write(call).await.map(drop)
+    client.mutate_without_login(call).await.map(drop)
 }
 
 async fn await_leader(client: &Client) {
@@ -185,7 +185,7 @@ async fn tls_cluster_serves_trusted_clients_and_rejects_others() {
             key: "first".into(),
             ..RangeRequest::default()
         };
-        let read = one.read(async |channel| api::kv(channel).range(range()).await);
+        let read = one.query_without_login(async |channel| api::kv(channel).range(range()).await);
         assert_eq!(read.await.expect("the test has what it needs").count, 1);
     }
     let stranger = TestCa::new("untrusted");

@@ -22,6 +22,7 @@ mod fuzz;
 mod krew;
 mod kube;
 mod literals;
+mod locks;
 mod macos;
 mod planted;
 mod quickstart;
@@ -76,6 +77,8 @@ enum Command {
     },
     /// Runs seeded sequences of administrators' actions and accidents on real processes.
     Drills(drills::Options),
+    /// Lets twenty contenders take one lock through restarts, partitions and signals (needs Go).
+    Locks(locks::Options),
     /// Writes a fixture, with the release that it belongs to or with this tree.
     Fixture {
         /// Its name, such as `format-5` or `release-0.1.1`.
@@ -203,6 +206,7 @@ fn main() -> ExitCode {
         Command::Surface(options) => surface::run(&options),
         Command::Upgrade { from } => upgrade::run(from),
         Command::Drills(options) => drills::run(&options),
+        Command::Locks(options) => locks::run(&options),
         Command::Macos => macos::run(),
         Command::Notices { directory } => notices::write(&directory),
         Command::Fixture { name } => fixture::run(&name),

@@ -109,6 +109,11 @@ const PARTS: &[Part] = &[
         commands: &["xtask drills --seed $SEED --seconds 1800"],
     },
     Part {
+        name: "locks",
+        about: "Takes one lock 2,000 times under faults, also with etcd's Go client",
+        commands: &["xtask locks"],
+    },
+    Part {
         name: "foreign",
         about: "Runs tooz's tests, and Patroni under 100 faults",
         commands: &["xtask foreign --faults 100 --seed $SEED"],

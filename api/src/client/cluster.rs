@@ -1,51 +1,27 @@
-//! The connections to one cluster: which member to try next, and what its failure means.
+//! The connections to one cluster, and the attempts of a request on its members.
+//!
+//! An attempt is never canceled while it can still finish in time. If it receives nothing for a
+//! while, the request also tries the next member. A read takes the first response. A write only
+//! connects in this way, and is then sent to one member at a time.
 
-use super::{Endpoint, Error, Kind, Options, auth, may_have_happened};
-use crate::etcdserverpb::AuthenticateRequest;
-use crate::tls::{ClientTls, Material, reason};
+use super::login::Login;
+use super::member::{Check, Connection, Member, lock};
+use super::order::{Occasion, Order, Turn};
+use super::{Error, Kind, Options, may_have_happened};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use http::HeaderValue;
-use std::collections::VecDeque;
-use std::error::Error as StdError;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{fmt, iter};
-use tokio::time::{Instant, timeout};
-use tonic::body::Body;
-use tonic::transport::{self, Channel};
-use tonic::{Code, Response, Status};
-use tonic_health::pb::health_check_response::ServingStatus;
-use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
-use tower::Service;
+use tokio::time::{Instant, sleep};
+use tonic::transport::Channel;
+use tonic::{Response, Status};
 
-/// A member that has not responded for this long gets a health check before a request. The kernel
-/// accepts connections for a frozen process, and a write sent there has an unknown outcome.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
-
-/// A connection to one member. It adds the auth token to each call.
-#[derive(Clone, Debug)]
-pub struct Connection {
-    pub(super) channel: Channel,
-    token: Option<HeaderValue>,
-}
-
-impl Service<http::Request<Body>> for Connection {
-    type Response = http::Response<Body>;
-    type Error = transport::Error;
-    type Future = transport::channel::ResponseFuture;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.channel.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        if let Some(token) = &self.token {
-            request.headers_mut().insert("token", token.clone());
-        }
-        self.channel.call(request)
-    }
-}
+/// How long an attempt may receive nothing before the next member is tried too.
+const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Whether a call can be repeated.
 #[derive(Clone, Copy, PartialEq)]
@@ -75,17 +51,6 @@ impl Access {
             _ => false,
         }
     }
-
-    /// Returns whether to start over after every member has failed. A write does not wait for a
-    /// cluster that is down.
-    pub fn may_succeed_later(self, error: &Error) -> bool {
-        match error.kind() {
-            Kind::Moving | Kind::InvalidToken => true,
-            Kind::TooManyRequests => self == Self::Read,
-            Kind::Learner => false,
-            _ => self == Self::Read && self.may_succeed_elsewhere(error),
-        }
-    }
 }
 
 /// The time at which a request fails, including its retries.
@@ -106,55 +71,13 @@ impl Deadline {
     }
 }
 
-/// A user's name and password.
-#[derive(Clone)]
-pub(super) struct Login(AuthenticateRequest);
-
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Login").field(&self.0.name).finish()
-    }
-}
-
-impl Login {
-    pub fn new(name: &str, password: &str) -> Self {
-        let (name, password) = (name.to_owned(), password.to_owned());
-        Self(AuthenticateRequest { name, password })
-    }
-
-    /// Returns a new auth token, or `None` if authentication is disabled.
-    async fn token(&self, channel: Channel) -> Result<Option<HeaderValue>, Status> {
-        let mut stub = auth(channel);
-        let mut result = stub.authenticate(self.0.clone()).await;
-        // A password from a file can have a BOM and a CR, which `quorate user add` drops.
-        let bare = self.0.password.trim_start_matches('\u{feff}');
-        let bare = bare.trim_end_matches('\r');
-        let is_wrong = |status: &Status| status.code() == Code::InvalidArgument;
-        if bare != self.0.password && result.as_ref().is_err_and(is_wrong) {
-            result = stub.authenticate(Self::new(&self.0.name, bare).0).await;
-        }
-        match result {
-            Ok(response) => {
-                let mut token = HeaderValue::from_str(&response.get_ref().token).ok();
-                token.iter_mut().for_each(|it| it.set_sensitive(true));
-                Ok(token)
-            }
-            Err(status) if status.message().ends_with("authentication is not enabled") => Ok(None),
-            // etcd rejects a user who has no password with the code `Unknown`. Do not retry it.
-            Err(status) if status.message().ends_with("for no password user") => {
-                Err(Status::invalid_argument(status.message()))
-            }
-            Err(status) => Err(status),
-        }
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct Cluster {
     /// The members in the order of their endpoints. There is at least one.
     members: Vec<Arc<Member>>,
     /// The index of the member to try first, modulo their number.
     preferred: AtomicUsize,
+    connect_timeout: Duration,
     login: Option<Login>,
     /// The auth token, which every member of the cluster accepts.
     token: Arc<Mutex<Option<HeaderValue>>>,
@@ -162,30 +85,34 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub fn new(options: &Options, login: Option<Login>) -> Result<Self, Error> {
-        Ok(Self::of(members(options, &[])?, login, Arc::default()))
-    }
-
-    fn of(
-        members: Vec<Arc<Member>>,
-        login: Option<Login>,
-        token: Arc<Mutex<Option<HeaderValue>>>,
-    ) -> Self {
-        Self {
-            members,
+        Ok(Self {
+            members: members(options, &[])?,
             preferred: AtomicUsize::new(0),
+            connect_timeout: options.connect_timeout,
             login,
-            token,
-        }
+            token: Arc::default(),
+        })
     }
 
     pub fn with_login(&self, login: Login) -> Self {
-        Self::of(self.members.clone(), Some(login), Arc::default())
+        Self {
+            members: self.members.clone(),
+            preferred: AtomicUsize::new(0),
+            connect_timeout: self.connect_timeout,
+            login: Some(login),
+            token: Arc::default(),
+        }
     }
 
     /// Returns this cluster at other endpoints. It keeps the token and the open connections.
     pub fn with_members(&self, options: &Options) -> Result<Self, Error> {
-        let members = members(options, &self.members)?;
-        Ok(Self::of(members, self.login(), Arc::clone(&self.token)))
+        Ok(Self {
+            members: members(options, &self.members)?,
+            preferred: AtomicUsize::new(0),
+            connect_timeout: self.connect_timeout,
+            login: self.login(),
+            token: Arc::clone(&self.token),
+        })
     }
 
     pub fn endpoints(&self) -> String {
@@ -205,96 +132,248 @@ impl Cluster {
         self.preferred.fetch_add(1, Relaxed);
     }
 
-    /// Runs the call on one member after the other, until one serves it or an error is final. A
-    /// member whose health check says that it does not serve is tried last.
+    /// Returns whether to start over after every member has failed. A write does not wait for a
+    /// cluster that is down, but it waits for an election. A single member has waited itself.
+    pub fn may_succeed_later(&self, access: Access, error: &Error) -> bool {
+        match error.kind() {
+            Kind::Moving | Kind::InvalidToken => true,
+            Kind::NoLeader if self.members.len() > 1 => true,
+            Kind::TooManyRequests => access == Access::Read,
+            Kind::Learner => false,
+            _ => access == Access::Read && access.may_succeed_elsewhere(error),
+        }
+    }
+
+    /// Runs the call until a member serves it, an error is final, or every member has failed. If
+    /// `retries` is set, the members that have failed are tried again while another one hangs.
     pub async fn try_each<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         access: Access,
         deadline: Deadline,
+        retries: bool,
         call: &impl Fn(Connection) -> F,
     ) -> Result<T, Error> {
-        let (first, count) = (self.preferred.load(Relaxed), self.members.len());
-        // A member that hangs must not use up the time that the others need.
-        let share = deadline.timeout / u32::try_from(count).unwrap_or(u32::MAX);
-        let limit = || match access {
-            Access::Read => share.min(deadline.left()),
-            Access::Write | Access::WriteOnce => deadline.left(),
-        };
-        let (mut tried, mut refused) = (Vec::new(), None);
-        let mut queue = VecDeque::from_iter((0..count).map(|step| ((first + step) % count, true)));
-        while let Some((index, may_defer)) = queue.pop_front() {
-            let member = &*self.members[index];
-            let connect_limit = match queue.is_empty() {
-                true => limit(),
-                false => limit().min(share).min(member.connect_timeout),
-            };
-            let is_checked = access != Access::Read || count > 1;
-            let started = Deadline::after(limit());
-            let connected = member.connect_within(connect_limit, is_checked).await;
-            if connected.is_ok() && may_defer && !queue.is_empty() && !member.serves.load(Relaxed) {
-                queue.push_back((index, false));
-                continue;
+        let mut order = Order::new(self.preferred.load(Relaxed), self.members.len());
+        let mut pace = Pace::new(deadline, self.patience(deadline));
+        let mut running = FuturesUnordered::new();
+        let mut occasion = Occasion::Idle;
+        let mut has_time = true;
+        loop {
+            if has_time && let Some(turn) = order.next(occasion) {
+                let attempt = self.attempt(turn, access, deadline, call);
+                running.push(observed(attempt, pace.restart()));
             }
-            let connected = match connected {
-                Ok(channel) => self.log_in(member, channel, started).await,
-                Err(error) => Err(error),
-            };
-            let (error, has_run) = match connected {
-                Err(error) => (error, false),
-                Ok(connection) => match member.call(limit(), call(connection)).await {
-                    Ok(response) => {
-                        self.preferred.store(index, Relaxed);
-                        return Ok(response.into_inner());
-                    }
-                    Err(status) => (member.error(status, access != Access::Read), true),
+            let (turn, step) = tokio::select! {
+                biased;
+                ended = running.next() => match ended {
+                    Some(ended) => ended,
+                    None => return Err(order.into_error()),
                 },
+                due = pace.due(), if self.members.len() > 1 => {
+                    occasion = due;
+                    has_time = !deadline.left().is_zero();
+                    continue;
+                }
             };
-            if error.kind() == Kind::InvalidToken {
-                self.forget_token();
+            let member = &*self.members[turn.member];
+            let result = match step {
+                Step::DoesNotServe => None,
+                Step::Ended(result) => Some(result),
+                Step::Connected(connection) => {
+                    let result = send(member, access, deadline, call(connection)).await;
+                    if access == Access::WriteOnce {
+                        return self.conclude(turn, result);
+                    }
+                    Some(result)
+                }
+            };
+            match result {
+                None => order.pass_over(turn.member, member.not_serving()),
+                Some(Err(error)) if access.may_succeed_elsewhere(&error) => {
+                    if error.kind() == Kind::InvalidToken {
+                        self.forget_token();
+                    }
+                    order.fail(turn, error, retries);
+                }
+                Some(result) => return self.conclude(turn, result),
             }
-            if !access.may_succeed_elsewhere(&error) || has_run && access == Access::WriteOnce {
-                let has_failed = error.status().is_none();
-                self.preferred
-                    .store(index + usize::from(has_failed), Relaxed);
-                return Err(error);
-            }
-            match error {
-                Error::Unreachable { tried: more } => tried.extend(more),
-                _ if error.kind() == Kind::Learner && refused.is_some() => {}
-                _ => refused = Some(error),
-            }
-            if deadline.left().is_zero() {
-                break;
-            }
+            occasion = match running.is_empty() {
+                true => Occasion::Idle,
+                false => Occasion::Failure,
+            };
+            has_time = !deadline.left().is_zero();
         }
-        // A learner's rejection is reported only if every member is a learner.
-        let refused = refused.filter(|error| error.kind() != Kind::Learner || tried.is_empty());
-        Err(refused.unwrap_or(Error::Unreachable { tried }))
     }
 
-    /// Logs in if there is a user but no auth token yet.
+    /// Returns [`PATIENCE`], or less if the caller's timeouts would leave a member untried.
+    fn patience(&self, deadline: Deadline) -> Duration {
+        let count = u32::try_from(self.members.len()).unwrap_or(u32::MAX);
+        PATIENCE
+            .min(self.connect_timeout)
+            .min(deadline.timeout / count)
+            .max(Duration::from_millis(1))
+    }
+
+    /// Connects to a member and logs in. A read is also sent.
+    async fn attempt<T, F: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        turn: Turn,
+        access: Access,
+        deadline: Deadline,
+        call: &impl Fn(Connection) -> F,
+    ) -> (Turn, Step<T>) {
+        let step = match self.connect(turn, access, deadline).await {
+            Err(error) => Step::Ended(Err(error)),
+            Ok(None) => Step::DoesNotServe,
+            Ok(Some(connection)) if access == Access::Read => {
+                let member = &self.members[turn.member];
+                Step::Ended(send(member, access, deadline, call(connection)).await)
+            }
+            Ok(Some(connection)) => Step::Connected(connection),
+        };
+        (turn, step)
+    }
+
+    /// Returns `None` if the member is passed over.
+    async fn connect(
+        &self,
+        turn: Turn,
+        access: Access,
+        deadline: Deadline,
+    ) -> Result<Option<Connection>, Error> {
+        let member = &*self.members[turn.member];
+        let has_others = self.members.len() > 1;
+        let check = match access {
+            _ if turn.is_selective => Check::Serves,
+            Access::Read if !has_others => Check::Nothing,
+            _ => Check::Responds,
+        };
+        let channel = member.connect_within(deadline.left(), check).await?;
+        if turn.is_selective && !member.serves() {
+            return Ok(None);
+        }
+        Ok(Some(Connection {
+            token: self.log_in(member, &channel, deadline).await?,
+            channel,
+            // A write that waited on a member without a leader would have an unknown outcome.
+            needs_leader: turn.is_selective || has_others && access != Access::Read,
+        }))
+    }
+
+    /// Returns the auth token. It logs in if there is a user but no token yet.
     async fn log_in(
         &self,
         member: &Member,
-        channel: Channel,
+        channel: &Channel,
         deadline: Deadline,
-    ) -> Result<Connection, Error> {
-        let mut token = lock(&self.token).clone();
-        if let (None, Some(login)) = (&token, &self.login) {
-            let logged_in = member.call(deadline.left(), login.token(channel.clone()));
-            token = logged_in
-                .await
-                .map_err(|status| match member.error(status, true) {
-                    // The caller's request was not sent, whatever happened to the login.
-                    Error::OutcomeUnknown { status, .. } => {
-                        member.unreachable(status.message().into())
-                    }
-                    error => error,
-                })?;
-            lock(&self.token).clone_from(&token);
-        }
-        Ok(Connection { channel, token })
+    ) -> Result<Option<HeaderValue>, Error> {
+        let known = lock(&self.token).clone();
+        let (None, Some(login)) = (&known, &self.login) else {
+            return Ok(known);
+        };
+        let logged_in = member.call(deadline.left(), login.token(channel.clone()));
+        let token = logged_in
+            .await
+            .map_err(|status| match member.error(status, true) {
+                // The caller's request was not sent, whatever happened to the login.
+                Error::OutcomeUnknown { status, .. } => member.unreachable(status.message().into()),
+                error => error,
+            })?;
+        lock(&self.token).clone_from(&token);
+        Ok(token)
     }
+
+    /// Makes later requests start at the member of this turn if it has responded, or else after it.
+    fn conclude<T>(&self, turn: Turn, result: Result<T, Error>) -> Result<T, Error> {
+        let has_failed = result.as_ref().is_err_and(|it| it.status().is_none());
+        self.preferred
+            .store(turn.member + usize::from(has_failed), Relaxed);
+        result
+    }
+}
+
+/// How far an attempt has come.
+enum Step<T> {
+    DoesNotServe,
+    /// The member is ready for a write, which has not been sent.
+    Connected(Connection),
+    Ended(Result<T, Error>),
+}
+
+async fn send<T>(
+    member: &Member,
+    access: Access,
+    deadline: Deadline,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Error> {
+    match member.call(deadline.left(), call).await {
+        Ok(response) => Ok(response.into_inner()),
+        Err(status) => Err(member.error(status, access != Access::Read)),
+    }
+}
+
+/// Decides when a request starts an attempt in addition to the running ones.
+struct Pace {
+    deadline: Deadline,
+    patience: Duration,
+    /// When the latest attempt last received anything.
+    progress: Arc<Mutex<Instant>>,
+    is_late: bool,
+}
+
+impl Pace {
+    fn new(deadline: Deadline, patience: Duration) -> Self {
+        Self {
+            deadline,
+            patience,
+            progress: Arc::new(Mutex::new(deadline.start)),
+            is_late: false,
+        }
+    }
+
+    /// Starts to measure the silence of a new attempt.
+    fn restart(&mut self) -> Arc<Mutex<Instant>> {
+        self.progress = Arc::new(Mutex::new(Instant::now()));
+        Arc::clone(&self.progress)
+    }
+
+    /// Waits until the latest attempt is silent. It also returns when a quarter of the timeout is
+    /// left, because a response that trickles in may not be complete in time.
+    async fn due(&mut self) -> Occasion {
+        loop {
+            let silence = lock(&self.progress).elapsed();
+            let until_silent = self.patience.saturating_sub(silence);
+            let until_late = match self.is_late {
+                true => Duration::MAX,
+                false => self
+                    .deadline
+                    .left()
+                    .saturating_sub(self.deadline.timeout / 4),
+            };
+            let pause = until_silent.min(until_late);
+            if !pause.is_zero() {
+                sleep(pause).await;
+                continue;
+            }
+            *lock(&self.progress) = Instant::now();
+            self.is_late |= until_late.is_zero();
+            return match self.is_late {
+                true => Occasion::Late,
+                false => Occasion::Silence,
+            };
+        }
+    }
+}
+
+/// Runs an attempt, and notes the time whenever it receives something. `FuturesUnordered` polls
+/// only the futures that were woken, and each piece of a response wakes its attempt.
+async fn observed<T>(attempt: impl Future<Output = T>, progress: Arc<Mutex<Instant>>) -> T {
+    let mut attempt = pin!(attempt);
+    poll_fn(|task| {
+        *lock(&progress) = Instant::now();
+        attempt.as_mut().poll(task)
+    })
+    .await
 }
 
 /// Returns a member for each endpoint, and reuses those in `known`.
@@ -310,152 +389,4 @@ fn members(options: &Options, known: &[Arc<Member>]) -> Result<Vec<Arc<Member>>,
         }),
     };
     options.endpoints.iter().map(member).collect()
-}
-
-#[derive(Debug)]
-struct Member {
-    /// The endpoint as the caller wrote it, for errors.
-    name: String,
-    endpoint: transport::Endpoint,
-    tls: Option<ClientTls>,
-    connect_timeout: Duration,
-    /// The open connection, and when the member last responded on it.
-    open: Mutex<Option<(Channel, Option<Instant>)>>,
-    /// False if the last health check showed that the member does not serve.
-    serves: AtomicBool,
-}
-
-impl Member {
-    fn new(name: &str, options: &Options) -> Result<Self, String> {
-        let (address, _) = Endpoint::parse_url(name)?;
-        let tls = match (address.is_secure(), &options.tls) {
-            (_, Some(_)) if address.port().is_none() => {
-                return Err("TLS is not supported over Unix sockets".to_owned());
-            }
-            (Some(false), _) => None,
-            (Some(true), None) => {
-                Some(ClientTls::new(&Material::default()).map_err(|why| why.to_string())?)
-            }
-            (_, tls) => tls.clone(),
-        };
-        let endpoint = transport::Endpoint::from_shared(address.url_or(tls.is_some()))
-            .map_err(|why| why.to_string())?
-            .connect_timeout(options.connect_timeout)
-            // Without keepalives, a stream would never notice that its member silently died.
-            .http2_keep_alive_interval(Duration::from_secs(10))
-            .keep_alive_timeout(Duration::from_secs(5))
-            .timeout(options.request_timeout)
-            .tcp_nodelay(true);
-        Ok(Self {
-            name: name.to_owned(),
-            endpoint,
-            tls,
-            connect_timeout: options.connect_timeout,
-            open: Mutex::new(None),
-            serves: AtomicBool::new(true),
-        })
-    }
-
-    async fn connect_within(&self, limit: Duration, is_checked: bool) -> Result<Channel, Error> {
-        let connected = timeout(limit, self.connect(is_checked)).await;
-        let connected = connected.unwrap_or_else(|_| Err("the connection timed out".to_owned()));
-        connected.map_err(|why| self.unreachable(why))
-    }
-
-    /// Returns a connection. If `is_checked`, the member has responded on it very recently.
-    async fn connect(&self, is_checked: bool) -> Result<Channel, String> {
-        let open = lock(&self.open).clone();
-        if let Some((channel, responded)) = open {
-            let is_recent = responded.is_some_and(|at| at.elapsed() < SILENCE_MAX);
-            if is_recent || self.check(&channel, self.connect_timeout).await.is_ok() {
-                return Ok(channel);
-            }
-        }
-        let connected = match &self.tls {
-            None => self.endpoint.connect().await,
-            Some(tls) => tls.connect(&self.endpoint).await,
-        };
-        let channel = connected.map_err(|error| chain(&error))?;
-        *lock(&self.open) = Some((channel.clone(), None));
-        if is_checked {
-            let checked = self.check(&channel, Duration::MAX).await;
-            checked.map_err(|status| not_sent(&status).unwrap_or(status.message().into()))?;
-        }
-        Ok(channel)
-    }
-
-    /// Fails unless the member responds to a health check, and notes whether it serves.
-    async fn check(&self, channel: &Channel, limit: Duration) -> Result<(), Status> {
-        let mut stub = HealthClient::new(channel.clone());
-        let checked = self.call(limit, stub.check(HealthCheckRequest::default()));
-        let serves = match checked.await {
-            Err(status) if status.source().is_some() => return Err(status),
-            Ok(response) => response.get_ref().status() != ServingStatus::NotServing,
-            Err(_) => true,
-        };
-        self.serves.store(serves, Relaxed);
-        Ok(())
-    }
-
-    /// Awaits a call, and drops the connection after a timeout or a transport error. Those are the
-    /// only errors for which `Status::source` is set.
-    async fn call<T>(
-        &self,
-        limit: Duration,
-        call: impl Future<Output = Result<T, Status>>,
-    ) -> Result<T, Status> {
-        let result = timeout(limit, call).await.unwrap_or_else(|elapsed| {
-            let mut status = Status::deadline_exceeded("the request timed out");
-            status.set_source(Arc::new(elapsed));
-            Err(status)
-        });
-        let mut open = lock(&self.open);
-        match (&result, &mut *open) {
-            (Err(status), _) if status.source().is_some() => *open = None,
-            (_, Some((_, responded))) => *responded = Some(Instant::now()),
-            (_, None) => {}
-        }
-        result
-    }
-
-    fn error(&self, status: Status, is_write: bool) -> Error {
-        let (endpoint, status) = (self.name.clone(), Box::new(status));
-        match not_sent(&status) {
-            Some(why) => self.unreachable(why),
-            None if is_write && may_have_happened(&status) => {
-                Error::OutcomeUnknown { endpoint, status }
-            }
-            None => Error::Refused { endpoint, status },
-        }
-    }
-
-    fn unreachable(&self, why: String) -> Error {
-        *lock(&self.open) = None;
-        let tried = vec![(self.name.clone(), why)];
-        Error::Unreachable { tried }
-    }
-}
-
-/// Returns the cause if the member cannot have read the request: a closed connection could not be
-/// reopened, or the member rejected the TLS handshake.
-fn not_sent(status: &Status) -> Option<String> {
-    let text = chain(status.source()?);
-    match causes(status).any(<dyn StdError>::is::<tonic::ConnectError>) {
-        true => Some(text),
-        false => reason::verdict_within(&text).map(|failure| failure.text),
-    }
-}
-
-fn causes<'a>(
-    error: &'a (dyn StdError + 'static),
-) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
-    iter::successors(Some(error), |&error| error.source())
-}
-
-fn chain(error: &(dyn StdError + 'static)) -> String {
-    Vec::from_iter(causes(error).map(ToString::to_string)).join(": ")
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -14,6 +14,8 @@ pub const ENDPOINTS_METADATA: &str = "quorate-endpoints";
 pub const SUSPENDED_MESSAGE: &str =
     "quorate: this keyspace is suspended; ask the cluster's administrator to resume it";
 
+pub(super) const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
+
 /// Why a request failed.
 #[derive(Debug)]
 pub enum Error {
@@ -95,6 +97,19 @@ impl Error {
             _ => None,
         }
     }
+
+    /// Returns whether a request that is safe to repeat may succeed later, without anyone's help.
+    pub(super) fn is_transient(&self) -> bool {
+        use Kind::{InvalidToken, Moving, NoLeader, TooManyRequests};
+        match self {
+            Self::Unreachable { .. } | Self::OutcomeUnknown { .. } => true,
+            Self::Refused { status, .. } => {
+                may_have_happened(status)
+                    || [InvalidToken, Moving, NoLeader, TooManyRequests].contains(&self.kind())
+            }
+            Self::NoEndpoint | Self::BadEndpoint { .. } => false,
+        }
+    }
 }
 
 /// Why a member rejected a request. With any kind but [`Kind::Other`], the request had no effect.
@@ -129,15 +144,21 @@ pub enum Kind {
     Other,
     /// The member has no leader. Another member may have one.
     NoLeader,
+    /// The lease has expired or was revoked, or a [`super::Session`] could not renew it in time.
+    LeaseNotFound,
+    /// The key of a [`super::Lock`] was deleted, so another client may hold the lock.
+    LockLost,
 }
 
 /// Each error kind, its name in [`KIND_METADATA`], and the start of its error message. The messages
 /// cannot change, because etcd sends no metadata and Quorate 0.1 clients match on the text.
 #[rustfmt::skip]
-const KINDS: [(Kind, &str, &str); 13] = [
+const KINDS: [(Kind, &str, &str); 15] = [
     (Kind::Compacted, "compacted", "etcdserver: mvcc: required revision has been compacted"),
     (Kind::InvalidToken, "invalid-token", "etcdserver: invalid auth token"),
     (Kind::Learner, "learner", "etcdserver: rpc not supported for learner"),
+    (Kind::LeaseNotFound, "lease-not-found", LEASE_NOT_FOUND),
+    (Kind::LockLost, "lock-lost", "mutex: session is expired"),
     (Kind::Moved, "moved", "quorate: this keyspace has moved to another cluster"),
     (Kind::Moving, "moving", "quorate: this keyspace is moving to another cluster"),
     (Kind::NoLeader, "no-leader", "etcdserver: no leader"),

@@ -1,11 +1,13 @@
 //! Requests for keys. Each one goes to the partition that stores its key.
 
-use super::cluster::{Access, lock};
+use super::cluster::Access;
+use super::member::lock;
 use super::{Client, Connection, Error, Kind, kv};
+use crate::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use crate::etcdserverpb::request_op::Request;
 use crate::etcdserverpb::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
 use crate::mvccpb::KeyValue;
 use crate::router::{Router, read_routes};
@@ -89,7 +91,57 @@ impl Client {
         self.send(&request.key, Access::Read, call).await
     }
 
-    /// Writes a key, at most once.
+    /// Writes a key at most once, and returns the revision of the write.
+    ///
+    /// ```no_run
+    /// # use quorate_api::client::{Client, Error};
+    /// # async fn run(client: Client) -> Result<(), Error> {
+    /// let revision = client.set("greeting", "hello").await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64, Error> {
+        let written = self.put(put_request(key.as_ref(), value.as_ref())).await?;
+        Ok(written.header.unwrap_or_default().revision)
+    }
+
+    /// Writes a key only if its `mod_revision` is still this one, where 0 means that the key does
+    /// not exist. Returns the revision of the write, or `None` if the key has changed.
+    ///
+    /// ```no_run
+    /// # use quorate_api::client::{Client, Error};
+    /// # async fn run(client: Client) -> Result<(), Error> {
+    /// let seen = client.get(b"greeting").await?.unwrap_or_default();
+    /// let written = client.compare_and_set("greeting", seen.mod_revision, "hello").await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn compare_and_set(
+        &self,
+        key: impl AsRef<[u8]>,
+        mod_revision: i64,
+        value: impl AsRef<[u8]>,
+    ) -> Result<Option<i64>, Error> {
+        let put = put_request(key.as_ref(), value.as_ref());
+        let is_unchanged = Compare {
+            key: put.key.clone(),
+            target: CompareTarget::Mod.into(),
+            target_union: Some(TargetUnion::ModRevision(mod_revision)),
+            ..Compare::default()
+        };
+        self.put_if(is_unchanged, put).await
+    }
+
+    /// Returns the revision of the write, or `None` if the condition is false.
+    pub(super) async fn put_if(
+        &self,
+        condition: Compare,
+        put: PutRequest,
+    ) -> Result<Option<i64>, Error> {
+        let response = self.txn(put_if(condition, put)).await?;
+        let revision = response.header.unwrap_or_default().revision;
+        Ok(response.succeeded.then_some(revision))
+    }
+
+    /// Writes a key, at most once. [`Self::set`] is the short form.
     ///
     /// ```no_run
     /// # use quorate_api::{client::{Client, Error}, etcdserverpb::PutRequest};
@@ -168,7 +220,7 @@ impl Client {
         Ok(router)
     }
 
-    async fn send<T, F: Future<Output = Result<Response<T>, Status>>>(
+    pub(super) async fn send<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         key: &[u8],
         access: Access,
@@ -199,6 +251,23 @@ impl Client {
             .as_ref()
             .filter(|_| error.kind() == Kind::WrongPartition);
         outdated.map(|cached| *lock(cached) = None).is_some()
+    }
+}
+
+pub(super) fn put_request(key: &[u8], value: &[u8]) -> PutRequest {
+    PutRequest {
+        key: Bytes::copy_from_slice(key),
+        value: Bytes::copy_from_slice(value),
+        ..PutRequest::default()
+    }
+}
+
+pub(super) fn put_if(condition: Compare, put: PutRequest) -> TxnRequest {
+    let request = Some(Request::RequestPut(put));
+    TxnRequest {
+        compare: vec![condition],
+        success: vec![RequestOp { request }],
+        failure: Vec::new(),
     }
 }
 

@@ -1,21 +1,24 @@
 //! The Rust client. Every command of the CLI uses it.
 //!
 //! ```no_run
-//! use quorate_api::client::{Client, KeyRange, Options};
+//! use quorate_api::client::Client;
+//! use std::time::Duration;
 //!
 //! # async fn run() -> Result<(), quorate_api::client::Error> {
-//! let client = Client::new(&Options::default())?.with_login("shop", "secret");
-//! let mut orders = client.scan(&KeyRange::prefix(b"orders/"), 0).await?;
-//! while let Some(order) = orders.next().await? {
-//!     println!("{}", order.key.escape_ascii());
-//! }
+//! let client = Client::at("10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379")?;
+//! let lock = client.lock("deploy", Duration::from_secs(10)).await?;
+//! lock.set("release", "v42").await?;
+//! lock.release().await?;
 //! # Ok(()) }
 //! ```
 //!
 //! The client keeps one connection to each member that it uses, and starts each request at the
-//! member that responded last. A read is repeated on any member until the timeout expires. A write
-//! is repeated only if it was not sent, or if a member rejected it without applying it. Otherwise
-//! the result is [`Error::OutcomeUnknown`].
+//! member that responded last. It prefers a member that serves and has a leader. If a member sends
+//! nothing for half a second, the client also tries the next one.
+//!
+//! A read is repeated on any member until the timeout expires. A write is repeated only if it was
+//! not sent, or if a member rejected it without applying it. Otherwise the result is
+//! [`Error::OutcomeUnknown`].
 //!
 //! Must not know: what is read or written.
 
@@ -23,17 +26,28 @@ mod cluster;
 mod endpoint;
 mod error;
 mod keys;
+mod leader;
+mod leases;
+mod lock;
+mod login;
+mod member;
+mod order;
 mod scan;
+mod session;
 mod stubs;
 mod watch;
 
-pub use cluster::Connection;
 pub use endpoint::Endpoint;
 pub use error::{
     ENDPOINTS_METADATA, Error, KIND_METADATA, Kind, SUSPENDED_MESSAGE, may_have_happened,
 };
 pub use keys::KeyRange;
+pub use leader::Observer;
+pub use leases::Lease;
+pub use lock::Lock;
+pub use member::Connection;
 pub use scan::Scan;
+pub use session::Session;
 pub use stubs::{
     admin, auth, backup, cluster, election, history, inspect, keyspaces, kv, lease, maintenance,
     upgrade, watch,
@@ -42,9 +56,12 @@ pub use watch::{Watch, requiring_leader};
 
 use crate::router::{Router, check_security, uses_tls};
 use crate::tls::ClientTls;
-use cluster::{Access, Cluster, Deadline, Login, lock};
+use cluster::{Access, Cluster, Deadline};
+use login::Login;
+use member::lock;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
@@ -58,7 +75,7 @@ pub struct Options {
     /// An endpoint without a scheme uses TLS if and only if `tls` is set.
     pub endpoints: Vec<String>,
     pub tls: Option<ClientTls>,
-    /// How long a member may take to accept a connection and respond on it.
+    /// How long a member may take to accept a connection, or to respond on an idle one.
     pub connect_timeout: Duration,
     /// The timeout for one call on one endpoint, and the default of [`Client::with_timeout`].
     pub request_timeout: Duration,
@@ -98,6 +115,18 @@ impl Client {
             router: Some(Arc::default()),
             timeout: options.request_timeout,
             retries: true,
+        })
+    }
+
+    /// Returns a client with the default options for a comma-separated list of endpoints. It
+    /// connects on first use.
+    pub fn at(endpoints: &str) -> Result<Self, Error> {
+        Self::new(&Options {
+            endpoints: endpoints
+                .split(',')
+                .map(|it| it.trim().to_owned())
+                .collect(),
+            ..Options::default()
         })
     }
 
@@ -163,7 +192,8 @@ impl Client {
         self.timeout
     }
 
-    /// Runs a call that is safe to repeat, until a member responds or the timeout expires.
+    /// Runs a call that is safe to repeat, until a member responds or the timeout expires. It may
+    /// run on several members at the same time.
     ///
     /// ```no_run
     /// use quorate_api::client::{self, Client, Error};
@@ -213,25 +243,30 @@ impl Client {
         call: impl Fn(Connection) -> F,
     ) -> Result<(T, Connection), Error> {
         self.current().forget_token();
-        let with_connection = |connection: Connection| {
+        let with_connection = |mut connection: Connection| {
+            // The caller decides whether its stream ends when the leader is lost.
+            connection.needs_leader = false;
             let opening = call(connection.clone());
             async { Ok(opening.await?.map(|opened| (opened, connection))) }
         };
         self.retry(Access::Read, with_connection).await
     }
 
-    /// Like [`Self::query`], but tries each endpoint only once. The channel sends no auth token.
-    pub async fn read<T>(
+    /// Like [`Self::query`], but tries each endpoint only once, sends no auth token, and ignores
+    /// [`Self::with_timeout`].
+    pub async fn query_without_login<T>(
         &self,
         call: impl AsyncFn(Channel) -> Result<Response<T>, Status>,
     ) -> Result<T, Error> {
         let call = |connection: Connection| call(connection.channel);
         let deadline = Deadline::after(Duration::MAX);
-        self.current().try_each(Access::Read, deadline, &call).await
+        let cluster = self.current();
+        cluster.try_each(Access::Read, deadline, false, &call).await
     }
 
-    /// Like [`Self::mutate`], but runs the call only once. The channel sends no auth token.
-    pub async fn write<T>(
+    /// Like [`Self::mutate`], but runs the call only once, sends no auth token, and ignores
+    /// [`Self::with_timeout`].
+    pub async fn mutate_without_login<T>(
         &self,
         call: impl AsyncFnOnce(Channel) -> Result<Response<T>, Status>,
     ) -> Result<T, Error> {
@@ -240,8 +275,29 @@ impl Client {
             let call = lock(&call).take().expect("the write runs once");
             call(connection.channel)
         };
-        let (cluster, deadline) = (self.current(), Deadline::after(Duration::MAX));
-        cluster.try_each(Access::WriteOnce, deadline, &call).await
+        let deadline = Deadline::after(Duration::MAX);
+        let cluster = self.current();
+        cluster
+            .try_each(Access::WriteOnce, deadline, false, &call)
+            .await
+    }
+
+    /// The same as [`Self::query_without_login`].
+    #[deprecated(since = "0.3.0", note = "use `query`, or `query_without_login`")]
+    pub async fn read<T>(
+        &self,
+        call: impl AsyncFn(Channel) -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        self.query_without_login(call).await
+    }
+
+    /// The same as [`Self::mutate_without_login`].
+    #[deprecated(since = "0.3.0", note = "use `mutate`, or `mutate_without_login`")]
+    pub async fn write<T>(
+        &self,
+        call: impl AsyncFnOnce(Channel) -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        self.mutate_without_login(call).await
     }
 
     /// `call` is not an `AsyncFn`, because the compiler cannot prove that such a future is `Send`.
@@ -251,22 +307,43 @@ impl Client {
         call: impl Fn(Connection) -> F,
     ) -> Result<T, Error> {
         let (deadline, mut earlier) = (Deadline::after(self.timeout), None);
+        // A write that is sent just before the deadline would have an unknown outcome.
+        let reserve = match access {
+            Access::Read => Duration::ZERO,
+            _ => (self.timeout / 5).min(Duration::from_secs(1)),
+        };
         loop {
-            let error = match self.current().try_each(access, deadline, &call).await {
+            let cluster = self.current();
+            let error = match cluster
+                .try_each(access, deadline, self.retries, &call)
+                .await
+            {
                 Err(error) if self.retries => error,
                 result => return result,
             };
             let has_moved = error.status().map_or(Ok(false), |it| self.follow(it))?;
-            if !has_moved && !access.may_succeed_later(&error) {
-                return Err(error);
-            } else if deadline.left().is_zero() {
+            let may_retry = has_moved || cluster.may_succeed_later(access, &error);
+            let was_not_sent = matches!(error, Error::Unreachable { .. });
+            if deadline.left().is_zero() && (may_retry || was_not_sent) {
                 // The deadline cut this attempt short, so the earlier error is more informative.
                 return Err(earlier.unwrap_or(error));
-            } else if deadline.left() <= RETRY_PAUSE {
+            } else if !may_retry || deadline.left() <= RETRY_PAUSE + reserve {
                 return Err(error);
             }
             earlier = Some(error);
             tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Repeats a request after each transient error, without a time limit.
+    async fn persist<T, F: Future<Output = Result<T, Error>>>(
+        request: impl Fn() -> F,
+    ) -> Result<T, Error> {
+        loop {
+            match request().await {
+                Err(error) if error.is_transient() => tokio::time::sleep(RETRY_PAUSE).await,
+                result => return result,
+            }
         }
     }
 
@@ -293,6 +370,16 @@ impl Client {
     fn refused(&self, status: Status) -> Error {
         let (endpoint, status) = (self.current().endpoints(), Box::new(status));
         Error::Refused { endpoint, status }
+    }
+
+    /// Returns an error of this kind that the client has detected itself.
+    fn own_error(&self, kind: Kind, message: String) -> Error {
+        let mut status = Status::aborted(message);
+        if let Some(name) = kind.name() {
+            let name = MetadataValue::from_static(name);
+            status.metadata_mut().insert(KIND_METADATA, name);
+        }
+        self.refused(status)
     }
 
     /// Returns an error of the kind [`Kind::Compacted`], which makes the caller read again.
@@ -332,6 +419,7 @@ mod tests {
 
     /// `tokio::spawn` also makes the compiler check that every future is `Send`.
     #[tokio::test]
+    #[expect(deprecated, reason = "programs still call `read` and `write`")]
     async fn every_request_can_be_spawned_and_reports_an_unreachable_cluster() {
         let options = Options {
             endpoints: vec!["http://127.0.0.1:1/ignored".to_owned()],
@@ -368,6 +456,10 @@ mod tests {
                 client.put(Default::default()).await.err(),
                 client.delete(Default::default()).await.err(),
                 client.txn(Default::default()).await.err(),
+                client.set("a", "b").await.err(),
+                client.compare_and_set("a", 0, "b").await.err(),
+                client.lock("a", Duration::from_secs(5)).await.err(),
+                client.leader("a").await.err(),
                 scan.next().await.err(),
                 Router::connect(&options).await.err(),
                 async { client.watch(Default::default()).await?.next().await }

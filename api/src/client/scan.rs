@@ -3,6 +3,7 @@
 //! The API limits a response only by its number of keys, and etcd counts all remaining keys for
 //! each request. A scan therefore lists many keys without their values, and then fetches a few of
 //! them at a time. It sizes each page by the previous one, and abandons one that is far too large.
+//! After a page has timed out, all later pages are smaller.
 
 use super::{Client, Error, KeyRange, kv};
 use crate::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
@@ -12,8 +13,10 @@ use prost::bytes::Bytes;
 use std::collections::VecDeque;
 use tonic::{Code, Response, Status};
 
-/// The size that a page aims for.
+/// The size that a page aims for at first.
 const PAGE_BYTES: usize = 4 << 20;
+/// The smallest size that a page aims for after timeouts.
+const PAGE_BYTES_MIN: usize = 16 << 10;
 /// A larger page is not read, unless it has only one key.
 const PAGE_BYTES_MAX: usize = 4 * PAGE_BYTES;
 /// The initial and the maximum number of keys in a request that lists keys without values.
@@ -40,6 +43,8 @@ pub struct Scan {
     fetched: std::vec::IntoIter<KeyValue>,
     list_limit: usize,
     fetch_limit: usize,
+    /// The size that a page aims for.
+    page_bytes: usize,
     header: Option<ResponseHeader>,
     /// Omits the values.
     pub keys_only: bool,
@@ -95,6 +100,7 @@ impl Client {
             fetched: Vec::new().into_iter(),
             list_limit: LISTED_KEYS[0],
             fetch_limit: FETCHED_KEYS[0],
+            page_bytes: PAGE_BYTES,
             header: None,
             keys_only: false,
             serializable: false,
@@ -128,8 +134,9 @@ impl Scan {
         for (partition, range) in self.parts.clone() {
             let (mut request, limit) = (range.request(), 1);
             request.count_only = true;
-            let page = self.page(partition, request, limit).await?;
-            count += page.map_or(0, |page| page.count);
+            if let Page::Read(page) = self.page(partition, request, limit).await? {
+                count += page.count;
+            }
         }
         Ok(count)
     }
@@ -156,8 +163,10 @@ impl Scan {
         let mut request = range.request();
         request.keys_only = true;
         let page = self.page(partition, request, self.list_limit).await?;
-        self.list_limit = next_limit(self.list_limit, page.as_ref()).min(LISTED_KEYS[1]);
-        let Some(page) = page else { return Ok(()) };
+        self.list_limit = next_limit(self.list_limit, &page, self.page_bytes).min(LISTED_KEYS[1]);
+        let Page::Read(page) = page else {
+            return Ok(());
+        };
         if self.unlisted_count.is_some_and(|count| count != page.count) {
             return Err(self.partitions[partition].0.history_replaced());
         }
@@ -177,8 +186,8 @@ impl Scan {
         let count = self.fetch_limit.min(self.listed.len());
         let range = KeyRange::new(&self.listed[0].key, &after(&self.listed[count - 1]));
         let page = self.page(self.listed_from, range.request(), count).await?;
-        self.fetch_limit = next_limit(count, page.as_ref()).min(FETCHED_KEYS[1]);
-        if let Some(page) = page {
+        self.fetch_limit = next_limit(count, &page, self.page_bytes).min(FETCHED_KEYS[1]);
+        if let Page::Read(page) = page {
             let version = |kv: &KeyValue| (kv.key.clone(), kv.mod_revision);
             if !self
                 .listed
@@ -194,13 +203,13 @@ impl Scan {
         Ok(())
     }
 
-    /// Reads at most `limit` keys, or returns `None` if they exceed [`PAGE_BYTES_MAX`].
+    /// Reads at most `limit` keys. With a limit of one, it either reads the page or fails.
     async fn page(
         &mut self,
         partition: usize,
         mut request: RangeRequest,
         limit: usize,
-    ) -> Result<Option<RangeResponse>, Error> {
+    ) -> Result<Page, Error> {
         let (client, revision) = &mut self.partitions[partition];
         request.limit = limit.try_into().unwrap_or(i64::MAX);
         (request.revision, request.serializable) = (*revision, self.serializable);
@@ -213,13 +222,22 @@ impl Scan {
         let call = |connection| async move {
             let mut stub = kv(connection).max_decoding_message_size(bytes_max);
             match stub.range(request.clone()).await {
-                Err(status) if limit > 1 && is_too_large(&status) => Ok(Response::new(None)),
-                result => result.map(|response| response.map(Some)),
+                Err(status) if limit > 1 && is_too_large(&status) => {
+                    Ok(Response::new(Page::TooLarge))
+                }
+                result => result.map(|response| response.map(Page::Read)),
             }
         };
-        let page = client.query(call).await;
-        let page = page.inspect_err(|error| _ = self.origin.forget_outdated_routes(error))?;
-        if let Some(header) = page.as_ref().and_then(|page| page.header) {
+        let page = match client.query(call).await {
+            Err(error) if limit > 1 && has_timed_out(&error) => {
+                self.page_bytes = (self.page_bytes / 4).max(PAGE_BYTES_MIN);
+                return Ok(Page::TimedOut);
+            }
+            page => page.inspect_err(|error| _ = self.origin.forget_outdated_routes(error))?,
+        };
+        if let Page::Read(page) = &page
+            && let Some(header) = page.header
+        {
             self.header.get_or_insert(header);
             if *revision == 0 {
                 *revision = header.revision;
@@ -227,6 +245,18 @@ impl Scan {
         }
         Ok(page)
     }
+}
+
+enum Page {
+    Read(RangeResponse),
+    /// The response exceeds [`PAGE_BYTES_MAX`].
+    TooLarge,
+    TimedOut,
+}
+
+fn has_timed_out(error: &Error) -> bool {
+    let code = error.status().map(Status::code);
+    code == Some(Code::DeadlineExceeded)
 }
 
 /// Returns whether tonic has rejected a response for its size. It does so before reading it.
@@ -240,13 +270,16 @@ fn after(kv: &KeyValue) -> Bytes {
 }
 
 /// Returns the key limit of the next request, so that keys of the size of those in `page` add up to
-/// [`PAGE_BYTES`]. It grows at most fourfold. After a page that was too large, it is a quarter.
-fn next_limit(limit: usize, page: Option<&RangeResponse>) -> usize {
-    let Some(RangeResponse { kvs, .. }) = page else {
-        return limit.div_ceil(4);
+/// `page_bytes`. It grows at most fourfold. After a timeout it is one, so that a scan fails soon if
+/// the size was not the cause.
+fn next_limit(limit: usize, page: &Page, page_bytes: usize) -> usize {
+    let kvs = match page {
+        Page::Read(page) => &page.kvs,
+        Page::TooLarge => return limit.div_ceil(4),
+        Page::TimedOut => return 1,
     };
     let bytes: usize = kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-    let fitting = (PAGE_BYTES * kvs.len()).checked_div(bytes).unwrap_or(limit);
+    let fitting = (page_bytes * kvs.len()).checked_div(bytes).unwrap_or(limit);
     fitting.clamp(1, 4 * limit)
 }
 
@@ -260,11 +293,13 @@ mod tests {
             let (mut page, mut kv) = (RangeResponse::default(), KeyValue::default());
             kv.value = vec![0; bytes].into();
             page.kvs = vec![kv; 64];
-            page
+            Page::Read(page)
         };
-        assert_eq!(next_limit(8, Some(&page(10))), 32);
-        assert_eq!(next_limit(64, Some(&page(1 << 20))), 4);
-        assert_eq!(next_limit(64, Some(&page(5 << 20))), 1);
-        assert_eq!([next_limit(64, None), next_limit(2, None)], [16, 1]);
+        assert_eq!(next_limit(8, &page(10), PAGE_BYTES), 32);
+        assert_eq!(next_limit(64, &page(1 << 20), PAGE_BYTES), 4);
+        assert_eq!(next_limit(64, &page(5 << 20), PAGE_BYTES), 1);
+        assert_eq!(next_limit(64, &Page::TooLarge, PAGE_BYTES), 16);
+        assert_eq!(next_limit(2, &Page::TooLarge, PAGE_BYTES), 1);
+        assert_eq!(next_limit(64, &Page::TimedOut, PAGE_BYTES), 1);
     }
 }

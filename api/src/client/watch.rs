@@ -1,5 +1,6 @@
 //! A watch that resumes on another member without missing or repeating an event.
 
+use super::member::HAS_LEADER;
 use super::{Client, Connection, Error, KeyRange, watch};
 use crate::etcdserverpb::watch_request::RequestUnion;
 use crate::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -146,9 +147,10 @@ fn cancellation(response: &WatchResponse) -> Option<Status> {
     }
 }
 
-/// Returns a streaming request that fails if its member loses the leader, instead of stalling.
+/// Returns a request that a member without a leader rejects. A stream also ends when its member
+/// loses the leader, instead of stalling.
 pub fn requiring_leader<T>(message: T) -> Request<T> {
     let (mut request, yes) = (Request::new(message), MetadataValue::from_static("true"));
-    request.metadata_mut().insert("hasleader", yes);
+    request.metadata_mut().insert(HAS_LEADER, yes);
     request
 }

@@ -11,7 +11,7 @@ use std::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::client::{self as api, Connection, Endpoint, Error};
+use quorate_api::client::{self as api, Connection, Endpoint, Error, Kind};
 use quorate_api::etcdserverpb::MemberListRequest;
 use quorate_api::router::Router;
 use tonic::{Response, Status};
@@ -49,7 +49,7 @@ impl Client {
         let options = api::Options {
             endpoints: common.endpoints.urls(),
             tls: common.tls.client()?,
-            // Waiting for a lock has no time limit.
+            // A call on a connection from `connect` has no time limit.
             request_timeout: Duration::from_secs(u32::MAX.into()),
             ..api::Options::default()
         };
@@ -93,7 +93,9 @@ impl Client {
 
     /// Opens a connection that sends no auth token.
     pub async fn channel(&self) -> Result<tonic::transport::Channel, Failure> {
-        let channel = self.api.read(async |channel| Ok(Response::new(channel)));
+        let channel = self
+            .api
+            .query_without_login(async |channel| Ok(Response::new(channel)));
         channel.await.map_err(self.explain("connecting"))
     }
 
@@ -171,6 +173,9 @@ impl Client {
                     remedy(&endpoints[0], why)
                 ))
             }
+            Error::Refused { status, .. } if is_loss(&status) => {
+                Failure::refused(format!("{what}: {}.", status.message()))
+            }
             Error::Refused { endpoint, status } if api::may_have_happened(&status) => {
                 Failure::refused(format!(
                     "{what}: no member responded within {timeout:?} ({endpoint}: {}).\n{}",
@@ -195,6 +200,12 @@ impl Client {
             }
         }
     }
+}
+
+/// Returns whether the client itself has found that a lease or a lock is lost.
+fn is_loss(status: &Status) -> bool {
+    let is_own = status.code() == tonic::Code::Aborted;
+    is_own && matches!(Kind::of(status), Kind::LeaseNotFound | Kind::LockLost)
 }
 
 /// Returns a member's message, or the cause of a transport error.
@@ -323,6 +334,11 @@ const REMEDIES: &[(&str, &str)] = &[
     (
         "unknown service quorate.",
         "This command needs a Quorate member. etcd does not support it.",
+    ),
+    (
+        "no leader",
+        "No member that responded has a leader, and nothing was changed. Start the members that \
+         are down, or add the others to --endpoints. `quorate status` shows their state.",
     ),
     (
         "not leader",

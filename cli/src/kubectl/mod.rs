@@ -27,7 +27,7 @@ use self::tunnel::Tunnel;
 use crate::args::{self, Cli, Command};
 use crate::commands::shell;
 use crate::failure::Failure;
-use crate::interrupt::stop_signals;
+use crate::signals::stop_signals;
 use options::Options;
 
 /// Inspect and operate KvClusters.

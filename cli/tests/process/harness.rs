@@ -1,6 +1,7 @@
 //! Runs members as child processes, and provides a minimal HTTP client for tests.
 
 use quorate_support::cluster::{self, Server};
+use quorate_support::relay::{Link, Relay};
 use quorate_support::wait;
 use std::fs;
 use std::io::{Error, Result};
@@ -104,6 +105,25 @@ impl Cluster {
     /// Starts a member's process with more flags, which override the others.
     pub fn spawn_with(&mut self, slot: usize, more: &[String]) {
         self.members.spawn(slot, more).expect("the member starts");
+    }
+
+    /// Restarts a member behind a relay for the messages from its peers. See [`Self::cut_off`].
+    pub fn relay_peers(&mut self, slot: usize) -> Relay {
+        self.members.relay_peers(slot).expect("the member restarts")
+    }
+
+    /// Closes a member's relay, and waits until it has no leader and the others serve.
+    pub fn cut_off(&self, slot: usize, relay: &Relay) {
+        relay.set(Link::Closed);
+        wait_for("the member to lose its leader", || {
+            json(self.port(slot), "GET", "/status", "").is_ok_and(|(_, it)| it["leader_id"] == "0")
+        });
+        self.wait_ready(&[(slot + 1) % 3, (slot + 2) % 3]);
+    }
+
+    /// Starts a relay for the clients of a member.
+    pub fn relay_clients(&self, slot: usize, link: Link) -> Relay {
+        Relay::start(0, self.port(slot), link).expect("a free port")
     }
 
     /// Kills a member with SIGKILL.

@@ -4,6 +4,7 @@
 //! `QUORATE_TEST_ROUNDS` sets the number of iterations. The release list uses 20.
 
 mod backup;
+mod bad_endpoints;
 mod browsing;
 mod bulk;
 mod client;
@@ -19,6 +20,8 @@ pub mod harness;
 mod histories;
 mod interactive;
 mod kill;
+mod lock_client;
+mod lock_command;
 mod metrics;
 mod moved_users;
 mod moving;
@@ -34,6 +37,7 @@ mod short_form;
 mod stale_snapshots;
 mod startup;
 mod stop;
+mod supervisor;
 mod tenants;
 mod tls;
 mod writers;

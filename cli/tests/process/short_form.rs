@@ -93,6 +93,31 @@ fn short_flags_bootstrap_and_restart_a_three_member_cluster() {
     }
 }
 
+#[test]
+fn command_line_without_node_and_with_common_spellings_works() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let base = free_ports();
+    let start = |(id, peer): (u16, &str)| {
+        let mut command = crate::guard::quorate();
+        command.args(["--node-id", &id.to_string(), "--peers", peer]);
+        command.arg(format!("--port={}", base + id));
+        command.current_dir(&dir).stderr(Stdio::null());
+        command.spawn().expect("it starts")
+    };
+    let _nodes = Nodes([(1, "2"), (2, "1")].map(start).into());
+    super::harness::wait_serving(base + 1);
+    for (flag, line) in [
+        ("--server", "put mykey myvalue"),
+        ("--endpoint", "delete mykey"),
+        ("--server", "health"),
+    ] {
+        let mut command = crate::guard::quorate();
+        command.args([flag, &format!("http://127.0.0.1:{}", base + 1)]);
+        let output = command.args(line.split(' ')).output().expect("it runs");
+        assert!(output.status.success(), "{line}: {output:?}");
+    }
+}
+
 /// Tools that start etcd can start Quorate, because a symlink named `etcd` accepts etcd's flags.
 #[test]
 fn called_as_etcd_with_etcds_flags_three_members_form_a_cluster() {

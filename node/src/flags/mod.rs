@@ -119,6 +119,11 @@ pub enum LogOutput {
     File(std::path::PathBuf),
 }
 
+/// Returns whether a member has a flag of this name, which is given without dashes.
+pub fn exists(name: &str) -> bool {
+    table::lookup(name).is_some()
+}
+
 /// Reads the arguments after the program's name (and after `node`), and the environment.
 ///
 /// # Errors

@@ -17,6 +17,8 @@ use std::path::PathBuf;
 /// The peer port of a node is its client port plus this.
 pub(super) const PEER_PORT_OFFSET: u16 = 1000;
 const NODES_MAX: usize = 9;
+/// A number in `--peers` that is further from this node's is probably a port without its host.
+const DISTANCE_MAX: i32 = 99;
 /// etcd-style flags that conflict with the values derived from `--id`, `--port` and `--peers`.
 const EXCLUDED: &[&str] = &[
     "name",
@@ -56,7 +58,8 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     if id.contains('/') {
         return Err(raw.invalid("id", "cannot be used as a directory name; remove the slash"));
     }
-    let (port, peers) = (port(raw.text("port"))?, peers(raw)?);
+    let port = port(raw.text("port"))?;
+    let peers = peers(raw, &id, port)?;
     let host = match raw.text("host") {
         "" => own_host::derive(&id, port, &peers, &own_host::System).ok_or_else(|| {
             UsageError::invalid(format!(
@@ -99,8 +102,11 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
 }
 
 /// Returns the host and the client port of each entry of `--peers`.
-fn peers(raw: &Raw) -> Result<Vec<(String, u16)>, UsageError> {
+fn peers(raw: &Raw, id: &str, own_port: u16) -> Result<Vec<(String, u16)>, UsageError> {
     let parse = |peer: String| {
+        if let Ok(number) = peer.parse() {
+            return Ok(("localhost".to_owned(), numbered_port(number, id, own_port)?));
+        }
         let authority = peer
             .strip_prefix("http://")
             .unwrap_or(&peer)
@@ -112,6 +118,22 @@ fn peers(raw: &Raw) -> Result<Vec<(String, u16)>, UsageError> {
         Ok((host.to_owned(), self::port(port)?))
     };
     raw.list("peers").into_iter().map(parse).collect()
+}
+
+/// Returns the port of the local node `number`. It differs from this node's port as its number
+/// differs from the one at the end of `id`.
+fn numbered_port(number: u16, id: &str, own_port: u16) -> Result<u16, UsageError> {
+    let digits = id.rsplit(|c: char| !c.is_ascii_digit()).next();
+    let own = digits.and_then(|it| it.parse::<u16>().ok());
+    match own.map(|own| i32::from(number) - i32::from(own)) {
+        Some(distance) if distance.abs() <= DISTANCE_MAX => {
+            port(&(i32::from(own_port) + distance).to_string())
+        }
+        _ => Err(UsageError::invalid(format!(
+            "--peers \"{number}\" is neither host:port nor a number near the one at the end of \
+             --id; {EXAMPLE}"
+        ))),
+    }
 }
 
 /// Returns a node's canonical `host:port`, from which its member ID is derived.

@@ -55,17 +55,23 @@ pub fn flags() -> &'static [Flag] {
 }
 
 /// Finds a flag. Releases of etcd up to 3.6 spell some names with the prefix `experimental-`.
+/// `--node-id` is another name for `--id`.
 pub fn lookup(name: &str) -> Option<&'static Flag> {
-    let name = name.strip_prefix("experimental-").unwrap_or(name);
+    let name = match name.strip_prefix("experimental-").unwrap_or(name) {
+        "node-id" => "id",
+        name => name,
+    };
     FLAGS.iter().find(|flag| flag.name == name)
 }
 
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
     // The short form of the command line, for local experiments.
-    flag("id", "", Text, Served, "short form: name of this node, such as node1"),
+    flag("id", "", Text, Served, "short form: name of this node, such as node1 (alias: --node-id)"),
     flag("port", "", Number, Served, "short form: client port; the peer port is 1000 higher"),
-    flag("peers", "", Text, Served, "short form: host:port of the other nodes, comma-separated"),
+    flag("peers", "", Text, Served,
+        "short form: host:port of the other nodes, comma-separated; or their numbers, if they run \
+         on this machine with consecutive ports"),
     flag("host", "", Text, Served,
         "short form: host name that the other nodes use for this node (default: derived from \
          --peers)"),

@@ -102,6 +102,8 @@ fn nodes_started_with_port_and_peers_flags_derive_the_same_peer_urls() {
         ]
     );
     assert_eq!((&first, &first), (&second, &third));
+    assert_eq!(urls("--node-id 1 --port 8001 --peers 2,3"), first);
+    assert_eq!(urls("--id node3 --port 8003 --peers 1,2"), first);
 }
 
 #[test]
@@ -331,6 +333,17 @@ fn invalid_url_or_member_list_error_names_the_value_and_the_fix() {
             "--name cannot be combined with the short form",
         ),
     ]);
+}
+
+#[test]
+fn number_in_peers_must_be_near_the_number_of_this_node() {
+    for line in [
+        "--id node1 --port 8001 --peers 8002",
+        "--id alpha --port 8001 --peers 2",
+    ] {
+        let error = request(line, &[]).unwrap_err().to_string();
+        assert!(error.contains("is neither host:port"), "{error}");
+    }
 }
 
 #[test]

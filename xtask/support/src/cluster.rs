@@ -2,6 +2,7 @@
 //!
 //! Both start with etcd's static flags, so a comparison runs the same command line against each.
 
+use crate::relay::{Link, Relay};
 use crate::{certificates, http, shell, wait};
 use anyhow::{Context, Result, bail, ensure};
 use std::net::TcpListener;
@@ -242,6 +243,32 @@ impl Cluster {
             .with_context(|| format!("cannot start {}", self.server.program.display()))?;
         self.members[slot] = Some(child);
         Ok(())
+    }
+
+    /// Restarts a member behind a relay that carries the messages from its peers. Closing the relay
+    /// cuts the member off. Later restarts need [`Self::spawn_relayed`].
+    pub fn relay_peers(&mut self, slot: usize) -> Result<Relay> {
+        self.kill(slot);
+        let advertised = self.port(slot) + 1;
+        let mut relay = None;
+        // A child that another thread has forked may still hold the port.
+        wait::until("the peer port", READY_TIMEOUT, || {
+            relay = Relay::start(advertised, self.hidden_peer_port(slot), Link::Open).ok();
+            relay.is_some()
+        })?;
+        self.spawn_relayed(slot)?;
+        self.wait_healthy()?;
+        relay.context("the relay has started")
+    }
+
+    /// Starts a member behind the relay from [`Self::relay_peers`].
+    pub fn spawn_relayed(&mut self, slot: usize) -> Result<()> {
+        let url = self.url(LOOPBACK, self.hidden_peer_port(slot));
+        self.spawn(slot, &[format!("--listen-peer-urls={url}")])
+    }
+
+    fn hidden_peer_port(&self, slot: usize) -> u16 {
+        self.port(slot) + 3
     }
 
     /// Starts the fourth member, `m3`, which must already be in the membership. `initial_cluster`

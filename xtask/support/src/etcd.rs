@@ -149,6 +149,11 @@ pub fn outage() -> Result<PathBuf> {
     client("etcd-outage", include_str!("outage.go"))
 }
 
+/// Builds the client that `contender.go` describes if it is missing, and returns its path.
+pub fn contender() -> Result<PathBuf> {
+    client("etcd-contender", include_str!("contender.go"))
+}
+
 /// Builds the client that `large.go` describes if it is missing, and returns its path.
 pub fn large() -> Result<PathBuf> {
     client("etcd-large", include_str!("large.go"))

@@ -11,6 +11,7 @@ pub mod http;
 pub mod keyspaces;
 pub mod notices;
 pub mod packages;
+pub mod relay;
 pub mod releases;
 pub mod s3;
 pub mod shell;

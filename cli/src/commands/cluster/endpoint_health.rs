@@ -1,6 +1,7 @@
 //! `quorate endpoint-health`: checks that each endpoint serves clients.
 
 use clap::Args;
+use futures_util::future::join_all;
 use quorate_api::client::{Endpoint, KeyRange};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -47,10 +48,8 @@ pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failu
         (endpoints, unlisted) = member::endpoints_and_unlisted(&client).await?;
         client = client.with_endpoints(&endpoints.0)?;
     }
-    let mut results = Vec::new();
-    for endpoint in &client.endpoints().0 {
-        results.push(probe(&client, endpoint).await);
-    }
+    let endpoints = client.endpoints().0;
+    let mut results = join_all(endpoints.iter().map(|endpoint| probe(&client, endpoint))).await;
     let voters = unlisted.iter().filter(|member| !member.is_learner);
     results.extend(voters.map(|member| Health {
         endpoint: format!("member {}", hex(member.id)),

@@ -43,15 +43,19 @@ pub async fn run(args: &FeatureLevelArgs, common: &Common) -> Result<(), Failure
     }
 }
 
-/// Returns the members' versions from the first endpoint that supports the `Versions` call.
+/// Returns the members' versions. In a mixed cluster, not every member supports that call.
 async fn ask(client: &Client) -> Result<VersionsResponse, Failure> {
+    let call = async |channel| versions(channel).await.map_err(explain);
+    let failure = match client.read("reading the feature level", call).await {
+        Err(failure) if failure.to_string().contains(NO_SERVICE) => failure,
+        result => return result,
+    };
     for endpoint in &client.endpoints().0 {
         if let Ok(versions) = client.ask(endpoint, versions).await {
             return Ok(versions);
         }
     }
-    let call = async |channel| versions(channel).await.map_err(explain);
-    client.read("reading the feature level", call).await
+    Err(failure)
 }
 
 pub async fn versions(channel: Connection) -> Result<Response<VersionsResponse>, Status> {

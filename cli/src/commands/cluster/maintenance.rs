@@ -39,7 +39,8 @@ Example:
   quorate defrag --cluster
 
 A Quorate member frees the space of compacted data in the background. This command makes it do \
-that now, and waits. The member keeps serving. For a large store, raise --timeout.")]
+that now, and waits. The member keeps serving. For a large store, raise --timeout. A member that \
+cannot be reached is reported at the end.")]
 pub struct DefragArgs {
     /// Defragment all members of the cluster, not only those in --endpoints.
     #[arg(long)]
@@ -86,28 +87,35 @@ pub async fn alarm(args: &AlarmArgs, common: &Common) -> Result<(), Failure> {
 }
 
 pub async fn defrag(args: &DefragArgs, common: &Common) -> Result<(), Failure> {
+    let mut failures = Vec::new();
     for member in members(common, args.cluster).await? {
         let call = rpc!(maintenance.defragment(DefragmentRequest {}));
-        member.write("defragmenting", call).await?;
+        match member.write("defragmenting", call).await {
+            // That member may still be working, and etcd serves no request in the meantime.
+            Err(unknown @ Failure::OutcomeUnknown(_)) => return Err(unknown),
+            result => failures.extend(result.err()),
+        }
     }
+    combined(failures)?;
     Printer::new(common, Format::Simple).done()
 }
 
 pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
     let members = members(common, args.cluster).await?;
-    let asked = args.rev.filter(|revision| *revision > 0);
-    let mut revision = asked.unwrap_or(i64::MAX);
-    for member in members.iter().filter(|_| asked.is_none()) {
-        let call = rpc!(maintenance.status(StatusRequest {}));
-        let status = member.read("reading the revision", call).await?;
-        revision = revision.min(status.header.unwrap_or_default().revision);
-    }
+    let is_alone = members.len() == 1 && !args.cluster;
+    let mut failures = Vec::new();
+    let (members, revision) = match args.rev.filter(|revision| *revision > 0) {
+        Some(revision) => (members, revision),
+        None => common_revision(members, &mut failures).await,
+    };
     let (mut rows, mut records) = (Vec::new(), Vec::new());
     let (mut by_compaction, mut differ) = (BTreeMap::new(), false);
-    let is_alone = members.len() == 1 && !args.cluster;
     for member in members {
         let call = rpc!(maintenance.hash_kv(HashKvRequest { revision }));
-        let answer = member.read(&format!("revision {revision}"), call).await?;
+        let answer = member.read(&format!("revision {revision}"), call).await;
+        let Ok(answer) = answer.map_err(|failure| failures.push(failure)) else {
+            continue;
+        };
         let endpoint = member.endpoints().to_string();
         let (hash, compacted) = (answer.hash, answer.compact_revision);
         differ |= *by_compaction.entry(compacted).or_insert(hash) != hash;
@@ -121,6 +129,9 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
             compacted.to_string(),
         ]);
     }
+    if rows.is_empty() {
+        return combined(failures);
+    }
     let heading = ["ENDPOINT", "HASH", "REVISION", "COMPACTED"];
     Printer::new(common, Format::Table).records(&heading, rows, &json!({"members": records}))?;
     if is_alone {
@@ -132,7 +143,30 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
              and then replace the members in the minority."
         )));
     }
-    Ok(())
+    combined(failures)
+}
+
+/// Returns the members that respond, and the highest revision that all of them have.
+async fn common_revision(members: Vec<Client>, failures: &mut Vec<Failure>) -> (Vec<Client>, i64) {
+    let mut responding = Vec::new();
+    let mut revision = i64::MAX;
+    for member in members {
+        let call = rpc!(maintenance.status(StatusRequest {}));
+        match member.read("reading the revision", call).await {
+            Ok(status) => {
+                revision = revision.min(status.header.unwrap_or_default().revision);
+                responding.push(member);
+            }
+            Err(failure) => failures.push(failure),
+        }
+    }
+    (responding, revision)
+}
+
+/// Fails with the messages of all members that have failed.
+fn combined(failures: Vec<Failure>) -> Result<(), Failure> {
+    let add = |all: Failure, next: Failure| all.and(next.to_string().trim_end_matches('.'));
+    failures.into_iter().reduce(add).map_or(Ok(()), Err)
 }
 
 /// Returns one client for each endpoint, or for each member if `whole_cluster` is set.

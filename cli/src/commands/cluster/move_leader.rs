@@ -1,6 +1,8 @@
 //! `quorate move-leader`: transfers leadership to another voting member.
 
 use clap::Args;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use quorate_api::etcdserverpb::MoveLeaderRequest;
 use serde_json::json;
 
@@ -49,13 +51,16 @@ pub async fn run(args: &MoveLeaderArgs, common: &Common) -> Result<(), Failure> 
 /// Returns the leader's member ID and its client endpoints.
 async fn leader(client: &Client) -> Result<(u64, Endpoints), Failure> {
     let mut leader = 0;
-    for endpoint in &client.endpoints().0 {
-        let Ok(answer) = status::of_member(client, endpoint).await else {
+    let endpoints = client.endpoints().0;
+    let ask = |endpoint| async move { (endpoint, status::of_member(client, endpoint).await) };
+    let mut answers = FuturesUnordered::from_iter(endpoints.iter().map(ask));
+    while let Some((endpoint, answer)) = answers.next().await {
+        let Some(answer) = answer.ok().filter(|it| it.leader != 0) else {
             continue;
         };
         leader = answer.leader;
         let own = answer.header.as_ref().map_or(0, |header| header.member_id);
-        if leader != 0 && own == leader {
+        if own == leader {
             return Ok((leader, Endpoints(vec![endpoint.clone()])));
         }
     }

@@ -1,6 +1,7 @@
 //! `quorate status`: shows the status that each endpoint reports.
 
 use clap::Args;
+use futures_util::future::join_all;
 use quorate_api::client::Endpoint;
 use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
 use quorate_api::upgrade::v1::VersionsResponse;
@@ -44,15 +45,18 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
             eprintln!("Warning: member {} is not shown: {why}.", hex(member.id));
         }
     }
-    let mut answers = Vec::new();
-    for endpoint in &client.endpoints().0 {
-        answers.push((endpoint.clone(), report(&client, endpoint).await));
-    }
+    let endpoints = client.endpoints().0;
+    let reports = join_all(endpoints.iter().map(|endpoint| report(&client, endpoint))).await;
+    let answers = Vec::from_iter(endpoints.into_iter().zip(reports));
     print(&Printer::new(common, Format::Table), &answers)?;
     for (endpoint, answer) in &answers {
-        let warnings = answer
-            .iter()
-            .flat_map(|it| [it.clock_warning(), it.disk_warning()]);
+        let warnings = answer.iter().flat_map(|it| {
+            [
+                it.clock_warning(),
+                it.disk_warning(),
+                it.certificate_warning(),
+            ]
+        });
         for warning in warnings.flatten() {
             eprintln!("Warning: {endpoint}: {}.", printable(warning));
         }
@@ -93,6 +97,10 @@ struct Report {
 impl Report {
     fn clock_warning(&self) -> Option<&str> {
         Some(&*self.release.as_ref()?.clock_warning).filter(|it| !it.is_empty())
+    }
+
+    fn certificate_warning(&self) -> Option<&str> {
+        Some(&*self.release.as_ref()?.certificate_warning).filter(|it| !it.is_empty())
     }
 
     fn disk_warning(&self) -> Option<&str> {
@@ -217,6 +225,7 @@ fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
             "errors": status.errors,
             "clock_warning": report.clock_warning(),
             "disk_warning": report.disk_warning(),
+            "certificate_warning": report.certificate_warning(),
         }),
         Err(error) => json!({
             "endpoint": endpoint.to_string(),

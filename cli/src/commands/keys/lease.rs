@@ -1,20 +1,16 @@
 //! `quorate lease`: grants, renews, inspects and revokes leases.
 
 use clap::{Args, Subcommand};
-use quorate_api::client as api;
+use quorate_api::client::{Kind, Lease, requiring_leader};
 use quorate_api::etcdserverpb as pb;
 use serde_json::json;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::client::{Client, rpc};
 use crate::failure::Failure;
 use crate::input::{parse_lease, parse_ttl};
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
-
-/// The pause before a failed renewal, campaign or observation is repeated.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Options of `lease`.
 #[derive(Args, Debug)]
@@ -64,66 +60,11 @@ struct Named {
     id: i64,
 }
 
-/// A granted or renewed lease. It lasts at least `ttl` from `asked`, when the request was sent.
-#[derive(Clone, Copy)]
-pub struct Held {
-    pub id: i64,
-    ttl: Duration,
-    asked: Instant,
-}
-
-impl Held {
-    pub async fn grant(client: &Client, ttl: i64) -> Result<Self, Failure> {
-        let (asked, request) = (Instant::now(), pb::LeaseGrantRequest { id: 0, ttl });
-        let call = rpc!(lease.lease_grant(request));
-        let granted = client.write("granting a lease", call).await?;
-        Ok(Self::new(granted.id, granted.ttl, asked))
-    }
-
-    fn new(id: i64, ttl: i64, asked: Instant) -> Self {
-        let ttl = Duration::from_secs(ttl.clamp(0, 1 << 34).cast_unsigned());
-        Self { id, ttl, asked }
-    }
-
-    /// Renews a lease once. Returns `None` if it has expired or was revoked.
-    async fn renew(client: &Client, id: i64) -> Result<Option<Self>, Failure> {
-        let call = async |channel| {
-            let asked = Instant::now();
-            let once = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-            let response = api::lease(channel).lease_keep_alive(once).await?;
-            let answer = response.into_inner().message().await?;
-            let ttl = answer.map_or(0, |answer| answer.ttl);
-            let held = (ttl > 0).then(|| Self::new(id, ttl, asked));
-            Ok(tonic::Response::new(held))
-        };
-        client.read(&name(id), call).await
-    }
-
-    /// Renews the lease repeatedly, and returns as soon as it may have expired or was revoked.
-    pub async fn keep_alive(mut self, client: &Client) -> Failure {
-        loop {
-            sleep_until(self.asked + self.ttl / 3).await;
-            match timeout_at(self.asked + self.ttl, Self::renew(client, self.id)).await {
-                Ok(Ok(Some(renewed))) => self = renewed,
-                Ok(Ok(None)) => return ended(self.id),
-                Ok(Err(_)) => {
-                    sleep_until((Instant::now() + RETRY_PAUSE).min(self.asked + self.ttl)).await
-                }
-                Err(_) => {
-                    return Failure::refused(format!(
-                        "{} could not be renewed within its TTL and may have expired. Check \
-                         `quorate endpoint-health`.",
-                        name(self.id)
-                    ));
-                }
-            }
-        }
-    }
-}
-
-pub async fn revoke(client: &Client, id: i64) -> Result<(), Failure> {
-    let call = rpc!(lease.lease_revoke(pb::LeaseRevokeRequest { id }));
-    client.write(&name(id), call).await.map(drop)
+pub async fn grant(client: &Client, ttl: i64) -> Result<Lease, Failure> {
+    let granted = client
+        .api
+        .grant_lease(Duration::from_secs(ttl.unsigned_abs()));
+    granted.await.map_err(client.explain("granting a lease"))
 }
 
 fn name(id: i64) -> String {
@@ -146,22 +87,25 @@ pub async fn run(args: LeaseArgs, common: &Common) -> Result<(), Failure> {
     let printer = Printer::new(common, Format::Simple);
     match args.verb {
         Verb::Grant { ttl } => {
-            let held = Held::grant(&client, ttl).await?;
-            let id = format!("{:x}", held.id);
-            let json = json!({"id": id, "ttl": held.ttl.as_secs()});
+            let lease = grant(&client, ttl).await?;
+            let id = format!("{:x}", lease.id());
+            let json = json!({"id": id, "ttl": lease.ttl().as_secs()});
             printer.records(&["ID"], vec![vec![id]], &json)
         }
         Verb::KeepAlive {
             lease: Named { id },
             once,
         } => {
-            let held = Held::renew(&client, id).await?.ok_or_else(|| ended(id))?;
+            let lease = match client.api.renew_lease(id).await {
+                Err(error) if error.kind() == Kind::LeaseNotFound => return Err(ended(id)),
+                renewed => renewed.map_err(client.explain(&name(id)))?,
+            };
             printer.done()?;
             if once {
-                Ok(())
-            } else {
-                Err(held.keep_alive(&client).await)
+                return Ok(());
             }
+            let loss = client.api.keep_lease_alive(lease, drop).await;
+            Err(client.explain("renewing")(loss))
         }
         Verb::Show(Named { id }) => {
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
@@ -181,11 +125,16 @@ pub async fn run(args: LeaseArgs, common: &Common) -> Result<(), Failure> {
             Printer::new(common, Format::Table).records(&heading, vec![row], &json)
         }
         Verb::List => {
-            let call = rpc!(lease.lease_leases(pb::LeaseLeasesRequest {}));
+            // A member lists its own state, which is old if it is cut off.
+            let call = rpc!(lease.lease_leases(requiring_leader(pb::LeaseLeasesRequest {})));
             let all = client.read("leases", call).await?.leases;
             let ids = Vec::from_iter(all.iter().map(|lease| format!("{:x}", lease.id)));
             printer.names("leases", &ids)
         }
-        Verb::Revoke(Named { id }) => revoke(&client, id).await.and_then(|()| printer.done()),
+        Verb::Revoke(Named { id }) => {
+            let call = rpc!(lease.lease_revoke(pb::LeaseRevokeRequest { id }));
+            client.write(&name(id), call).await?;
+            printer.done()
+        }
     }
 }

@@ -7,7 +7,7 @@ use quorate_api::etcdserverpb::PutRequest;
 use serde_json::json;
 
 use super::get;
-use super::lease::{Held, revoke};
+use super::lease::grant;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{ValueSource, key_bytes, parse_lease, parse_ttl};
@@ -72,7 +72,7 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
         ));
     } else if let Some(ttl) = args.ttl {
         client = client.for_key(&key).await?;
-        lease = Held::grant(&client, ttl).await?.id;
+        lease = grant(&client, ttl).await?.id();
     }
     let request = PutRequest {
         key: key.into(),
@@ -85,7 +85,7 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
     let answer = client.api.put(request).await;
     if args.ttl.is_some() && answer.as_ref().is_err_and(|error| error.status().is_some()) {
         // The put was rejected, so the new lease has no key. It expires if this fails too.
-        let _ = revoke(&client, lease).await;
+        let _ = client.api.revoke_lease(lease).await;
     }
     let answer = answer.map_err(client.explain(&what))?;
 

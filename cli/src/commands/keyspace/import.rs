@@ -226,7 +226,8 @@ impl Target<'_> {
         scratch: &mut Scratch,
         has_new_ids: bool,
     ) -> Result<BTreeMap<i64, pb::Lease>, Failure> {
-        let list = rpc!(lease.lease_leases(LeaseLeasesRequest {}));
+        let request = || quorate_api::client::requiring_leader(LeaseLeasesRequest {});
+        let list = rpc!(lease.lease_leases(request()));
         let existing = self.client.read("listing leases", list).await?.leases;
         let existing = BTreeSet::from_iter(existing.iter().map(|it| it.id));
         let mut leases = BTreeMap::new();

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::ops::ControlFlow;
+use std::path::{Component, Path};
 use std::process::ExitCode;
 
 pub use quorate_node::flags::CalledAs;
@@ -19,6 +20,8 @@ use crate::output::Printer;
 use crate::output::text::printable;
 
 const WAL_DIR: &str = "wal";
+/// Images before 0.3.0 started in `/`, so a relative `--data-dir` can mean a volume there.
+const IMAGE_WORKING_DIR: &str = "/var/lib/etcd";
 
 /// Runs a member with the given flags until it is stopped. Invalid flags result in the same exit
 /// code as in etcd.
@@ -57,6 +60,13 @@ fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     logging::init(log)
         .map_err(|error| Failure::refused(format!("cannot open the log: {error}")))?;
+    let here = std::env::current_dir().unwrap_or_default();
+    if here == Path::new(IMAGE_WORKING_DIR)
+        && is_under(Path::new("/"), &here, &options.config.data_dir)
+    {
+        std::env::set_current_dir("/")
+            .map_err(|error| Failure::refused(format!("cannot change to /: {error}")))?;
+    }
     // The member runs its heavy work on dedicated threads. This thread only waits for signals.
     let runtime = crate::runtime()?;
     match runtime.block_on(quorate_node::run_with(options)) {
@@ -66,6 +76,15 @@ fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
         }
         Err(error) => Err(Failure::refused(format!("cannot run: {error}"))),
     }
+}
+
+/// Returns whether a relative data directory starts with a directory that only `root` has.
+fn is_under(root: &Path, here: &Path, data_dir: &Path) -> bool {
+    let first = data_dir.components().find(|it| *it != Component::CurDir);
+    let Some(Component::Normal(name)) = first else {
+        return false;
+    };
+    root.join(name).is_dir() && !here.join(name).exists()
 }
 
 /// Prints a summary of the write-ahead log of a stopped member.
@@ -95,5 +114,22 @@ pub fn wal(args: &WalArgs, common: &Common) -> Result<(), Failure> {
         Some(why) => Err(Failure::DataDirectory(format!(
             "a member cannot start from this directory: {why}"
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relative_data_directory_stays_on_the_volume_of_an_earlier_image() {
+        let root = tempfile::tempdir().unwrap();
+        let here = root.path().join("var/lib/etcd");
+        for dir in ["data", "both", "var/lib/etcd/both"] {
+            std::fs::create_dir_all(root.path().join(dir)).unwrap();
+        }
+        let moves = |dir: &str| is_under(root.path(), &here, Path::new(dir));
+        assert!(moves("data") && moves("./data/m1"));
+        assert!(!moves("default.etcd") && !moves("both") && !moves("/data"));
     }
 }

@@ -10,7 +10,7 @@ use quorate_node::logging;
 use quorate_operator::{LeaseName, Settings};
 
 use crate::failure::Failure;
-use crate::interrupt::stop_signals;
+use crate::signals::stop_signals;
 
 /// Options of `operator run`.
 #[derive(Args, Debug)]

@@ -204,7 +204,7 @@ async fn tls_client_with_a_valid_certificate_is_served() {
         ..PutRequest::default()
     };
     let answer = client
-        .write(async |channel| api::kv(channel).put(put).await)
+        .mutate_without_login(async |channel| api::kv(channel).put(put).await)
         .await;
     answer.unwrap();
     let range = || RangeRequest {
@@ -212,7 +212,7 @@ async fn tls_client_with_a_valid_certificate_is_served() {
         ..RangeRequest::default()
     };
     let found = client
-        .read(async |channel| api::kv(channel).range(range()).await)
+        .query_without_login(async |channel| api::kv(channel).range(range()).await)
         .await;
     assert_eq!(&found.unwrap().kvs[0].value[..], b"v");
     let asked = ChangesRequest {
@@ -220,7 +220,7 @@ async fn tls_client_with_a_valid_certificate_is_served() {
         limit: 0,
     };
     let changes = client
-        .read(async |channel| api::history(channel).changes(asked.clone()).await)
+        .query_without_login(async |channel| api::history(channel).changes(asked.clone()).await)
         .await;
     assert_eq!(changes.unwrap().changes[0].author, "root (127.0.0.1)");
     let status = get(secure.good_caller(), secure.address(), "/version").await;
@@ -253,7 +253,8 @@ async fn plaintext_is_rejected_with_a_reason_on_client_and_admin_tls_ports() {
         key: "k".into(),
         ..RangeRequest::default()
     };
-    let read = client.read(async |channel| api::kv(channel).range(range.clone()).await);
+    let read =
+        client.query_without_login(async |channel| api::kv(channel).range(range.clone()).await);
     assert!(timeout(PATIENCE, read).await.unwrap().is_err());
 }
 
@@ -274,7 +275,7 @@ async fn client_plaintext_serves_plaintext_and_tls_on_one_port() {
             key: "k".into(),
             ..PutRequest::default()
         };
-        let written = client.write(async |channel| api::kv(channel).put(put).await);
+        let written = client.mutate_without_login(async |channel| api::kv(channel).put(put).await);
         timeout(PATIENCE, written).await.unwrap().unwrap();
     }
     // TLS clients still need a certificate, and the admin port still requires TLS.
@@ -342,7 +343,7 @@ async fn invalid_client_certificate_is_rejected_on_client_and_admin_ports() {
     let put = PutRequest::default();
     let write = Client::new(&options).unwrap();
     let refused = write
-        .write(async |channel| api::kv(channel).put(put).await)
+        .mutate_without_login(async |channel| api::kv(channel).put(put).await)
         .await
         .unwrap_err();
     let text = refused.to_string();

@@ -20,11 +20,11 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
-use crate::interrupt::stop_signals;
 use crate::options::{Common, Format};
 use crate::output::colours::Colours;
 use crate::output::text::printable;
 use crate::output::{COLUMNS, Table, json_text, terminal_columns, wrapped};
+use crate::signals::stop_signals;
 
 /// The default timeout of `--once`.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -165,6 +165,8 @@ struct Screen {
     shown: String,
     shown_at: Instant,
     last: Option<Picture>,
+    /// The last address of the console that was printed on its own.
+    console: Option<String>,
     /// The last warning that was printed.
     trouble: String,
     /// Whether the warning that a local cluster does not verify its backups has been printed.
@@ -193,6 +195,7 @@ impl Screen {
             shown: String::new(),
             shown_at: Instant::now(),
             last: None,
+            console: None,
             trouble: String::new(),
             has_warned_unverified: false,
         }
@@ -302,6 +305,13 @@ impl Report for Screen {
             say(&line);
             (self.shown, self.shown_at) = (line, Instant::now());
         }
+        let is_plain = !self.live && !self.once && self.format != Format::Json;
+        if let Some(console) = picture.console().filter(|_| is_plain && picture.converged)
+            && self.console.replace(console.clone()).as_ref() != Some(&console)
+        {
+            // Standard output has one line for each status, which scripts read.
+            let _ = writeln!(std::io::stderr(), "{console}");
+        }
         self.last = Some(picture);
     }
 
@@ -353,6 +363,13 @@ impl Picture {
         line
     }
 
+    /// Returns the line with the console's address.
+    fn console(&self) -> Option<String> {
+        let mut ready = self.status.members.iter().filter(|member| member.ready);
+        let endpoint = ready.find_map(|member| member.endpoint.as_ref())?;
+        Some(format!("console: http://{endpoint}/console/"))
+    }
+
     fn json(&self) -> serde_json::Value {
         json!({
             "name": self.name,
@@ -375,11 +392,17 @@ impl Picture {
         };
         let quorum = status.quorum.as_ref();
         let number = |n: Option<i32>| n.map_or_else(|| "?".to_owned(), |n| n.to_string());
+        let state = match quorum.map_or("Unknown", |quorum| quorum.state.as_str()) {
+            // Scripts read the status as Kubernetes writes it.
+            state if columns.is_none() => state,
+            "True" => "holds",
+            "False" => "lost",
+            _ => "unknown",
+        };
         let mut text = format!(
-            "{}  {painted}  ready {}  quorum {} ({} of {} healthy, {} needed)\n",
+            "{}  {painted}  ready {}  quorum {state} ({} of {} healthy, {} needed)\n",
             colours.bold(&self.name),
             status.ready.as_deref().unwrap_or("-"),
-            quorum.map_or("Unknown", |quorum| quorum.state.as_str()),
             number(quorum.and_then(|quorum| quorum.healthy)),
             number(quorum.and_then(|quorum| quorum.voters)),
             number(quorum.and_then(|quorum| quorum.needed)),
@@ -410,16 +433,15 @@ impl Picture {
         if columns.is_some() && status.leader.is_some() {
             text.push_str("* leader\n");
         }
-        let mut ready = status.members.iter().filter(|member| member.ready);
-        if let Some(endpoint) = ready.find_map(|member| member.endpoint.as_ref()) {
-            text.push_str(&format!("console: http://{endpoint}/console/\n"));
+        if let Some(console) = self.console() {
+            text.push_str(&(console + "\n"));
         }
         if let Some(summary) = status.backup_summary() {
             text.push_str(&(fit(summary) + "\n"));
         }
         text.push('\n');
         for condition in status.main_conditions() {
-            text.push_str(&condition_line(condition, colours));
+            text.push_str(&condition_line(condition, colours, columns.is_some()));
         }
         text
     }
@@ -462,7 +484,8 @@ fn state(member: &MemberStatus) -> &str {
 }
 
 /// Formats a condition, colored by whether it is healthy. An unhealthy one includes its message.
-fn condition_line(condition: &ConditionStatus, colours: Colours) -> String {
+/// A terminal shows only that verdict. In a pipe, scripts read the status and the reason.
+fn condition_line(condition: &ConditionStatus, colours: Colours, is_terminal: bool) -> String {
     /// Conditions that are good when they are `False`.
     const GOOD_WHEN_FALSE: [Type; 2] = [Type::Reconciling, Type::Stalled];
     let good = if GOOD_WHEN_FALSE.iter().any(|it| condition.type_ == *it) {
@@ -470,14 +493,25 @@ fn condition_line(condition: &ConditionStatus, colours: Colours) -> String {
     } else {
         "True"
     };
-    let status = format!("{:<8}", condition.status);
+    let status = match condition.status.as_str() {
+        status if !is_terminal => format!("{status:<8}"),
+        "Unknown" => "unknown".to_owned(),
+        _ if condition.reason == "Disabled" => "disabled".to_owned(),
+        "True" => "yes".to_owned(),
+        _ => "no".to_owned(),
+    };
     let status = match condition.status.as_str() {
         "Unknown" => colours.yellow(&status),
         actual if actual == good => colours.green(&status),
         _ => colours.red(&status),
     };
     let message = printable(condition.message.lines().next().unwrap_or_default());
-    let line = format!("{:<24}{status}{}\n", condition.type_, condition.reason);
+    let reason = match condition.status == good && is_terminal {
+        true => String::new(),
+        false if is_terminal => format!(" ({})", condition.reason),
+        false => condition.reason.to_string(),
+    };
+    let line = format!("{:<24}{status}{reason}\n", condition.type_);
     match condition.status == good || message.is_empty() {
         true => line,
         false => format!("{line}{}\n", wrapped(&format!("  {message}"))),

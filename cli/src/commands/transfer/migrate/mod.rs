@@ -22,13 +22,15 @@ use crate::client::endpoints::Endpoints;
 use crate::client::login::LoginArgs;
 use crate::client::security::TlsArgs;
 use crate::client::{Client, rpc};
-use crate::commands::keys::lease::RETRY_PAUSE;
 use crate::failure::Failure;
 use crate::input::revisions::LongRevisions;
 use crate::options::{Common, Format};
 use crate::output::{Printer, progress};
 use copy::Replica;
 use store::{ALL, Store};
+
+/// The pause before a broken watch of the source is reopened.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often pending writes are flushed and progress is reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -260,7 +262,8 @@ async fn finish(
     mut copy: Replica,
     leased: Vec<pb::PutRequest>,
 ) -> Result<(), Failure> {
-    let list = rpc!(lease.lease_leases(pb::LeaseLeasesRequest {}));
+    let request = || quorate_api::client::requiring_leader(pb::LeaseLeasesRequest {});
+    let list = rpc!(lease.lease_leases(request()));
     let listed = source.call(list).await?.leases;
     let mut leases: BTreeMap<i64, Vec<_>> = listed.iter().map(|it| (it.id, Vec::new())).collect();
     for put in leased {
