@@ -21,6 +21,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     RUSTFLAGS= cargo xtask notices /image/usr/share/doc/quorate && \
     mkdir -p /image/usr/local/bin /image/etc/ssl/certs /image/tmp && \
     chmod 1777 /image/tmp && \
+    install -d -o 65532 -g 65532 /image/etcd-data /image/var/lib/etcd /image/var/lib/quorate && \
     cp "target/$target/release/quorate" /image/usr/local/bin/quorate
 RUN ! readelf --program-headers /image/usr/local/bin/quorate | grep -q INTERP && \
     install -D -m 644 /usr/share/doc/ca-certificates/copyright /image/usr/share/doc/ca-certificates/copyright && \
@@ -39,4 +40,6 @@ COPY --from=build /image/ /
 ENV PATH=/usr/local/bin
 EXPOSE 2379 2380 2381 2382
 USER 65532:65532
+WORKDIR /var/lib/etcd
 ENTRYPOINT ["/usr/local/bin/quorate"]
+CMD ["/usr/local/bin/etcd"]

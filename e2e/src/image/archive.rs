@@ -20,10 +20,12 @@ pub struct Image {
 }
 
 /// One file or other entry in the tar archive of the image layer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct File {
     path: String,
     mode: u32,
+    /// The ID of the user and of the group.
+    owner: u64,
     content: Content,
 }
 
@@ -40,6 +42,7 @@ impl File {
         Self {
             path: path.to_owned(),
             mode: 0o755,
+            owner: 0,
             content: Content::Bytes(bytes),
         }
     }
@@ -48,6 +51,7 @@ impl File {
         Self {
             path: path.to_owned(),
             mode: 0o644,
+            owner: 0,
             content: Content::Bytes(text.as_bytes().to_vec()),
         }
     }
@@ -56,14 +60,20 @@ impl File {
         Self {
             path: path.to_owned(),
             mode,
+            owner: 0,
             content: Content::Folder,
         }
+    }
+
+    pub fn owned_by(self, owner: u64) -> Self {
+        Self { owner, ..self }
     }
 
     pub fn link(path: &str, target: &str) -> Self {
         Self {
             path: path.to_owned(),
             mode: 0o777,
+            owner: 0,
             content: Content::Link(target.to_owned()),
         }
     }
@@ -95,6 +105,7 @@ fn archive(image: &Image) -> Result<Vec<u8>> {
         &File {
             path: layer_name.clone(),
             mode: 0o644,
+            owner: 0,
             content: Content::Bytes(layer),
         },
         &File::text("manifest.json", &manifest.to_string()),
@@ -125,10 +136,11 @@ fn config_json(config: &Config, layer_digest: &str) -> Value {
         "config": {
             "User": config.user,
             "Entrypoint": config.entrypoint,
+            "Cmd": config.command,
             "Env": config.env,
             "ExposedPorts": ports,
             "Labels": labels,
-            "WorkingDir": "/",
+            "WorkingDir": config.working_dir.as_deref().unwrap_or("/"),
         },
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{layer_digest}")]},
         "history": [{"created": "1970-01-01T00:00:00Z", "created_by": "cargo xtask image"}],
@@ -150,11 +162,7 @@ fn with_parents(files: &[File]) -> Vec<File> {
             }
         }
         seen.insert(file.path.clone());
-        all.push(File {
-            path: file.path.clone(),
-            mode: file.mode,
-            content: file.content.clone(),
-        });
+        all.push(file.clone());
     }
     all
 }
@@ -176,8 +184,8 @@ fn tar(files: &[impl std::borrow::Borrow<File>]) -> Result<Vec<u8>> {
         header.set_entry_type(kind);
         header.set_mode(file.mode);
         header.set_size(bytes.len() as u64);
-        header.set_uid(0);
-        header.set_gid(0);
+        header.set_uid(file.owner);
+        header.set_gid(file.owner);
         header.set_mtime(0);
         header.set_cksum();
         builder.append(&header, bytes)?;

@@ -1,7 +1,10 @@
 //! Checks the text of the `Dockerfile` against the constants of `cargo xtask image`.
 
 use super::roots::{BUNDLE, NOTICE, PACKAGE, SOURCE};
-use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, USER};
+use super::{
+    DATA_DIRS, ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, USER, USER_ID,
+    WORKING_DIR,
+};
 use quorate_support::static_binary::STATIC_FLAG;
 use quorate_support::{notices, shell};
 
@@ -36,6 +39,12 @@ fn missing(dockerfile: &str, toolchain: &str) -> Vec<String> {
         "FROM scratch".to_owned(),
         format!("USER {USER}"),
         format!("ENTRYPOINT [\"{PROGRAM}\"]"),
+        format!("CMD [\"{ETCD_LINK}\"]"),
+        format!("WORKDIR {WORKING_DIR}"),
+        format!(
+            "    install -d -o {USER_ID} -g {USER_ID} /image{} && \\",
+            DATA_DIRS.join(" /image")
+        ),
         format!("ENV {PATH_VARIABLE}"),
         format!("EXPOSE {}", numbers(PORTS)),
         format!("    ln -s quorate /image{ETCD_LINK} && \\"),

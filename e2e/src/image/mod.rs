@@ -24,9 +24,14 @@ use std::path::PathBuf;
 
 /// The user and group of the process. `runAsNonRoot` requires numeric IDs.
 pub const USER: &str = "65532:65532";
+const USER_ID: u64 = 65532;
 pub const PROGRAM: &str = "/usr/local/bin/quorate";
 /// A link to the binary, which behaves as etcd when it is invoked by this name.
 pub const ETCD_LINK: &str = "/usr/local/bin/etcd";
+/// The directories of the user. A new Docker volume gets the owner of its mount point.
+const DATA_DIRS: [&str; 3] = ["/etcd-data", WORKING_DIR, "/var/lib/quorate"];
+/// The working directory of etcd's image, in which a member without `--data-dir` stores its data.
+const WORKING_DIR: &str = "/var/lib/etcd";
 /// Lets `kubectl exec POD -- quorate status` find the binary.
 pub const PATH_VARIABLE: &str = "PATH=/usr/local/bin";
 /// Client, peer, admin and metrics port.
@@ -52,6 +57,10 @@ pub const LABELS: &[(&str, &str)] = &[
 #[derive(Debug, Default)]
 pub struct Config {
     pub entrypoint: Vec<String>,
+    /// The default arguments.
+    pub command: Vec<String>,
+    /// `None` means `/`.
+    pub working_dir: Option<String>,
     /// The numeric user and group IDs of the container process. Empty means root.
     pub user: String,
     /// The environment variables, each as `NAME=value`.
@@ -144,6 +153,7 @@ pub fn of_release(release: Release) -> Result<PathBuf> {
     let (program, libraries) = libraries::with_libraries(&release.program()?, release.commit)?;
     let name = format!("docker.io/{REPOSITORY}:{}", release.version);
     let mut image = image(&name, release.version, std::fs::read(&program)?);
+    image.config.command.clear();
     image.files.extend(libraries);
     let output = program.with_extension("tar");
     archive::write(&image, &output)?;
@@ -160,22 +170,26 @@ fn image(name: &str, version: &str, program: Vec<u8>) -> Image {
         "org.opencontainers.image.version".to_owned(),
         version.to_owned(),
     ));
+    let mut files = vec![
+        File::text("etc/group", GROUP),
+        File::text("etc/passwd", PASSWD),
+        File::folder("tmp", 0o1777),
+        File::program(&relative(PROGRAM), program),
+        File::link(&relative(ETCD_LINK), "quorate"),
+    ];
+    files.extend(DATA_DIRS.map(|dir| File::folder(&relative(dir), 0o755).owned_by(USER_ID)));
     Image {
         name: name.to_owned(),
         config: Config {
             entrypoint: vec![PROGRAM.to_owned()],
+            command: vec![ETCD_LINK.to_owned()],
+            working_dir: Some(WORKING_DIR.to_owned()),
             user: USER.to_owned(),
             env: vec![PATH_VARIABLE.to_owned()],
             ports: PORTS.to_vec(),
             labels,
         },
-        files: vec![
-            File::text("etc/group", GROUP),
-            File::text("etc/passwd", PASSWD),
-            File::folder("tmp", 0o1777),
-            File::program(&relative(PROGRAM), program),
-            File::link(&relative(ETCD_LINK), "quorate"),
-        ],
+        files,
     }
 }
 

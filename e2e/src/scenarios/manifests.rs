@@ -107,21 +107,30 @@ pub fn examples(kube: &Kube) -> Result<()> {
     })
 }
 
-/// Returns the manifest of a single-member pod. It uses this tree's image, never a registry's.
-fn member(volume: &str) -> Result<String> {
+/// Makes a manifest use this tree's image, never a registry's.
+fn with_image(manifest: &str) -> Result<String> {
     let image = format!(
         "docker.io/{}:{}",
         image_of_this_tree::REPOSITORY,
         image_of_this_tree::version()?
     );
-    Ok(include_str!("../assets/member.yaml")
-        .replace("{{IMAGE}}", &image)
-        .replace("{{VOLUME}}", volume))
+    Ok(manifest.replace("{{IMAGE}}", &image))
 }
 
 fn start_member(kube: &Kube, namespace: &str, volume: &str) -> Result<()> {
+    let pod = with_image(include_str!("../assets/member.yaml"))?;
+    start_pod(
+        kube,
+        namespace,
+        "member",
+        &pod.replace("{{VOLUME}}", volume),
+    )
+}
+
+fn start_pod(kube: &Kube, namespace: &str, name: &str, manifest: &str) -> Result<()> {
+    let object = format!("pod/{name}");
     let args = ["apply", "--namespace", namespace, "--filename=-"];
-    let output = kube.try_kubectl(&args, &member(volume)?)?;
+    let output = kube.try_kubectl(&args, manifest)?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success() && said.is_empty(),
@@ -132,12 +141,12 @@ fn start_member(kube: &Kube, namespace: &str, volume: &str) -> Result<()> {
         "--namespace",
         namespace,
         "--for=condition=Ready",
-        "pod/member",
+        &object,
         "--timeout=60s",
     ];
     kube.kubectl(&wait).map(drop).or_else(|error| {
-        let pod = kube.kubectl(&["describe", "--namespace", namespace, "pod/member"])?;
-        let logs = kube.kubectl(&["logs", "--namespace", namespace, "member"]);
+        let pod = kube.kubectl(&["describe", "--namespace", namespace, &object])?;
+        let logs = kube.kubectl(&["logs", "--namespace", namespace, name, "--all-containers"]);
         Err(error.context(format!("{pod}\n{}", logs.unwrap_or_default())))
     })
 }
@@ -157,8 +166,29 @@ pub fn image(kube: &Kube) -> Result<()> {
         let version = in_member(kube, namespace, &["version"])?;
         let wanted = image_of_this_tree::version()?;
         ensure!(version.contains(&wanted), "version printed {version:?}");
-        Ok(())
+        start_like_etcd(kube, namespace)
     })
+}
+
+/// Starts the image with the command of etcd's container guide, and with no command at all. Neither
+/// container has a volume, so the image's own directories must be writable.
+fn start_like_etcd(kube: &Kube, namespace: &str) -> Result<()> {
+    let pod = with_image(include_str!("../assets/like-etcd.yaml"))?;
+    start_pod(kube, namespace, "like-etcd", &pod)?;
+    for endpoint in ["localhost:2379", "localhost:12379"] {
+        let exec = [
+            "exec",
+            "--namespace",
+            namespace,
+            "like-etcd",
+            "-c",
+            "guide",
+            "--",
+        ];
+        let put = ["quorate", "put", "a", "b", "--endpoints", endpoint];
+        kube.kubectl(&[&exec[..], &put].concat())?;
+    }
+    Ok(())
 }
 
 /// Checks that a PVC is bound, writable without root, expanded online, and deleted with its data.
