@@ -38,6 +38,7 @@ export interface Status {
   disk_bytes: number;
   disk_free_bytes: number;
   errors: string[];
+  certificate_warning?: string | null;
   members: Member[];
 }
 
@@ -175,6 +176,9 @@ export function healthOf(cluster: Cluster, error?: Error): Health {
   if (used >= QUOTA_WARNING) {
     const detail = `${status.name} uses ${Math.floor(used * 100)}% of its quota. Delete keys and compact, or raise the quota.`;
     return health("warn", "Low on space", detail);
+  }
+  if (status.certificate_warning) {
+    return health("warn", "Certificate due", explained(status.certificate_warning));
   }
   const stalled = operator?.conditions?.find((it) => it.type === "Stalled" && it.status === "True");
   if (stalled && operatorAgeMs < OPERATOR_STALE_MS) {

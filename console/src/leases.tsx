@@ -115,6 +115,8 @@ interface Claim {
   create_revision: Int;
   unix_ms: Int;
   author?: string;
+  /** The value that the leader of an election publishes. It is loaded only for a holder. */
+  value?: Bytes;
 }
 
 const CLAIM_PAGES_MAX = 25;
@@ -141,7 +143,9 @@ async function loadLocks(signal: AbortSignal) {
   // Of a queue that was cut off, the holder is not known.
   if (from) locks.delete(nameOf(bytes(from)));
   locks.forEach((queue) => queue.sort((a, b) => int(a.create_revision) - int(b.create_revision)));
-  return { locks: [...locks].slice(0, SHOWN_MAX), isCut: !!from || locks.size > SHOWN_MAX };
+  const listed = [...locks].slice(0, SHOWN_MAX);
+  for (const [, [holder]] of listed) holder.value = (await read(holder.key, 0, signal)).value;
+  return { locks: listed, isCut: !!from || locks.size > SHOWN_MAX };
 }
 
 export function Locks({ changes }: { changes: number }) {
@@ -194,6 +198,7 @@ export function Locks({ changes }: { changes: number }) {
                 ) : (
                   `#${queue.indexOf(it)} in queue`
                 ),
+              Value: !!queue[0].value && ((it) => it.value && <code>{shown(it.value, 80)}</code>),
               Client: (it) => it.author,
               Since: (it) => time(it.unix_ms),
               Key: (it) => <KeyLink of={it.key} />,

@@ -31,6 +31,9 @@ const CONDITIONS: Record<string, [subject: string, ifTrue: string, ifFalse: stri
   TLSReady: ["TLS", "ready", "not ready"],
 };
 
+/** The row for TLS already says that it is disabled. */
+const TLS_WARNINGS = / Warnings: (spec\.tls\.\w+\.mode: traffic is not encrypted(; |\.$))+$/;
+
 function ConditionState({ type, status, reason }: Condition) {
   if (reason === "Disabled") return <Badge tone="plain">disabled</Badge>;
   const isGood = status === (/Reconciling|Stalled/.test(type) ? "False" : "True");
@@ -93,6 +96,9 @@ export function Members({ value, error, reload }: Loaded<Cluster>) {
       {status.errors.map((text) => (
         <p class="note bad">{explained(text)}</p>
       ))}
+      {status.certificate_warning && (
+        <p class="note bad">{explained(status.certificate_warning)}</p>
+      )}
       <Table
         label="Members"
         rows={status.members}
@@ -168,10 +174,10 @@ export function Members({ value, error, reload }: Loaded<Cluster>) {
         columns={{
           Check: (it) => CONDITIONS[it.type]?.[0] ?? it.type,
           State: (it) => <ConditionState {...it} />,
-          Message: (it) => it.message,
+          Message: (it) => it.message.replace(TLS_WARNINGS, ""),
           Condition: (it) => (
             <span class="dim small">
-              {it.type}={it.status} ({it.reason})
+              {it.type}: {it.reason}
             </span>
           ),
         }}
@@ -202,9 +208,10 @@ export function Slow() {
   const phases = (it: SlowRequest) =>
     (Object.keys(PHASES) as Phase[]).map((name) => ({ name, us: int(it[name]) }));
   const total = (it: SlowRequest) => phases(it).reduce((sum, { us }) => sum + us, 0);
+  const longest = Math.max(1, ...(value?.requests ?? []).map(total));
   const ms = (us: number) => `${(us / 1000).toFixed(1)}\u00a0ms`;
   return (
-    <div class="page">
+    <div class="page slow">
       <h1>Slow requests</h1>
       <Problem error={error} />
       {value && (
@@ -231,7 +238,7 @@ export function Slow() {
             <>
               <div class="bar">
                 {phases(it).map(({ name, us }) => (
-                  <span class={name} style={{ flexGrow: String(us) }} />
+                  <span class={name} style={{ width: `${(100 * us) / longest}%` }} />
                 ))}
               </div>
               <span class="dim">

@@ -249,16 +249,17 @@ function All({ reloadRights }: { reloadRights(): void }) {
                 {grantable(roles).length > 0 &&
                   offer("Grant a role", grantRole(name, grantable(roles)))}
                 {offer("Change password", setPassword(name))}
-                {offer(
-                  "Delete",
-                  takeAway(
-                    `Delete the user ${name}`,
-                    name,
-                    "Requests from this user will be rejected immediately.",
-                    "user/delete",
-                    { name },
-                  ),
-                )}
+                {!(isOn && name === "root") &&
+                  offer(
+                    "Delete",
+                    takeAway(
+                      `Delete the user ${name}`,
+                      name,
+                      "Requests from this user will be rejected immediately.",
+                      "user/delete",
+                      { name },
+                    ),
+                  )}
               </div>
             )),
         }}
@@ -298,16 +299,17 @@ function All({ reloadRights }: { reloadRights(): void }) {
             (({ name: role }) => (
               <div class="row">
                 {role !== "root" && offer("Add permission", permit(role))}
-                {offer(
-                  "Delete",
-                  takeAway(
-                    `Delete the role ${role}`,
-                    role,
-                    `Users with this role: ${holders(role)}.`,
-                    "role/delete",
-                    { role },
-                  ),
-                )}
+                {!(isOn && role === "root") &&
+                  offer(
+                    "Delete",
+                    takeAway(
+                      `Delete the role ${role}`,
+                      role,
+                      `Users with this role: ${holders(role)}.`,
+                      "role/delete",
+                      { role },
+                    ),
+                  )}
               </div>
             )),
         }}

@@ -93,10 +93,10 @@ export class Store {
   status = async () => (await fetch(`${this.origin}/status`)).json();
 
   /** Takes a place in the queue of a lock; returns its key. */
-  async claim(name) {
+  async claim(name, value = "") {
     const lease = await this.grant(600);
     const key = `${name}/${BigInt(lease).toString(16)}`;
-    await this.put(key, "", lease);
+    await this.put(key, value, lease);
     return key;
   }
 
@@ -118,24 +118,26 @@ export class Store {
   }
 }
 
-/** Writes and reads keys at a varying rate while `action` runs. */
+/** Writes and reads keys at a steady rate while `action` runs. */
 export async function underLoad(store, action) {
+  const [clients, periodMs] = [8, 16];
   let isOver = false;
   const client = async (id) => {
+    const start = Date.now() + (id * periodMs) / clients;
     for (let at = 0; !isOver; at++) {
-      const key = `shop/carts/${1000 * id + (at % 200)}`;
+      await pause(Math.max(0, start + at * periodMs - Date.now()));
+      const key = `shop/carts/${1000 * (id + 1) + (at % 200)}`;
       // A request may fail during a leader change.
       await store.put(key, JSON.stringify({ items: at })).catch(() => {});
-      for (let reads = 0; reads <= id; reads++) await store.get(key).catch(() => {});
-      await pause(50 + 30 * Math.sin(Date.now() / 5000));
+      if (at % 2) await store.get(key).catch(() => {});
     }
   };
-  const clients = Promise.all([1, 2].map(client));
+  const running = Promise.all(Array.from({ length: clients }, (_, id) => client(id)));
   try {
     await action();
   } finally {
     isOver = true;
-    await clients;
+    await running;
   }
 }
 

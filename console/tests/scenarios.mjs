@@ -545,6 +545,16 @@ export const withoutUsers = {
     await holder.getByText(keys[1]).waitFor();
   },
 
+  async "an election shows the value of its leader"({ reader, store }) {
+    await store.claim("primary", "<b>10.0.0.7");
+    await reader.open("locks");
+    await reader.page
+      .getByRole("row")
+      .filter({ hasText: "holder" })
+      .getByText("<b>10.0.0.7")
+      .waitFor();
+  },
+
   async "members are shown with their leader, their lag and the disk"({ reader }) {
     await reader.open("members");
     await reader.see("used of");
