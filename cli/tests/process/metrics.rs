@@ -31,6 +31,22 @@ fn reported(cluster: &Cluster) -> BTreeSet<String> {
     names
 }
 
+/// Gives the last member a second client port with TLS, and sends plain HTTP to it.
+fn fail_a_handshake(cluster: &mut Cluster) {
+    let secure = cluster.port(2) + 2;
+    let urls = format!("http://{},https://127.0.0.1:{secure}", cluster.endpoint(2));
+    cluster.kill(2);
+    cluster.spawn_with(
+        2,
+        &[
+            format!("--listen-client-urls={urls}"),
+            "--auto-tls".to_owned(),
+        ],
+    );
+    cluster.wait_ready(&[0, 1, 2]);
+    assert!(!http(secure, "GET", "/health", "").is_ok_and(|(status, _)| status == 200));
+}
+
 #[test]
 fn request_is_logged_only_if_slower_than_the_warning_threshold() {
     let mut cluster = Cluster::start();
@@ -65,7 +81,8 @@ fn probe_succeeds_when_ready_and_reports_why_it_failed() {
 
 #[test]
 fn cluster_exports_every_metric_that_dashboards_and_alerts_use() {
-    let cluster = Cluster::start();
+    let mut cluster = Cluster::start();
+    fail_a_handshake(&mut cluster);
     let wanted = wanted();
     assert!(wanted.len() > 30, "the list is short: {wanted:?}");
     wait_for("a write", || {
@@ -83,6 +100,7 @@ fn cluster_exports_every_metric_that_dashboards_and_alerts_use() {
         [
             "quorate_raft_peer_matched_index",
             "etcd_debugging_server_alarms",
+            "quorate_tls_handshake_failures_total",
         ]
         .iter()
         .all(|name| reported.contains(*name))
