@@ -68,12 +68,20 @@ fn compare(
         ..cluster::quorate()?
     };
     let dir = std::env::temp_dir().join(format!("quorate-differential-{}", std::process::id()));
-    let [theirs, ours] = [etcd, quorate].map(|server| {
+    let record = |server: Server| {
         let cluster = Cluster::start(&server, &dir.join(server.name), BASE_PORT)?;
-        play(cluster.endpoint(0), server.name).with_context(|| server.name)
-    });
+        let context = || {
+            format!(
+                "{}, whose log ends with:\n{}\n",
+                server.name,
+                cluster.log_tail(0)
+            )
+        };
+        play(cluster.endpoint(0), server.name).with_context(context)
+    };
+    let records = record(etcd).and_then(|theirs| Ok((theirs, record(quorate)?)));
     let _ = std::fs::remove_dir_all(&dir);
-    let (theirs, ours) = (theirs?, ours?);
+    let (theirs, ours) = records?;
     // Later requests depend on earlier responses, so stop comparing once the requests differ.
     let comparable = theirs.iter().zip(&ours).take_while(|(a, b)| a.0 == b.0);
     let different: Vec<_> = comparable.filter(|(a, b)| a.1 != b.1).collect();
