@@ -310,3 +310,20 @@ fn p39_data_from_before_quorum_recovery_is_moved_aside_on_rejoin() {
         assert!(kept.join(part).exists(), "{part} is kept");
     }
 }
+
+/// A crash during a join leaves an unjoined directory that has only its former member's files.
+#[test]
+fn directory_that_has_had_a_member_does_not_bootstrap_again_from_its_flags() {
+    let mut cluster = TestCluster::of_static(1);
+    cluster.kill(0);
+    cluster.wipe(0);
+    std::fs::create_dir_all(cluster.path(0).join("displaced-0000000000000001")).unwrap();
+    cluster.start(0);
+    let join = Join {
+        cluster_uuid: CLUSTER,
+        member_id: 777,
+        seeds: vec!["http://127.0.0.1:1".to_owned()],
+        displaces: None,
+    };
+    cluster.block_on(cluster.handle(0).join(join)).unwrap();
+}
