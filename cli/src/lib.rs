@@ -82,6 +82,9 @@ fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
     if called.is_some_and(|name| name == "etcd") {
         return node(launch::CalledAs::Etcd, &argv[1..]);
     }
+    if called.is_some_and(|name| name == "kubectl-quorate") {
+        return ("kubectl quorate".into(), block_on(kubectl::run(&argv[1..])));
+    }
     // A container engine appends etcd's command line to the image's entrypoint.
     let first = argv.get(1).map(Path::new).and_then(Path::file_name);
     if first.is_some_and(|name| name == "etcd") {
@@ -89,9 +92,6 @@ fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
     }
     if argv.len() == 2 && argv[1] == lock::guard::COMMAND {
         return (String::new(), Ok(lock::guard::main()));
-    }
-    if called.is_some_and(|name| name == "kubectl-quorate") {
-        return ("kubectl quorate".into(), block_on(kubectl::run(&argv[1..])));
     }
     if let [_, verb, line] = argv
         && verb == "__complete"

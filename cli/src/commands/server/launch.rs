@@ -21,7 +21,7 @@ use crate::output::text::printable;
 
 const WAL_DIR: &str = "wal";
 /// Images before 0.3.0 started in `/`, so a relative `--data-dir` can mean a volume there.
-const IMAGE_WORKING_DIR: &str = "/var/lib/etcd";
+const IMAGE_WORKING_DIR: &str = "var/lib/etcd";
 
 /// Runs a member with the given flags until it is stopped. Invalid flags result in the same exit
 /// code as in etcd.
@@ -61,9 +61,7 @@ fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     logging::init(log)
         .map_err(|error| Failure::refused(format!("cannot open the log: {error}")))?;
     let here = std::env::current_dir().unwrap_or_default();
-    if here == Path::new(IMAGE_WORKING_DIR)
-        && is_under(Path::new("/"), &here, &options.config.data_dir)
-    {
+    if is_on_an_image_volume(Path::new("/"), &here, &options.config.data_dir) {
         std::env::set_current_dir("/")
             .map_err(|error| Failure::refused(format!("cannot change to /: {error}")))?;
     }
@@ -78,8 +76,12 @@ fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Returns whether a relative data directory starts with a directory that only `root` has.
-fn is_under(root: &Path, here: &Path, data_dir: &Path) -> bool {
+/// Returns whether this is the image, and a relative data directory starts with a directory that
+/// only `root` has. A host can have the same working directory, but it also has a shell.
+fn is_on_an_image_volume(root: &Path, here: &Path, data_dir: &Path) -> bool {
+    if here != root.join(IMAGE_WORKING_DIR) || root.join("bin/sh").exists() {
+        return false;
+    }
     let first = data_dir.components().find(|it| *it != Component::CurDir);
     let Some(Component::Normal(name)) = first else {
         return false;
@@ -128,8 +130,10 @@ mod tests {
         for dir in ["data", "both", "var/lib/etcd/both"] {
             std::fs::create_dir_all(root.path().join(dir)).unwrap();
         }
-        let moves = |dir: &str| is_under(root.path(), &here, Path::new(dir));
+        let moves = |dir: &str| is_on_an_image_volume(root.path(), &here, Path::new(dir));
         assert!(moves("data") && moves("./data/m1"));
         assert!(!moves("default.etcd") && !moves("both") && !moves("/data"));
+        std::fs::create_dir_all(root.path().join("bin/sh")).unwrap();
+        assert!(!moves("data"), "this is a host");
     }
 }
