@@ -118,7 +118,7 @@ fn every_command_is_tried() {
 }
 
 #[test]
-fn every_command_works_if_the_first_endpoint_is_dead_frozen_cut_off_or_slow() {
+fn every_command_works_with_a_dead_frozen_cut_off_or_slow_endpoint() {
     let behind_relay = |link| {
         let (cluster, _archive) = start();
         check_every_command(&cluster, &cluster.relay_clients(0, link).endpoint());

@@ -63,7 +63,7 @@ fn ignored_hangup_stays_ignored() {
 }
 
 #[test]
-fn group_ends_before_the_next_holder_if_its_supervisor_is_cut_off_killed_or_paused() {
+fn command_stops_in_time_if_its_supervisor_is_cut_off_killed_or_paused() {
     let cluster = Cluster::start();
     for fault in ["cut off", "KILL", "STOP"] {
         let relay = cluster.relay_clients(0, Link::Open);
@@ -83,7 +83,7 @@ fn group_ends_before_the_next_holder_if_its_supervisor_is_cut_off_killed_or_paus
 }
 
 #[test]
-fn waiters_keep_their_places_through_a_cut_off_member_and_a_closed_connection() {
+fn waiters_keep_their_order_through_a_partition_and_a_disconnect() {
     let mut cluster = Cluster::start();
     let peers = cluster.relay_peers(0);
     let relay = cluster.relay_clients(1, Link::Open);

@@ -49,7 +49,7 @@ fn is_restarted(command: &mut Command) -> bool {
 }
 
 #[test]
-fn member_feeds_the_watchdog_ignores_a_hangup_and_is_restarted_if_that_can_help() {
+fn member_feeds_the_watchdog_ignores_sighup_and_fits_the_restart_rules() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_ports();
     let systemd = UnixDatagram::bind(dir.path().join("notify")).unwrap();

@@ -313,7 +313,7 @@ fn p39_data_from_before_quorum_recovery_is_moved_aside_on_rejoin() {
 
 /// A crash during a join leaves an unjoined directory that has only its former member's files.
 #[test]
-fn directory_that_has_had_a_member_does_not_bootstrap_again_from_its_flags() {
+fn directory_of_a_former_member_does_not_bootstrap_again() {
     let mut cluster = TestCluster::of_static(1);
     cluster.kill(0);
     cluster.wipe(0);
