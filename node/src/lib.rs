@@ -108,7 +108,7 @@ pub struct Node {
     backups: Backups,
     shutdown: CancellationToken,
     peer_addrs: Vec<SocketAddr>,
-    _memory_watch: Option<quorate_member::BackgroundThread>,
+    _memory_watch: quorate_member::BackgroundThread,
 }
 
 impl Node {
@@ -165,7 +165,6 @@ impl Node {
         let (shutdown, settings) = (CancellationToken::new(), Arc::new(settings));
         let rng = Box::new(SystemRng::open().map_err(RunError::Random)?);
         let handle = member.handle();
-        let _memory_watch = memory_watch::start(&handle, limits, options.memory_limit)?;
         let backups = Backups::start(&config, &handle, disk, &clock, &metrics, &settings)?;
         service_config.backups = backups.clone();
         let service = Service::new(
@@ -176,8 +175,11 @@ impl Node {
             metrics,
             settings,
         );
+        let fixed_limit = options.memory_limit;
+        let watch =
+            memory_watch::start(member.handle(), &service, fixed_limit, options.owns_process);
+        let _memory_watch = watch.inspect_err(|_| backups.abort())?;
         let mut server_config = server::Config::of(&config, descriptors);
-        server_config.connections_max = server_config.connections_max.min(limits.connections);
         server_config.redirects_clients = options.redirects_clients;
         let server = server::serve(server_config, Arc::clone(&service), tls, &shutdown)
             .inspect_err(|_| backups.abort())?;

@@ -1,43 +1,98 @@
-//! Follows the memory limit of the process, which an in-place resize of its container changes.
+//! Follows the memory that the process uses, and its limit, which an in-place resize changes.
 
 use crate::RunError;
-use quorate_base::env::real::exact_memory_limit;
+use crate::service::{Pressure, Service};
+use quorate_base::env::real::{exact_memory_limit, resident_memory};
 use quorate_member::{BackgroundThread, Handle, Limits};
+use std::sync::Arc;
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(2);
+/// How often the limit is read.
+const LIMIT_INTERVAL: Duration = Duration::from_secs(2);
+/// The process is assumed to grow by at most this much, so it is measured more often when full.
+const GROWTH_BYTES_PER_MS: u64 = 2 << 20;
+const INTERVAL_MS_MIN: u64 = 20;
+const INTERVAL_MS_MAX: u64 = 1000;
+/// The minimum time between two warnings about the memory in use.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Starts the thread, unless a `fixed` limit is configured. It runs until it is dropped.
+struct Watch {
+    handle: Handle,
+    is_limit_fixed: bool,
+    owns_process: bool,
+    limit_bytes: u64,
+    was_unreadable: bool,
+    until_limit: Duration,
+    until_warning: Duration,
+}
+
+/// Starts the thread, which runs until it is dropped.
 pub fn start(
-    handle: &Handle,
-    limits: Limits,
-    fixed: Option<u64>,
-) -> Result<Option<BackgroundThread>, RunError> {
-    if fixed.is_some() {
-        return Ok(None);
+    handle: Handle,
+    service: &Arc<Service>,
+    fixed_limit: Option<u64>,
+    owns_process: bool,
+) -> Result<BackgroundThread, RunError> {
+    let service = Arc::clone(service);
+    let mut watch = Watch {
+        handle,
+        is_limit_fixed: fixed_limit.is_some(),
+        owns_process,
+        limit_bytes: service.limits().memory_bytes,
+        was_unreadable: false,
+        until_limit: Duration::ZERO,
+        until_warning: Duration::ZERO,
+    };
+    let thread = BackgroundThread::start("memory", move || Some(watch.step(&service)));
+    thread.map_err(RunError::Thread)
+}
+
+impl Watch {
+    /// Measures once, and returns the time until the next measurement.
+    fn step(&mut self, service: &Service) -> Duration {
+        if !self.is_limit_fixed && self.until_limit.is_zero() {
+            self.until_limit = LIMIT_INTERVAL;
+            self.follow_limit();
+        }
+        let resident_bytes = match self.owns_process {
+            true => resident_memory().unwrap_or(0),
+            false => 0,
+        };
+        service.follow_memory(resident_bytes);
+        if service.pressure() != Pressure::None && self.until_warning.is_zero() {
+            self.until_warning = WARNING_INTERVAL;
+            tracing::warn!(
+                resident_bytes,
+                memory_bytes = self.limit_bytes,
+                "this member is close to its memory limit, and admits less. Find the heaviest \
+                 client with `quorate top`, or raise the limit"
+            );
+        }
+        let free_bytes = self.limit_bytes.saturating_sub(resident_bytes);
+        let pause_ms = (free_bytes / GROWTH_BYTES_PER_MS).clamp(INTERVAL_MS_MIN, INTERVAL_MS_MAX);
+        let pause = Duration::from_millis(pause_ms);
+        self.until_limit = self.until_limit.saturating_sub(pause);
+        self.until_warning = self.until_warning.saturating_sub(pause);
+        pause
     }
-    let handle = handle.clone();
-    let mut last_bytes = limits.memory_bytes;
-    let mut was_unreadable = false;
-    let thread = BackgroundThread::start("memory", move || {
+
+    fn follow_limit(&mut self) {
         let read = exact_memory_limit();
-        if let Some(error) = read.as_ref().err().filter(|_| !was_unreadable) {
+        if let Some(error) = read.as_ref().err().filter(|_| !self.was_unreadable) {
             tracing::warn!(%error, "cannot read the memory limit; keeping the last one");
         }
-        was_unreadable = read.is_err();
+        self.was_unreadable = read.is_err();
         let limit = read.ok().flatten();
         let memory_bytes = limit.map(|bytes| Limits::of_memory(bytes).memory_bytes);
-        if let Some(memory_bytes) = memory_bytes.filter(|bytes| *bytes != last_bytes) {
+        if let Some(memory_bytes) = memory_bytes.filter(|bytes| *bytes != self.limit_bytes) {
             tracing::warn!(
                 memory_bytes,
-                before = last_bytes,
+                before = self.limit_bytes,
                 "the memory limit has changed. The budget for keys and leases follows it now, and \
                  the buffers at the next start"
             );
-            handle.resize_memory(memory_bytes);
-            last_bytes = memory_bytes;
+            self.handle.resize_memory(memory_bytes);
+            self.limit_bytes = memory_bytes;
         }
-        Some(INTERVAL)
-    });
-    thread.map(Some).map_err(RunError::Thread)
+    }
 }

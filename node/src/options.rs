@@ -36,6 +36,9 @@ pub struct NodeOptions {
     pub peer_dial_tls: Option<PortTls>,
     /// Whether a member that is starting, behind or cut off makes its clients use another member.
     pub redirects_clients: bool,
+    /// Whether the node has the process to itself. It then measures the process's memory, and admits
+    /// less when that is close to the limit.
+    pub owns_process: bool,
 }
 
 impl From<NodeConfig> for NodeOptions {
@@ -48,6 +51,7 @@ impl From<NodeConfig> for NodeOptions {
             listen_peer_plaintext: Vec::new(),
             peer_dial_tls: None,
             redirects_clients: true,
+            owns_process: false,
         }
     }
 }
@@ -73,9 +77,13 @@ impl NodeOptions {
                 "the memory limit is too low to be kept. Raise it to at least 128 MiB"
             );
         }
+        let limits = Limits::of_memory(memory_bytes);
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Limits {
+            // One core is reserved for the WAL, peer traffic and applying entries.
+            threads: (cores - 1).clamp(1, limits.threads),
             disk_timeout_ms: self.disk_timeout_ms,
-            ..Limits::of_memory(memory_bytes)
+            ..limits
         }
     }
 }

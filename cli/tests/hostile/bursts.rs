@@ -2,6 +2,7 @@
 
 use super::http2::{DATA, GOAWAY, Http2, OPEN_WINDOW};
 use super::member::Member;
+use super::neighbors::{connected, put};
 use prost::Message as _;
 use quorate_api::etcdserverpb as pb;
 
@@ -50,5 +51,18 @@ fn a_burst_of_keep_alives_is_answered_in_full() {
         let message = Vec::from_iter(received.drain(..5 + usize::from(received[4])));
         let response = pb::LeaseKeepAliveResponse::decode(&message[5..]).unwrap();
         assert_eq!(response.id, id);
+    }
+}
+
+#[test]
+fn burst_that_exceeds_the_budgets_is_slowed_down_and_not_rejected() {
+    let member = Member::with_memory("128Mi");
+    for (count, bytes) in [(12, 1_000_000), (120, 100_000), (400, 15_000), (1500, 100)] {
+        connected(&member, async |channel| {
+            let kv = quorate_api::client::kv(channel);
+            let request = put("burst".to_owned(), &vec![b'x'; bytes]);
+            let puts = (0..count).map(async |_| kv.clone().put(request.clone()).await);
+            futures_util::future::try_join_all(puts).await
+        });
     }
 }

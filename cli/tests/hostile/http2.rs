@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use crate::process::harness::PATIENCE;
 
 pub const DATA: u8 = 0;
-const HEADERS: u8 = 1;
+pub const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 pub const GOAWAY: u8 = 7;
@@ -17,6 +17,7 @@ pub const OPEN_WINDOW: u32 = 1 << 30;
 
 pub struct Frame {
     pub kind: u8,
+    pub ends_stream: bool,
     pub stream: u32,
     pub payload: Vec<u8>,
 }
@@ -108,11 +109,12 @@ impl Http2 {
     pub fn read(&mut self) -> io::Result<Frame> {
         let mut head = [0; 9];
         self.socket.read_exact(&mut head)?;
-        let [a, b, c, kind, _, stream @ ..] = head;
+        let [a, b, c, kind, flags, stream @ ..] = head;
         let mut payload = vec![0; u32::from_be_bytes([0, a, b, c]) as usize];
         self.socket.read_exact(&mut payload)?;
         Ok(Frame {
             kind,
+            ends_stream: flags & 1 == 1,
             stream: u32::from_be_bytes(stream),
             payload,
         })

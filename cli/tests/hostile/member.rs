@@ -14,25 +14,32 @@ pub struct Member {
     process: Option<Child>,
     /// The member's file descriptor limit. With `None`, it inherits the test's limit.
     descriptors: Option<u32>,
+    memory: Option<&'static str>,
 }
 
 impl Member {
     /// Starts a member in a new directory and writes the key.
     pub fn with_a_key() -> Self {
-        Self::start(None)
+        Self::start(None, None)
     }
 
     /// Like [`Member::with_a_key`], with a limit on the member's file descriptors.
     pub fn with_descriptors(descriptors: u32) -> Self {
-        Self::start(Some(descriptors))
+        Self::start(Some(descriptors), None)
     }
 
-    fn start(descriptors: Option<u32>) -> Self {
+    /// Like [`Member::with_a_key`], with a memory limit.
+    pub fn with_memory(limit: &'static str) -> Self {
+        Self::start(None, Some(limit))
+    }
+
+    fn start(descriptors: Option<u32>, memory: Option<&'static str>) -> Self {
         let mut member = Self {
             dir: tempfile::tempdir().expect("a temporary directory"),
             base: free_ports(),
             process: None,
             descriptors,
+            memory,
         };
         member.spawn();
         member.wait_ready();
@@ -73,7 +80,7 @@ impl Member {
         let _ = fs::remove_file(self.aside("log"));
         let client = format!("http://127.0.0.1:{}", self.base);
         let peer = format!("http://127.0.0.1:{}", self.base + 1);
-        let args = [
+        let mut args = vec![
             "--name=m0".to_owned(),
             format!("--data-dir={}", self.data().display()),
             format!("--listen-client-urls={client}"),
@@ -84,6 +91,7 @@ impl Member {
             "--heartbeat-interval=20".to_owned(),
             "--election-timeout=200".to_owned(),
         ];
+        args.extend(self.memory.map(|limit| format!("--memory-limit={limit}")));
         let log = self.aside("log");
         self.process = Some(match self.descriptors {
             None => spawn_node(&args, &log),
@@ -135,13 +143,22 @@ impl Member {
 
     /// Returns the member's peak resident memory in bytes.
     pub fn memory_bytes_max(&self) -> usize {
+        self.status_bytes("VmHWM:")
+    }
+
+    /// Returns the member's present memory in bytes, without its code.
+    pub fn memory_bytes(&self) -> usize {
+        self.status_bytes("RssAnon:")
+    }
+
+    fn status_bytes(&self, label: &str) -> usize {
         let process = self.process.as_ref().expect("it runs");
         let status = fs::read_to_string(format!("/proc/{}/status", process.id()));
         let status = status.expect("it is our child");
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let peak = peak.and_then(|peak| peak.trim().strip_suffix(" kB"));
-        1024 * peak
-            .and_then(|peak| peak.parse::<usize>().ok())
+        let size = status.lines().find_map(|line| line.strip_prefix(label));
+        let size = size.and_then(|size| size.trim().strip_suffix(" kB"));
+        1024 * size
+            .and_then(|size| size.parse::<usize>().ok())
             .expect("a number of kB")
     }
 

@@ -3,6 +3,7 @@
 
 mod bursts;
 mod directories;
+mod estimates;
 mod frames;
 mod hoarders;
 mod http2;

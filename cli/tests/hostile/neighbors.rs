@@ -26,7 +26,7 @@ fn scaled(count: usize) -> usize {
 }
 
 /// Runs `work` on a connection of its own.
-fn connected<T>(member: &Member, work: impl AsyncFnOnce(Channel) -> Result<T, Status>) -> T {
+pub fn connected<T>(member: &Member, work: impl AsyncFnOnce(Channel) -> Result<T, Status>) -> T {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let url = format!("http://127.0.0.1:{}", member.client_port());
     let done = runtime
@@ -37,7 +37,7 @@ fn connected<T>(member: &Member, work: impl AsyncFnOnce(Channel) -> Result<T, St
     done.unwrap_or_else(|error| panic!("{error}; the log:\n{}", member.log()))
 }
 
-fn put(key: String, value: &[u8]) -> pb::PutRequest {
+pub fn put(key: String, value: &[u8]) -> pb::PutRequest {
     pb::PutRequest {
         key: key.into(),
         value: value.to_vec().into(),

@@ -11,7 +11,7 @@ use crate::driver::shared::{BackupReporter, Shared};
 use crate::driver::volume::Volume;
 use crate::ids::added_member_id;
 use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
-use crate::reply::Reply;
+use crate::reply::{Reply, Reservation};
 use crate::serving::Serving;
 use crate::types::{
     AdminError, Bootstrap, CanStop, CatchUp, Join, MemberStatus, MembershipView, Origin, Recover,
@@ -37,11 +37,12 @@ impl Handle {
 
     /// Proposes a change on behalf of the node itself. See [`Handle::propose_as`].
     pub async fn propose(&self, op: kv::Op) -> Result<kv::Applied, RequestError> {
-        self.propose_as(&Caller::NODE, None, op).await
+        self.propose_as(&Caller::NODE, None, op, None).await
     }
 
     /// Proposes a change to the state, and waits until this member has applied it. Any member
-    /// accepts proposals, and a follower forwards them to the leader.
+    /// accepts proposals, and a follower forwards them to the leader. The member keeps
+    /// `reservation` for as long as it keeps the proposal.
     ///
     /// # Errors
     /// [`RequestError`]; its `outcome_unknown` tells whether the change may have happened.
@@ -50,6 +51,7 @@ impl Handle {
         caller: &Caller,
         credentials: Option<Credentials>,
         op: kv::Op,
+        reservation: Option<Reservation>,
     ) -> Result<kv::Applied, RequestError> {
         let request = self.next_request();
         let command = Command {
@@ -66,7 +68,7 @@ impl Handle {
             // The only other limits that a client can exceed are item count and nesting depth.
             _ => RequestError::TooManyOps,
         })?;
-        self.submit(request.counter, command).await
+        self.submit(request.counter, command, reservation).await
     }
 
     fn next_request(&self) -> RequestId {
@@ -81,12 +83,13 @@ impl Handle {
         &self,
         counter: u64,
         command: Arc<[u8]>,
+        reservation: Option<Reservation>,
     ) -> Result<kv::Applied, RequestError> {
         let (reply, answer) = Reply::channel();
         let input = Input::Propose {
             counter,
             command,
-            reply,
+            reply: reply.holding(reservation),
         };
         self.request(input, Urgency::Now)?;
         answer.await.unwrap_or(Err(RequestError::Stopped))
@@ -212,7 +215,7 @@ impl Handle {
     pub async fn set_backup_record(&self, record: String) -> Result<(), RequestError> {
         let request = self.next_request();
         let command = Command::new(request, kv::Op::BackupRecord(record)).encode();
-        self.submit(request.counter, command).await.map(drop)
+        self.submit(request.counter, command, None).await.map(drop)
     }
 
     /// Sets the function whose result this member sends to its followers while it leads.

@@ -3,11 +3,12 @@
 //! Each buffer gets a fixed fraction of the limit, up to a size beyond which more would not help.
 //! The key index and the leases get the rest. `docs/reference/limits.md` shows the resulting table.
 
-/// The memory reserved for code, threads and fixed-size buffers.
+/// The memory reserved for code, fixed-size buffers, and the threads of a small member.
 const FIXED_BYTES: u64 = 32 << 20;
 /// The memory that an idle client connection uses.
 const CONNECTION_BYTES: usize = 20 << 10;
-const REQUEST_BYTES: usize = 4 << 10;
+/// The memory of each further server thread, with its buffers and its part of the blocking threads.
+const THREAD_BYTES: usize = 4 << 20;
 
 /// A member's memory budgets and its disk timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,13 +28,13 @@ pub struct Limits {
     pub segment_bytes: u64,
     /// The budget for client requests that arrive in several network reads.
     pub received_bytes: usize,
-    /// The budget for client requests that arrive in a single network read.
-    pub small_request_bytes: usize,
-    /// The number of requests in flight.
-    pub requests: usize,
+    /// The budget for open requests, and for bodies that arrive in a single network read.
+    pub request_bytes: usize,
+    /// The most threads that serve clients.
+    pub threads: usize,
     /// The budget for responses that clients have not read yet.
     pub unsent_bytes: usize,
-    /// The budget for watchers and their queued events.
+    /// The budget for streams, watchers and their queued events.
     pub watching_bytes: usize,
     /// The number of client connections.
     pub connections: usize,
@@ -44,6 +45,8 @@ pub struct Limits {
 impl Limits {
     /// The smallest memory limit with which a member is useful.
     pub const MEMORY_BYTES_MIN: u64 = 128 << 20;
+    /// The memory of an open request, without its body.
+    pub const REQUEST_BYTES: usize = 4 << 10;
     /// The default of [`Limits::disk_timeout_ms`]. Cloud disks stall for up to a minute.
     pub const DISK_TIMEOUT_MS: u64 = 60_000;
 
@@ -56,14 +59,16 @@ impl Limits {
             state_bytes -= copies * bytes;
             bytes as usize
         };
+        let _forwarded_bytes = take(1, 64, 1);
         Self {
             // Three buffers have this size, but two of them usually hold the same entries.
             log_bytes: take(3, 64, 2),
             catchup_bytes: take(1, 64, 1),
-            peer_bytes: take(2, 128, 2),
+            peer_bytes: take(2, 128, 1),
+            threads: 1 + take(1, 64, 1) / THREAD_BYTES,
             received_bytes: take(3, 256, 1),
-            small_request_bytes: take(1, 128, 1),
-            requests: take(2, 128, 1) / REQUEST_BYTES,
+            // The first part is for the requests themselves, and the second for their bodies.
+            request_bytes: take(2, 128, 1) + take(1, 128, 1),
             unsent_bytes: take(3, 256, 1),
             watching_bytes: take(3, 512, 1),
             connections: take(4, 400, 1) / CONNECTION_BYTES,
@@ -109,6 +114,12 @@ mod tests {
             assert!(Limits::of_memory(needed).state_bytes > state_bytes);
             assert!(Limits::of_memory(needed - (1 << 20)).state_bytes <= state_bytes);
         }
+    }
+
+    #[test]
+    fn memory_limit_bounds_the_threads() {
+        let threads = |mib: u64| Limits::of_memory(mib << 20).threads;
+        assert_eq!([128, 256, 1024, 1 << 20].map(threads), [1, 2, 5, 17]);
     }
 
     #[test]

@@ -139,6 +139,8 @@ families! {
             "Free bytes on the data directory's volume.";
         pub disk_stalled: gauge "quorate_disk_stalled"
             "Whether a write to this member's disk has waited for two election timeouts or more.";
+        pub memory_pressure: gauge "quorate_memory_pressure"
+            "How close the measured memory is to the limit: 0 normal, 1 short, 2 critical.";
         pub memory_limit_bytes: gauge "quorate_memory_limit_bytes"
             "The memory limit from which this member derives its budgets.";
         pub memory_state_bytes: gauge "quorate_memory_state_bytes"
@@ -210,10 +212,12 @@ families! {
             "Open plaintext client connections on a port that also serves TLS.";
         pub flooding_connections: counter "quorate_server_flooding_connections_total"
             "Client connections closed for sending a flood of HTTP/2 frames.";
+        pub evicted_connections: counter "quorate_server_evicted_connections_total"
+            "Client connections closed to admit new ones, or to free memory.";
         pub evictions: counter "quorate_server_evictions_total"
             "Stalled streams and connections closed because other clients needed their memory.";
         pub refused_connections: counter "quorate_server_refused_connections_total"
-            "Client connections rejected at the connection limit because none was idle.";
+            "Client connections rejected at the connection limit.";
         pub inflight_requests: gauge "quorate_server_inflight_requests"
             "Client requests in progress.";
         pub inflight_bytes: gauge "quorate_server_inflight_bytes"

@@ -146,6 +146,7 @@ pub fn parse(
                 // `has_format` checks the format. `peer_dial_tls` is dropped without an error.
                 snapshot_format: _,
                 peer_dial_tls: _,
+                owns_process: _,
             } = options;
             if memory_limit.is_some()
                 || disk_timeout_ms != Limits::DISK_TIMEOUT_MS
@@ -213,6 +214,7 @@ pub fn parse_options(
             None => Vec::new(),
         },
         peer_dial_tls,
+        owns_process: false,
         snapshot_format: match format {
             "" => default_format(called_as),
             name => Format::of_name(name)

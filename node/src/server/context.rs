@@ -40,7 +40,6 @@ pub struct Config {
     pub name: String,
     pub max_request_bytes: usize,
     pub max_concurrent_streams: u32,
-    pub threads: usize,
     pub connections_max: usize,
     pub hosts: Hosts,
     pub gateway: bool,
@@ -51,7 +50,7 @@ pub struct Config {
 
 impl Config {
     /// Extracts the server's settings from a node's configuration. `descriptors` is the process's
-    /// file descriptor limit, and the number of threads follows from the number of cores.
+    /// file descriptor limit.
     pub fn of(node: &NodeConfig, descriptors: u64) -> Self {
         Self {
             listen_client: node.listen_client.clone(),
@@ -70,8 +69,6 @@ impl Config {
             name: node.name.clone(),
             max_request_bytes: node.max_request_bytes,
             max_concurrent_streams: node.max_concurrent_streams,
-            // One core is reserved for the WAL, peer traffic and applying entries.
-            threads: std::thread::available_parallelism().map_or(1, |it| (it.get() - 1).max(1)),
             connections_max: connections_max(descriptors),
             gateway: node.gateway,
             extensive_metrics: node.extensive_metrics,

@@ -28,7 +28,7 @@ mod pieces;
 #[cfg(test)]
 mod tests;
 
-use crate::service::{LONG_ANSWER_THREADS_MAX, Open, Service};
+use crate::service::{Open, Pressure, Service};
 use conn::connection::{self, Connection, Surface};
 use conn::connection_limit::{ConnectionLimit, Permit};
 pub use conn::listeners::ServeError;
@@ -49,7 +49,6 @@ use std::{io, thread};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -68,9 +67,6 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
 /// The TCP user timeout. A client that accepts no data for this long is disconnected.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// The minimum time between two warnings about rejected connections.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct Running {
     /// The bound client addresses, with port 0 replaced by the assigned port.
@@ -106,8 +102,10 @@ pub fn serve(
         metrics_addrs: listeners.monitors.iter().map(|(it, _)| it.1).collect(),
         stopped: Vec::new(),
     };
-    let threads = config.threads.max(1);
-    let permits = ConnectionLimit::new(config.connections_max, shutdown.clone());
+    let threads = service.limits().threads;
+    let connections_max = config.connections_max.min(service.limits().connections);
+    let evictions = service.metrics().server.evicted_connections.clone();
+    let permits = ConnectionLimit::new(connections_max, evictions, shutdown.clone());
     let context = Arc::new(Context::new(config, service, tls, shutdown.clone()));
     let mut workers = Vec::with_capacity(threads);
     let mut first = Some(listeners);
@@ -135,8 +133,7 @@ pub fn serve(
             .spawn(move || {
                 let _ended: oneshot::Sender<()> = ended;
                 runtime.block_on(worker.run());
-                // Do not wait for large responses that are still being built. Their clients are
-                // gone.
+                // Do not wait for a name lookup that is still running.
                 runtime.shutdown_background();
             })
             .map_err(ServeError::Thread)?;
@@ -145,10 +142,7 @@ pub fn serve(
 }
 
 fn runtime() -> io::Result<Runtime> {
-    Builder::new_current_thread()
-        .enable_all()
-        .max_blocking_threads(LONG_ANSWER_THREADS_MAX)
-        .build()
+    Builder::new_current_thread().enable_all().build()
 }
 
 struct Acceptor {
@@ -191,6 +185,10 @@ impl Worker {
             });
             let (service, stop) = (Arc::clone(&self.context.service), self.shutdown.clone());
             tasks.spawn(async move { stop.run_until_cancelled(service.record_samples()).await });
+            tokio::spawn(shed(
+                Arc::clone(&self.context),
+                Arc::clone(&acceptor.permits),
+            ));
             for listener in acceptor.listeners.clients {
                 let (context, permits) = (Arc::clone(&self.context), Arc::clone(&acceptor.permits));
                 let (workers, stop) = (acceptor.workers.clone(), self.shutdown.clone());
@@ -246,6 +244,14 @@ impl Worker {
     }
 }
 
+/// Closes connections of heavy clients whenever the process is about to exceed its memory limit.
+async fn shed(context: Arc<Context>, permits: Arc<ConnectionLimit>) {
+    loop {
+        context.service.memory_is_critical().await;
+        permits.shed();
+    }
+}
+
 async fn accept(
     context: Arc<Context>,
     port: ClientPort,
@@ -269,7 +275,6 @@ async fn accept(
         Err(error) => return tracing::error!(%error, "failed to serve the client port"),
     };
     let mut turns = workers.iter().cycle();
-    let mut complained = None;
     loop {
         let accepted = tokio::select! {
             accepted = accept_one(&listener) => accepted,
@@ -283,18 +288,13 @@ async fn accept(
                 continue;
             }
         };
-        let Some(permit) = permits.take().await else {
+        let address = match &stream {
+            Either::Left(tcp) => tcp.peer_addr().ok().map(|address| address.ip()),
+            Either::Right(_) => None,
+        };
+        let is_memory_short = context.service.pressure() >= Pressure::Short;
+        let Some(permit) = permits.take(address, is_memory_short).await else {
             context.metrics.server.refused_connections.inc();
-            let now = Instant::now();
-            if complained.is_none_or(|last| now - last > WARNING_INTERVAL) {
-                complained = Some(now);
-                tracing::warn!(
-                    connections = context.config.connections_max,
-                    "rejected a client connection: the connection limit is reached, and no \
-                     connection is idle. Raise the open file limit or the memory limit, or look for \
-                     a client that opens too many connections"
-                );
-            }
             continue;
         };
         let Some(worker) = turns.next() else { return };

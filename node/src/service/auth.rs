@@ -3,14 +3,16 @@
 //! Passwords are hashed and verified here, off the threads that serve requests. Neither passwords
 //! nor tokens are written to the log.
 
+use super::budget::{ClientName, Share};
 use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
 use super::kv::{mismatch, propose};
+use super::logins::HASH_COST;
 use super::permissions::Request;
 use bytes::Bytes;
 use quorate_base::env::threads::offload;
 use quorate_kv::auth::{Auth, AuthOp, AuthStatus, Credentials, Login, Permission, ROOT};
-use quorate_kv::{Identity, Interval, Op, Response, Revision};
+use quorate_kv::{Caller, Identity, Interval, Op, Response, Revision};
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ pub enum Password {
 }
 
 impl Service {
-    fn random<const N: usize>(&self, byte: impl Fn(u64) -> u8) -> [u8; N] {
+    pub(super) fn random<const N: usize>(&self, byte: impl Fn(u64) -> u8) -> [u8; N] {
         let mut rng = self.rng.lock();
         std::array::from_fn(|_| byte(rng.next_u64()))
     }
@@ -106,10 +108,9 @@ impl Client {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        // Acquire the connection's permit first, so that one client cannot fill the shared queue.
-        let own = Arc::clone(&self.long_answers).acquire_owned().await;
-        let shared = Arc::clone(&self.service.hashing).acquire_owned().await;
-        let done = offload(move || (work(), own, shared).0);
+        let share = Share::new(&self.service.admission.hashing, &self.shares.party);
+        let turn = share.turn(HASH_COST).await;
+        let done = offload(move || (work(), turn).0);
         done.await.ok_or(errors::STOPPED)
     }
 }
@@ -143,19 +144,25 @@ impl Call<'_> {
             let text = "auth: authentication failed, password was given for no password user";
             return Err(Status::new(Code::Unknown, text));
         };
-        let matches = move || bcrypt::verify(password, &hash).unwrap_or(false);
-        if !self.client.hashing(matches).await? {
-            if awaits_user {
-                return Err(errors::KEYSPACE_MOVING);
-            }
-            tracing::warn!(
-                user,
-                from = %self.client.caller,
-                "authentication failed: wrong password"
-            );
-            return Err(errors::AUTHENTICATION_FAILED);
+        let claimed = Caller {
+            identity: Identity::User(user.into()),
+            address: None,
+        };
+        let name = ClientName::of(&claimed, keyspaces.of_client(user).map(Arc::as_ref));
+        let matches = self
+            .client
+            .check_password(name.clone(), user.into(), password, hash);
+        if !matches.await? {
+            return Err(match awaits_user {
+                true => errors::KEYSPACE_MOVING,
+                false => errors::AUTHENTICATION_FAILED,
+            });
         }
         let service = &self.client.service;
+        service
+            .admission
+            .accounts
+            .assign(&self.client.shares.party, name);
         // Bind the token to the auth revision read above, so a concurrent password change voids it.
         let credentials = Credentials {
             user: user.into(),
@@ -171,6 +178,20 @@ impl Call<'_> {
             let token = token.ok_or_else(|| Status::new(Code::Unknown, text))?;
             return Ok((service.reader()?.revision(), token));
         }
+        let ttl_ms = service.config.token_ttl_ms;
+        let token = service
+            .logins
+            .lock()
+            .token(&credentials, ttl_ms, service.now_ms());
+        let token = token
+            .get_or_try_init(|| self.open_session(credentials))
+            .await?;
+        Ok((service.reader()?.revision(), token.clone()))
+    }
+
+    /// Creates a session on every member, and returns its token.
+    async fn open_session(self, credentials: Credentials) -> Result<String, Status> {
+        let service = &self.client.service;
         let secret = service.random::<TOKEN_LETTERS>(|random| b'a' + (random % 26) as u8);
         let login = Login {
             token: Sha256::digest(secret).into(),
@@ -178,9 +199,7 @@ impl Call<'_> {
             ttl_ms: service.config.token_ttl_ms,
         };
         match propose(self.client, Op::Login(login)).await? {
-            (revision, Response::LoggedIn(index)) => {
-                Ok((revision, format!("{}.{index}", secret.escape_ascii())))
-            }
+            (_, Response::LoggedIn(index)) => Ok(format!("{}.{index}", secret.escape_ascii())),
             (_, other) => Err(mismatch(&other)),
         }
     }

@@ -5,13 +5,14 @@ use super::copies::Copies;
 use super::errors::{self, Status};
 use super::gate::GatedHandle;
 use super::keyspace::{Tenant, Tenants};
-use super::overload::Admission;
-use super::response::Lists;
+use super::logins::Logins;
+use super::overload::{Admission, Shares};
+use super::response::{Lists, PIECE_BYTES};
 use super::samples::Points;
 use super::serving::{Movable, Usage};
-use super::space::growth_bytes_max;
 use super::timers::Timers;
 use super::watch::hub::Hub;
+use super::write_window::WriteWindow;
 use crate::backup::Backups;
 use crate::config::{Comparing, NodeConfig, REQUEST_BYTES_MAX, Start, Tokens};
 use crate::jwt::Jwt;
@@ -26,19 +27,12 @@ use quorate_kv::{Caller, Identity, Reader};
 use quorate_member::metrics::Metrics;
 use quorate_member::{Handle, Limits, MemberStatus, Phase, RequestError};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-/// The blocking threads per server thread for expensive responses, such as large lists and hashes.
-pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
-
-/// The maximum number of expensive responses that are built concurrently for one client. It is half
-/// of the threads, so that one client cannot starve the others.
-pub(super) const LONG_ANSWERS_MAX: usize = LONG_ANSWER_THREADS_MAX / 2;
 
 /// The most concurrent snapshot downloads. Each one keeps compaction from freeing disk space.
 const SNAPSHOTS_MAX: usize = 4;
@@ -142,8 +136,7 @@ pub struct Service {
     pub(super) admission: Admission,
     /// The random source for tokens and salts.
     pub(super) rng: Mutex<Box<dyn Rng>>,
-    /// Limits concurrent password hashing, which unauthenticated clients can trigger.
-    pub(super) hashing: Arc<Semaphore>,
+    pub(super) logins: Mutex<Logins>,
     /// Caches bcrypt checks of the passwords that the operator repeatedly declares. It maps a user
     /// to a digest of the password and the stored hash, and to the hash that the user should have.
     pub(super) compared: Mutex<BTreeMap<String, ([u8; 32], String)>>,
@@ -165,8 +158,7 @@ pub struct Service {
     /// The cost of the smallest write that was rejected for lack of space and would still be
     /// rejected, or `u64::MAX` if there is none.
     pub(super) refused_bytes: AtomicU64,
-    /// Bounds how much writes in flight may grow the in-memory state, with one permit per byte.
-    pub(super) growing: Semaphore,
+    pub(super) write_window: Mutex<WriteWindow>,
     /// Whether the last write found the memory full, so that only transitions are logged.
     pub(super) was_memory_full: AtomicBool,
     /// The request counters by client API version, in the order of [`ApiVersion::LABELS`].
@@ -187,7 +179,7 @@ impl Service {
         Arc::new(Self {
             admission: Admission::new(&config, &clock, &metrics.server.evictions),
             rng: Mutex::new(rng),
-            hashing: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
+            logins: Mutex::default(),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             compared: Mutex::default(),
             hub: Mutex::default(),
@@ -203,7 +195,7 @@ impl Service {
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),
             refused_bytes: AtomicU64::new(u64::MAX),
-            growing: Semaphore::new(growth_bytes_max(config.limits.state_bytes) as usize),
+            write_window: Mutex::new(WriteWindow::new(&config.limits)),
             was_memory_full: AtomicBool::new(false),
             config,
             handle: GatedHandle::new(handle),
@@ -215,6 +207,7 @@ impl Service {
 
     /// Creates a client that acts as `caller` and has a separate share of the memory budgets.
     pub fn client(self: &Arc<Self>, caller: Caller) -> Client {
+        let shares = self.admission.connect(&caller);
         Client {
             service: Arc::clone(self),
             credentials: match &caller.identity {
@@ -228,13 +221,12 @@ impl Service {
             has_bad_token: false,
             is_read_only: false,
             caller,
-            received: Share::new(&self.admission.received),
-            unsent: Share::new(&self.admission.unsent),
-            watching: Share::new(&self.admission.watching),
-            events: Share::new(&self.admission.events),
-            requests: Arc::default(),
+            received: Share::new(&self.admission.received, &shares.party),
+            unsent: Share::new(&self.admission.unsent, &shares.party),
+            watching: Share::new(&self.admission.watching, &shares.party),
+            events: Share::new(&self.admission.events, &shares.party),
+            shares,
             token: None,
-            long_answers: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
             tenant: Arc::default(),
             dismissal: Arc::default(),
             is_metered: true,
@@ -345,11 +337,9 @@ pub struct Client {
     pub(super) watching: Arc<Share>,
     /// This connection's share of the memory budget for queued watch events.
     pub(super) events: Arc<Share>,
-    /// The number of this connection's requests in flight.
-    pub(super) requests: Arc<AtomicUsize>,
+    pub(crate) shares: Arc<Shares>,
     /// The token that `credentials` come from. It can expire while a stream is open.
     pub(super) token: Option<Arc<[u8]>>,
-    pub(super) long_answers: Arc<Semaphore>,
     /// The state of this connection's keyspace, set by the first request that is confined to one.
     pub(super) tenant: Arc<OnceLock<Arc<Tenant>>>,
     /// Canceled when this connection's keyspace has left this cluster.
@@ -378,7 +368,7 @@ impl Client {
     /// Returns the same client for calls whose responses are small or already reserved. They never
     /// wait for memory or for a rate limit.
     pub(super) fn unbudgeted(&self) -> Self {
-        let unlimited = Share::new(&self.service.admission.unlimited);
+        let unlimited = Share::new(&self.service.admission.unlimited, &self.shares.party);
         Self {
             unsent: Arc::clone(&unlimited),
             watching: unlimited,
@@ -407,22 +397,26 @@ impl Client {
         }
     }
 
-    /// Runs slow work on a blocking thread, within a concurrency limit per connection or keyspace.
+    /// Runs slow work on a blocking thread, when it is this client's turn.
     pub(crate) async fn offload<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let turns = self
-            .tenant
-            .get()
-            .map_or(&self.long_answers, |it| &it.long_answers);
-        let turn = Arc::clone(turns).acquire_owned().await;
+        self.offload_sized(PIECE_BYTES as u64, work).await
+    }
+
+    /// Like [`Client::offload`], for work that reads about `bytes`. Smaller work goes first.
+    pub(super) async fn offload_sized<T: Send + 'static>(
+        &self,
+        bytes: u64,
+        work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        let turn = self.shares.threads.turn(bytes).await;
         let done = offload(move || {
             // Hold the permit until the work ends, even if the client has stopped waiting.
             let _turn = turn;
             work()
         });
-        // `None` means that the runtime is shutting down, because a panic stops the process.
         done.await.unwrap_or(Err(errors::STOPPED))
     }
 }

@@ -7,20 +7,18 @@
 //!
 //! The memory for applying a write does not depend on this module.
 
-use super::budget::ROOM_TIMEOUT;
+use super::budget::Held;
 use super::call::{Client, Service};
 use super::errors::{self, Code, Status};
 use super::keyspace::{Pending, Scope};
 use super::kv::propose;
-use quorate_base::env::within;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::{Op, Reader, Response, Revision, copies, quota};
 use quorate_storage::space::is_short;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The most copies that a member has in flight. A write with more of them runs alone.
-const IN_FLIGHT_MAX: u32 = 64;
+/// The most copies that a member has in flight, besides those of one large write.
+pub(super) const IN_FLIGHT_MAX: usize = 64;
 /// The most that one write may copy, because no other write is applied in the meantime. It is
 /// etcd's default quota.
 const WRITE_BYTES_MAX: u64 = 2 << 30;
@@ -28,24 +26,13 @@ const WRITE_BYTES_MAX: u64 = 2 << 30;
 const BACKUP_BUFFERS: u64 = 4;
 
 /// The copies that this member has admitted, and has not applied yet.
+#[derive(Default)]
 pub(super) struct Copies {
-    slots: Semaphore,
     pending_bytes: AtomicU64,
     /// The number of writes that have released their space without a known outcome.
     abandoned: AtomicU64,
     /// How many of those have since been applied or lost.
     settled: AtomicU64,
-}
-
-impl Default for Copies {
-    fn default() -> Self {
-        Self {
-            slots: Semaphore::new(IN_FLIGHT_MAX as usize),
-            pending_bytes: AtomicU64::new(0),
-            abandoned: AtomicU64::new(0),
-            settled: AtomicU64::new(0),
-        }
-    }
 }
 
 /// Counts a write's copies toward the quotas until it is dropped.
@@ -54,7 +41,7 @@ struct Copying<'a> {
     abandoned: Option<&'a AtomicU64>,
     _in_cluster: Reserved<'a>,
     _in_keyspace: Option<Pending>,
-    _slots: SemaphorePermit<'a>,
+    _slots: Held,
 }
 
 impl Drop for Copying<'_> {
@@ -83,7 +70,7 @@ pub(super) async fn propose_copies(
     scope: &Scope,
     op: Op,
 ) -> Result<(Revision, Response), Status> {
-    let mut copying = client.service.reserve_copies(scope, &op).await?;
+    let mut copying = client.service.reserve_copies(client, scope, &op).await?;
     let applied = propose(client, op).await?;
     copying.abandoned = None;
     Ok(applied)
@@ -103,16 +90,18 @@ impl Service {
         }
     }
 
-    async fn reserve_copies(&self, scope: &Scope, op: &Op) -> Result<Copying<'_>, Status> {
+    async fn reserve_copies(
+        &self,
+        client: &Client,
+        scope: &Scope,
+        op: &Op,
+    ) -> Result<Copying<'_>, Status> {
         let count = copies::count(op);
         // A member that lags would measure outdated values.
         self.handle.read_barrier().await?;
         let copies = &self.copies;
-        let slots = (copies.slots).acquire_many(count.min(IN_FLIGHT_MAX.into()) as u32);
-        let slots = within(&*self.clock, ROOM_TIMEOUT, slots).await;
-        let _slots = slots
-            .and_then(Result::ok)
-            .ok_or(errors::TOO_MANY_REQUESTS)?;
+        let slots = client.shares.copies.wait(count as usize).await;
+        let _slots = slots.ok_or(errors::TOO_MANY_REQUESTS)?;
         self.settle_abandoned_copies().await?;
         let reader = self.reader()?;
         let bytes = reader.copied_bytes(op);

@@ -4,6 +4,7 @@
 //! uses only ordinary client calls and the same keys as etcd's client libraries, so both kinds of
 //! contender share one queue.
 
+use super::budget::Held;
 use super::call::{Call, Client, Service, Terms};
 use super::errors::{self, Code, Status};
 use super::permissions::ServedBy;
@@ -47,6 +48,7 @@ struct Contender {
     name: Bytes,
     value: Bytes,
     claim: Claim,
+    _held: Held,
 }
 
 impl Contender {
@@ -157,6 +159,7 @@ impl Call<'_> {
         value: Bytes,
     ) -> Result<(Revision, Claim), Status> {
         self.check_stays(ServedBy::Voters, false)?;
+        let _held = self.client.admit_stream()?;
         let lease = if lease == LeaseId(0) {
             self.grant(lease, DEFAULT_TTL).await?.1
         } else {
@@ -165,6 +168,7 @@ impl Call<'_> {
         let sign = if lease.0 < 0 { "-" } else { "" };
         let suffix = format!("/{sign}{:x}", lease.0.unsigned_abs());
         let contender = Contender {
+            _held,
             client: self.client.clone(),
             terms: self.terms,
             name: Bytes::copy_from_slice(name),

@@ -309,11 +309,15 @@ async fn read_txn(
 }
 
 pub(super) async fn propose(client: &Client, op: Op) -> Result<(Revision, Response), Status> {
-    let _growing = client.service.admit_growth(&op).await?;
-    let handle = &client.service.handle;
-    let applied = handle
-        .propose_as(client.author(), client.credentials.clone(), op)
+    let service = &client.service;
+    let (held, proposed) = client.enter_window(&op).await?;
+    service.check_growth(&op)?;
+    let credentials = client.credentials.clone();
+    let applied = service
+        .handle
+        .propose_as(client.author(), credentials, op, Some(Box::new(held)))
         .await?;
+    service.adjust_window(proposed);
     Ok((applied.revision, applied.result?))
 }
 

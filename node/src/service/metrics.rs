@@ -100,7 +100,7 @@ impl Service {
                 in_use_bytes,
                 quota_bytes,
             } => in_use_bytes >= quota_bytes / 10 * 9,
-            Shortage::Disk { .. } | Shortage::Memory(_) => true,
+            Shortage::Disk { .. } | Shortage::Memory(_) | Shortage::Process { .. } => true,
         };
         let shortage = self
             .shortage_for(1)
@@ -108,7 +108,7 @@ impl Service {
         let full = shortage.map(|shortage| match shortage {
             Shortage::Quota { .. } => "quota",
             Shortage::Disk { .. } => "volume",
-            Shortage::Memory(_) => "memory",
+            Shortage::Memory(_) | Shortage::Process { .. } => "memory",
         });
         for resource in ["quota", "volume", "memory"] {
             let is_full = full == Some(resource);

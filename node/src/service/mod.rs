@@ -17,7 +17,7 @@
 //!
 //! Reading order: `call`, `kv`, `response`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
 //! `history`, `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `gate`,
-//! `serving`, `overload`, `space`, `copies`, `budget`.
+//! `serving`, `overload`, `space`, `copies`, `write_window`, `logins`, `budget`.
 //!
 //! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
@@ -39,6 +39,7 @@ mod inspect;
 mod keyspace;
 mod kv;
 mod lease;
+mod logins;
 mod maintenance;
 mod metrics;
 mod overload;
@@ -52,10 +53,10 @@ mod snapshot;
 mod space;
 mod timers;
 mod watch;
+mod write_window;
 
 pub use admin::Changed;
 pub use auth::Password;
-pub(crate) use call::LONG_ANSWER_THREADS_MAX;
 pub use call::{ApiVersion, Call, Client, Config, Service, Terms};
 pub use election::Claim;
 pub use errors::{Code, Status};
@@ -64,6 +65,7 @@ pub use inspect::{ListedClaim, ListedLease, Rights};
 pub(crate) use keyspace::Listed;
 pub use maintenance::Standing;
 pub(crate) use metrics::Open;
+pub(crate) use overload::{Headroom, Pressure, Shares};
 pub use range_stream::Pages;
 pub use response::{List, Lists, Piece};
 pub use serving::Movable;

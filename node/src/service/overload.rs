@@ -1,137 +1,280 @@
-//! Admission control. It admits only as many requests as this member can hold in memory.
+//! Admission control: the budgets of this member, and how their limits follow its free memory.
 //!
 //! Must not know: what a request does.
 
-use super::budget::{Budget, SMALL_BYTES};
-use super::call::Config;
+use super::budget::{Accounts, Budget, ClientName, Held, Party, Resource, Share};
+use super::call::{Client, Config, Service};
 use super::errors::{self, Status};
+use super::{copies, write_window};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
+use quorate_kv::keyspace::Keyspace;
+use quorate_kv::{Caller, Identity};
 use quorate_member::Limits;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use tokio::sync::Notify;
 
-/// The requests that a connection may always have in flight, so that others cannot starve it.
-const ALLOWED_REQUESTS: usize = 8;
+/// The memory of an open stream or a waiting lock call, without its watchers.
+const STREAM_BYTES: usize = 15 << 10;
+/// Requests and streams may each borrow the state's unused memory divided by this number.
+const BORROWED_PARTS: u64 = 4;
+/// A connection has plenty of room if its share can grow by the budget divided by this number.
+const PLENTY_PARTS: usize = 4;
+/// While memory is short, the budgets for it are divided by this number.
+const SHORT_PARTS: usize = 4;
 
 pub(super) struct Admission {
-    /// Beyond these limits, a request is rejected with `too many requests`, and has no effect.
-    limits: Limits,
-    requests: AtomicUsize,
-    /// The total size of the requests in flight whose body arrived in a single chunk.
-    bytes: AtomicUsize,
-    /// The budget for requests that arrive in several pieces.
+    pub(super) accounts: Accounts,
+    requests: Arc<Budget>,
     pub(super) received: Arc<Budget>,
-    /// The budget for unsent responses that are larger than `SMALL_BYTES`.
     pub(super) unsent: Arc<Budget>,
     pub(super) watching: Arc<Budget>,
-    /// The budget for queued watch events. A watcher that exceeds it reads the history instead.
     pub(super) events: Arc<Budget>,
-    /// An unlimited budget for small responses that must never wait, such as a lock's own reads.
+    pub(super) writes: Arc<Budget>,
+    copies: Arc<Budget>,
+    threads: Arc<Budget>,
+    pub(super) hashing: Arc<Budget>,
     pub(super) unlimited: Arc<Budget>,
+    calls: AtomicUsize,
+    /// The total size of the requests in flight whose body arrived in a single chunk.
+    call_bytes: AtomicUsize,
+    /// The measured memory of the process, or 0 if it is not measured.
+    resident_bytes: AtomicU64,
+    critical: Notify,
 }
 
-/// The admission slot of one request, which is released on drop.
+/// A connection's shares of the budgets for its calls.
+pub(crate) struct Shares {
+    pub(crate) party: Arc<Party>,
+    pub(crate) requests: Arc<Share>,
+    pub(crate) writes: Arc<Share>,
+    pub(super) copies: Arc<Share>,
+    pub(super) threads: Arc<Share>,
+    calls: AtomicUsize,
+}
+
+impl Shares {
+    /// Returns the number of this connection's calls that are admitted and have no result yet.
+    pub(crate) fn calls(&self) -> usize {
+        self.calls.load(Ordering::Relaxed)
+    }
+}
+
+/// The admission of one request, which is released on drop.
 pub(super) struct Admitted<'a> {
-    admission: &'a Admission,
-    of_connection: &'a AtomicUsize,
-    bytes: usize,
+    client: &'a Client,
+    held: Held,
+}
+
+/// The room that a connection has for more requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Headroom {
+    Plenty,
+    /// Others hold much of the budget, but this client could still double its requests.
+    Some,
+    /// The connection should be slowed down, before its requests are rejected.
+    Little,
+}
+
+/// How close the measured memory of the process is to its limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Pressure {
+    None,
+    /// The budgets for memory and the connection limit shrink.
+    Short,
+    /// In addition, the state must not grow, and the heaviest client loses connections.
+    Critical,
+}
+
+impl Pressure {
+    const fn of(resident_bytes: u64, limits: &Limits) -> Self {
+        let free_bytes = limits.memory_bytes.saturating_sub(resident_bytes);
+        let buffer_bytes = limits.memory_bytes - limits.state_bytes;
+        if free_bytes < buffer_bytes / 8 {
+            Self::Critical
+        } else if free_bytes < buffer_bytes / 3 {
+            Self::Short
+        } else {
+            Self::None
+        }
+    }
+}
+
+/// Returns the budgets for requests, bodies, responses, streams and events, in that order.
+const fn memory_budgets(limits: &Limits) -> [usize; 5] {
+    [
+        limits.request_bytes,
+        limits.received_bytes,
+        limits.unsent_bytes,
+        limits.watching_bytes / 4 * 3,
+        limits.watching_bytes / 4,
+    ]
 }
 
 impl Admission {
     pub(super) fn new(config: &Config, clock: &Arc<dyn Clock>, evictions: &IntCounter) -> Self {
-        let evicting =
-            |bytes_max| Budget::counting(bytes_max, Arc::clone(clock), Some(evictions.clone()));
+        let budget = |resource, limit| Budget::new(resource, limit, clock, evictions);
+        let [requests, received, unsent, watching, events] = memory_budgets(&config.limits);
         Self {
-            limits: config.limits,
-            requests: AtomicUsize::new(0),
-            bytes: AtomicUsize::new(0),
-            received: evicting(config.limits.received_bytes),
-            watching: Budget::new(config.limits.watching_bytes / 4 * 3, Arc::clone(clock)),
-            events: Budget::new(config.limits.watching_bytes / 4, Arc::clone(clock)),
-            unlimited: Budget::new(usize::MAX, Arc::clone(clock)),
-            unsent: evicting(config.limits.unsent_bytes),
+            accounts: Accounts::default(),
+            requests: budget(Resource::Requests, requests),
+            received: budget(Resource::Received, received),
+            unsent: budget(Resource::Unsent, unsent),
+            watching: budget(Resource::Watching, watching),
+            events: budget(Resource::Events, events),
+            writes: budget(Resource::Writes, write_window::bytes_min(&config.limits)),
+            copies: budget(Resource::Copies, copies::IN_FLIGHT_MAX),
+            threads: budget(Resource::Threads, config.limits.threads + 3),
+            hashing: budget(Resource::Hashing, config.limits.threads / 2 + 2),
+            unlimited: budget(Resource::Unlimited, usize::MAX),
+            calls: AtomicUsize::new(0),
+            call_bytes: AtomicUsize::new(0),
+            resident_bytes: AtomicU64::new(0),
+            critical: Notify::new(),
         }
     }
 
-    /// Admits a request of `bytes`, which is 0 if its memory is accounted for elsewhere.
-    pub(super) fn enter<'a>(
-        &'a self,
-        of_connection: &'a AtomicUsize,
-        bytes: usize,
-    ) -> Result<Admitted<'a>, Status> {
-        let is_allowed = of_connection.fetch_add(1, Ordering::Relaxed) < ALLOWED_REQUESTS
-            && bytes <= SMALL_BYTES;
-        let requests = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
-        let total = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let admitted = Admitted {
-            admission: self,
-            of_connection,
-            bytes,
-        };
-        if !is_allowed
-            && (requests > self.limits.requests || total > self.limits.small_request_bytes)
-        {
-            return Err(errors::TOO_MANY_REQUESTS);
-        }
-        Ok(admitted)
+    pub(super) fn connect(&self, caller: &Caller) -> Arc<Shares> {
+        let party = self.accounts.connect(ClientName::of(caller, None));
+        Arc::new(Shares {
+            requests: Share::new(&self.requests, &party),
+            writes: Share::new(&self.writes, &party),
+            copies: Share::new(&self.copies, &party),
+            threads: Share::new(&self.threads, &party),
+            calls: AtomicUsize::new(0),
+            party,
+        })
     }
 
     /// Returns the number of requests in flight, and the total bytes received for requests.
     pub(super) fn inflight(&self) -> (usize, usize) {
         (
-            self.requests.load(Ordering::Relaxed),
-            self.bytes.load(Ordering::Relaxed) + self.received.held(),
+            self.calls.load(Ordering::Relaxed),
+            self.call_bytes.load(Ordering::Relaxed) + self.received.held(),
         )
+    }
+}
+
+impl Client {
+    /// Admits a request of `bytes`, which is 0 if its memory is accounted for elsewhere.
+    pub(super) fn admit_request(&self, bytes: usize) -> Result<Admitted<'_>, Status> {
+        let held = self.shares.requests.hold(Limits::REQUEST_BYTES + bytes);
+        let held = held.ok_or(errors::TOO_MANY_REQUESTS)?;
+        let admission = &self.service.admission;
+        self.shares.calls.fetch_add(1, Ordering::Relaxed);
+        admission.calls.fetch_add(1, Ordering::Relaxed);
+        admission.call_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(Admitted { client: self, held })
+    }
+
+    /// Reserves the memory of a call that stays open indefinitely.
+    pub(crate) fn admit_stream(&self) -> Result<Held, Status> {
+        let reader = self.service.handle.reader_for_status();
+        let keyspace = reader.and_then(|reader| reader.keyspace_of(self.credentials.as_ref()));
+        self.identify(keyspace.as_deref());
+        let held = self.watching.hold(STREAM_BYTES);
+        held.ok_or(errors::TOO_MANY_REQUESTS)
+    }
+
+    /// Charges this connection to the caller from now on, unless the caller is anonymous.
+    pub(super) fn identify(&self, keyspace: Option<&Keyspace>) {
+        if self.caller.identity != Identity::Anonymous {
+            let name = ClientName::of(&self.caller, keyspace);
+            let accounts = &self.service.admission.accounts;
+            accounts.assign(&self.shares.party, name);
+        }
+    }
+
+    /// Returns how much room this connection has for more requests.
+    pub(crate) fn headroom(&self) -> Headroom {
+        let requests = &self.shares.requests;
+        if requests.has_room(self.service.admission.requests.limit() / PLENTY_PARTS) {
+            Headroom::Plenty
+        } else if requests.has_room(requests.held_by_client()) {
+            Headroom::Some
+        } else {
+            Headroom::Little
+        }
     }
 }
 
 impl Drop for Admitted<'_> {
     fn drop(&mut self) {
-        self.of_connection.fetch_sub(1, Ordering::Relaxed);
-        self.admission.requests.fetch_sub(1, Ordering::Relaxed);
-        self.admission
-            .bytes
-            .fetch_sub(self.bytes, Ordering::Relaxed);
+        let admission = &self.client.service.admission;
+        let bytes = self.held.bytes() - Limits::REQUEST_BYTES;
+        self.client.shares.calls.fetch_sub(1, Ordering::Relaxed);
+        admission.calls.fetch_sub(1, Ordering::Relaxed);
+        admission.call_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_base::env::real::SystemClock;
+impl Service {
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.config.limits
+    }
 
-    #[test]
-    fn admission_rejects_excess_requests_and_frees_slots_on_drop() {
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let config = Config::of(
-            &crate::config::NodeConfig::managed("solo", "unused"),
-            Limits::default(),
-        );
-        let admission = Admission::new(&config, &clock, &IntCounter::new("a", "a").unwrap());
-        let (busy, quiet) = (AtomicUsize::new(ALLOWED_REQUESTS), AtomicUsize::new(0));
-        let first = admission
-            .enter(&busy, config.limits.small_request_bytes - 1)
-            .unwrap();
-        assert_eq!(
-            admission.enter(&busy, 2).err(),
-            Some(errors::TOO_MANY_REQUESTS)
-        );
-        assert_eq!(
-            admission.inflight(),
-            (1, config.limits.small_request_bytes - 1)
-        );
-        drop(first);
-        assert_eq!(admission.inflight(), (0, 0));
-        let all: Vec<_> = (0..config.limits.requests)
-            .map(|_| admission.enter(&busy, 0).unwrap())
-            .collect();
-        assert_eq!(
-            admission.enter(&busy, 0).err(),
-            Some(errors::TOO_MANY_REQUESTS)
-        );
-        assert!(admission.enter(&quiet, 100).is_ok());
-        drop(all);
-        assert_eq!(admission.inflight(), (0, 0));
+    pub(super) fn resident_bytes(&self) -> u64 {
+        self.admission.resident_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn pressure(&self) -> Pressure {
+        Pressure::of(self.resident_bytes(), &self.own_limits())
+    }
+
+    /// Waits for the next measurement that finds [`Pressure::Critical`].
+    pub(crate) async fn memory_is_critical(&self) {
+        self.admission.critical.notified().await;
+    }
+
+    /// Adjusts the budgets to the size of the state, and to the measured memory of the process.
+    pub(crate) fn follow_memory(&self, resident_bytes: u64) {
+        let admission = &self.admission;
+        admission
+            .resident_bytes
+            .store(resident_bytes, Ordering::Relaxed);
+        let is_short = self.pressure() >= Pressure::Short;
+        self.metrics
+            .server
+            .memory_pressure
+            .set(self.pressure() as i64);
+        self.logins.lock().expire(self.now_ms());
+        if self.pressure() == Pressure::Critical {
+            admission.critical.notify_waiters();
+        }
+        let lent = (self.unused_state_bytes() / BORROWED_PARTS) as usize;
+        let budgets = [
+            (&admission.requests, lent),
+            (&admission.received, 0),
+            (&admission.unsent, 0),
+            (&admission.watching, lent),
+            (&admission.events, 0),
+        ];
+        for ((budget, lent), own) in budgets.into_iter().zip(memory_budgets(self.limits())) {
+            // A client that has borrowed much must not leave others with nothing as the state grows.
+            let kept = budget.limit().min(budget.held() + own / 8);
+            budget.set_strict(is_short);
+            budget.set_limit(match is_short {
+                true => own / SHORT_PARTS,
+                false => kept.max(own + lent.min(3 * own)),
+            });
+        }
+    }
+
+    /// Returns the part of the state's budget that the state does not use.
+    fn unused_state_bytes(&self) -> u64 {
+        let state_bytes = self.own_limits().state_bytes;
+        let reader = self.handle.reader_for_status();
+        reader.map_or(0, |reader| {
+            state_bytes.saturating_sub(reader.memory().bytes)
+        })
+    }
+
+    /// Returns the part of the state's budget that is neither used nor borrowed.
+    pub(super) fn spare_bytes(&self) -> u64 {
+        let [requests, _, _, watching, _] = memory_budgets(self.limits());
+        let borrowed = self.admission.requests.held().saturating_sub(requests)
+            + self.admission.watching.held().saturating_sub(watching);
+        self.unused_state_bytes().saturating_sub(borrowed as u64)
     }
 }

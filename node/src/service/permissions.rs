@@ -408,9 +408,7 @@ impl<'a> Call<'a> {
         if self.terms.needs_leader && service.lacks_leader() {
             return Err(errors::NO_LEADER);
         }
-        service
-            .admission
-            .enter(&self.client.requests, self.terms.bytes)
+        self.client.admit_request(self.terms.bytes)
     }
 
     /// Admits a stream. Returns a future that ends it if it requires a leader and has none.

@@ -18,6 +18,14 @@ pub(super) const SHORT: Weight = Weight {
     bytes: 256 << 10,
     ..Weight::MAX
 };
+/// The largest response that is read inline for a client with [`BUSY_BYTES`] of unsent responses.
+/// A flood of short lists would otherwise occupy the server thread without joining any queue.
+const SHORT_WHILE_BUSY: Weight = Weight {
+    keys: 32,
+    bytes: 32 << 10,
+    ..Weight::MAX
+};
+const BUSY_BYTES: usize = 1 << 20;
 /// The target size of one chunk of a large response. Its last pair or event may exceed it.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 
@@ -152,8 +160,9 @@ impl<'a> Call<'a> {
         let client = self.client;
         stopwatch.enter(Phase::Room);
         let mut weight = unread.weigh(SHORT)?;
-        let is_short = weight.is_within(SHORT);
-        if !is_short {
+        let is_busy = client.unsent.held_by_client() > BUSY_BYTES;
+        let is_short = weight.is_within(if is_busy { SHORT_WHILE_BUSY } else { SHORT });
+        if !weight.is_within(SHORT) {
             (weight, unread) = client
                 .offload(move || Ok((unread.weigh(Weight::MAX)?, unread)))
                 .await?;
@@ -190,7 +199,9 @@ impl<'a> Call<'a> {
         let (made, lists) = if is_short {
             work()
         } else {
-            client.offload(work).await
+            client
+                .offload_sized(weight.bytes.min(whole_bytes_max as u64), work)
+                .await
         }?;
         if let Some(wanted) = self.lists.filter(|_| is_in_pieces) {
             assert!(wanted.set(lists).is_ok(), "a call has one response");

@@ -3,20 +3,16 @@
 //! The member that serves a write checks it before the proposal. Applying never rejects a command
 //! for space, because every member must reach the same state.
 
-use super::budget::ROOM_TIMEOUT;
 use super::call::Service;
 use super::errors::{self, Status};
-use quorate_base::env::within;
+use super::overload::Pressure;
 use quorate_kv::{Alarm, AlarmKind, Op, memory, quota};
 use quorate_member::Limits;
 use std::sync::atomic::Ordering;
-use tokio::sync::SemaphorePermit;
 
 /// The state may exceed its memory limit by two margins, each the limit divided by this number: one
 /// for writes in flight, and one for deleted keys that only the next compaction can free.
 const SLACK_PARTS: u64 = 16;
-/// One member's writes in flight may fill at most the log buffer's size divided by this number.
-const LOG_PARTS: u64 = 6;
 /// One response may always have this much memory.
 const RESPONSE_BYTES_MIN: u64 = 24 << 20;
 
@@ -39,6 +35,15 @@ pub enum Shortage {
         .0.state_bytes >> 20, .0.member_id, .0.memory_bytes >> 20
     )]
     Memory(MemoryLimit),
+    #[error(
+        "quorate: this member uses {} MiB of its memory limit of {} MiB: find the heaviest client \
+         with `quorate top`, or raise the limit",
+        .resident_bytes >> 20, .memory_bytes >> 20
+    )]
+    Process {
+        resident_bytes: u64,
+        memory_bytes: u64,
+    },
 }
 
 /// The memory limit of the member that has the least memory.
@@ -89,33 +94,11 @@ impl Service {
         Err(errors::NO_SPACE)
     }
 
-    /// Waits until `op` fits into the limit for writes in flight. Unapplied writes are not in the
-    /// state's memory usage, so any number of them could otherwise pass the memory check together.
-    /// The limit also keeps a burst of large values from overflowing the leader's buffers.
-    pub(super) async fn admit_growth(
-        &self,
-        op: &Op,
-    ) -> Result<Option<SemaphorePermit<'_>>, Status> {
-        let (limits, growth_bytes) = (&self.config.limits, memory::growth(op));
-        if growth_bytes == 0 {
-            return Ok(None);
-        }
-        let all = u64::from(growth_bytes_max(limits.state_bytes));
-        let for_payload =
-            all.saturating_mul(quota::cost(op)) / (limits.log_bytes as u64 / LOG_PARTS);
-        let share = growth_bytes.max(for_payload).min(all) as u32;
-        let permit = if let Ok(permit) = self.growing.try_acquire_many(share) {
-            Some(permit)
-        } else {
-            let waited = within(&*self.clock, ROOM_TIMEOUT, self.growing.acquire_many(share));
-            Box::pin(waited)
-                .await
-                .ok_or(errors::TOO_MANY_REQUESTS)?
-                .ok()
-        };
-        match self.memory_shortage() {
-            Some(_) => Err(errors::NO_SPACE),
-            None => Ok(permit),
+    /// Rejects a write that would grow a full state. It must have its place in the write window.
+    pub(super) fn check_growth(&self, op: &Op) -> Result<(), Status> {
+        match memory::growth(op) > 0 && self.memory_shortage().is_some() {
+            true => Err(errors::NO_SPACE),
+            false => Ok(()),
         }
     }
 
@@ -187,11 +170,17 @@ impl Service {
                 false => tracing::info!("there is enough memory again: writes are accepted"),
             }
         }
+        if !is_full && self.pressure() == Pressure::Critical {
+            return Some(Shortage::Process {
+                resident_bytes: self.resident_bytes(),
+                memory_bytes: self.own_limits().memory_bytes,
+            });
+        }
         is_full.then_some(Shortage::Memory(limit))
     }
 
     /// Returns the budgets for the present memory limit. Only that of the state follows a change.
-    fn own_limits(&self) -> Limits {
+    pub(super) fn own_limits(&self) -> Limits {
         self.handle.resized().unwrap_or(self.config.limits)
     }
 
@@ -222,14 +211,8 @@ impl Service {
     /// Returns the most memory that one response may hold. It includes the state's unused memory,
     /// which only one oversized response can borrow at a time.
     pub(super) fn response_bytes_max(&self) -> u64 {
-        let limits = &self.config.limits;
-        let used_bytes = self
-            .handle
-            .reader_for_status()
-            .map_or(0, |reader| reader.memory().bytes);
-        let unused_bytes = self.own_limits().state_bytes.saturating_sub(used_bytes);
         RESPONSE_BYTES_MIN
-            .max(limits.unsent_bytes as u64)
-            .saturating_add(unused_bytes)
+            .max(self.config.limits.unsent_bytes as u64)
+            .saturating_add(self.spare_bytes())
     }
 }

@@ -53,7 +53,7 @@ pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure>
     }
 }
 
-fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
+fn run(mut options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     // Huge pages double a member's memory under load, and zeroing them cancels their speedup. If a
     // sandbox denies this call, the member only uses more memory.
     #[cfg(target_os = "linux")]
@@ -67,6 +67,7 @@ fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     }
     // The member runs its heavy work on dedicated threads. This thread only waits for signals.
     let runtime = crate::runtime()?;
+    options.owns_process = true;
     match runtime.block_on(quorate_node::run_with(options)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) if error.exit_code() == 4 => {

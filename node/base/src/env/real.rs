@@ -8,7 +8,7 @@ mod memory;
 mod network;
 mod platform;
 
-pub use memory::{exact_memory_limit, machine_memory, memory_limit};
+pub use memory::{exact_memory_limit, machine_memory, memory_limit, resident_memory};
 pub use network::RealNetwork;
 pub use platform::set_user_timeout;
 

@@ -12,9 +12,10 @@ use super::locks::{Condvar, Mutex};
 use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 /// A handle to a spawned thread. Dropping it detaches the thread.
@@ -55,7 +56,15 @@ impl Thread {
     }
 }
 
-/// Runs blocking `work` on another thread. Returns `None` if the runtime is shutting down.
+/// The process has one pool of blocking threads, so that it has no more than it uses at one time.
+static POOL: LazyLock<Runtime> = LazyLock::new(|| {
+    let pool = Builder::new_current_thread()
+        .thread_name("offloaded")
+        .build();
+    pool.expect("a runtime without drivers opens nothing")
+});
+
+/// Runs blocking `work` on another thread. Returns `None` if that thread does not complete it.
 pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     #[cfg(feature = "sim")]
     if simulated::scheduler().is_some() {
@@ -63,7 +72,7 @@ pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
         spawn("offloaded", move || drop(result.send(work()))).ok()?;
         return done.await.ok();
     }
-    tokio::task::spawn_blocking(work).await.ok()
+    POOL.spawn_blocking(work).await.ok()
 }
 
 /// Blocks the current thread for `duration`, which is simulated time in a simulation.

@@ -180,12 +180,12 @@ impl Reads {
         let mut late = Vec::new();
         let mut leaderless = Vec::new();
         let limit = leaderless_ms_max.unwrap_or(ms_max);
-        let gone = self
-            .waiting
-            .extract_if(.., |read| read.since_ms + limit <= now_ms);
-        leaderless.extend(gone);
+        // Canceled reads must not fill the queue while it waits for a leader.
+        let is_over =
+            |read: &WaitingRead, ms| read.since_ms + ms <= now_ms || !read.reply.is_awaited();
+        leaderless.extend(self.waiting.extract_if(.., |read| is_over(read, limit)));
         for Round { reads, .. } in self.rounds.values_mut().chain(self.confirmed.values_mut()) {
-            late.extend(reads.extract_if(.., |read| read.since_ms + ms_max <= now_ms));
+            late.extend(reads.extract_if(.., |read| is_over(read, ms_max)));
         }
         self.finish(late, &Err(timeout.clone()));
         self.finish(leaderless, &Err(RequestError::NoLeader));
@@ -239,6 +239,15 @@ mod tests {
         assert!(answer.try_recv().is_err(), "the old round confirms nothing");
         reads.confirm(second, LogIndex(1), LogIndex(1), 700);
         assert_eq!(answer.try_recv().unwrap(), Ok(()));
+    }
+
+    #[test]
+    fn canceled_reads_are_dropped_before_their_timeout() {
+        let mut reads = Reads::default();
+        let _awaited = read(&mut reads);
+        drop(read(&mut reads));
+        reads.expire(1, 7000, None, &RequestError::NoLeader);
+        assert_eq!(reads.len(), 1);
     }
 
     #[test]

@@ -52,7 +52,7 @@ fn committed_command_with_too_many_items_is_rejected_by_every_member() {
         counter: 1 << 20,
     };
     let command = Command::new(request, txn_of(TXN_ITEMS_MAX + 1)).encode();
-    let response = cluster.block_on(handle.submit(request.counter, command));
+    let response = cluster.block_on(handle.submit(request.counter, command, None));
     assert_eq!(response.unwrap().result, Err(kv::Error::TooManyOps));
 
     for member in [leader, (leader + 2) % 3] {

@@ -54,13 +54,14 @@ async fn accept(
     ready: mpsc::Sender<io::Result<AdminStream>>,
     shutdown: &CancellationToken,
 ) {
-    let permits = ConnectionLimit::new(CONNECTIONS_MAX, shutdown.clone());
+    let evictions = context.metrics.server.evicted_connections.clone();
+    let permits = ConnectionLimit::new(CONNECTIONS_MAX, evictions, shutdown.clone());
     let mut pending = FuturesUnordered::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    if let Some(permit) = permits.take().await {
+                    if let Some(permit) = permits.take(None, false).await {
                         pending.push(greet(context, stream, permit));
                     }
                 }

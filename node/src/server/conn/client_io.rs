@@ -10,28 +10,26 @@
 //! Must not know: HTTP.
 
 use super::gather::{Gathered, OWN_BYTES_MAX};
+use super::inflow::Inflow;
 use crate::service::budget::Transfer;
 use bytes::{Buf, Bytes};
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 /// A buffer of at least this size is written without a copy, unless other output is waiting.
 const UNCOPIED_BYTES_MIN: usize = OWN_BYTES_MAX / 2;
 /// The HTTP/2 driver flushes after each payload of at least this size.
 const PAYLOAD_BYTES_MIN: usize = 1024;
-/// The most bytes to read before yielding, so that the connection's calls can consume them. h2
-/// would otherwise treat a burst of small frames as a flood.
-const READ_BYTES_MAX: usize = 48 << 10;
 
 pub struct ClientIo<S> {
     read: Bytes,
     /// Output of the HTTP driver that is not on the socket yet. `poll_flush` writes it.
     unsent: Gathered,
     sent: usize,
-    /// The bytes that were read since the reader last had to wait.
-    burst: usize,
+    inflow: Option<Arc<Inflow>>,
     postpones_flushes: bool,
     /// Whether the last write was a frame payload, so that more frames may follow immediately.
     expects_more: bool,
@@ -46,11 +44,19 @@ impl<S> ClientIo<S> {
             read,
             unsent: Gathered::default(),
             sent: 0,
-            burst: 0,
+            inflow: None,
             postpones_flushes: false,
             expects_more: false,
             sending,
             inner,
+        }
+    }
+
+    /// Reads only as much as `inflow` allows. Its owner must poll again when it allows more.
+    pub fn paced_by(self, inflow: &Arc<Inflow>) -> Self {
+        Self {
+            inflow: Some(Arc::clone(inflow)),
+            ..self
         }
     }
 
@@ -103,15 +109,21 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientIo<S> {
         task: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let burst = std::mem::take(&mut self.burst);
-        if burst >= READ_BYTES_MAX {
-            task.waker().wake_by_ref();
-            return Poll::Pending;
-        }
         if self.read.is_empty() {
+            let Self {
+                inflow: Some(inflow),
+                inner,
+                ..
+            } = &mut *self
+            else {
+                return Pin::new(&mut self.inner).poll_read(task, buffer);
+            };
+            if inflow.credit() == 0 {
+                return Poll::Pending;
+            }
             let before = buffer.filled().len();
-            ready!(Pin::new(&mut self.inner).poll_read(task, buffer))?;
-            self.burst = burst + buffer.filled().len() - before;
+            ready!(Pin::new(&mut inner.take(inflow.credit() as u64)).poll_read(task, buffer))?;
+            inflow.spend(buffer.filled().len() - before);
             return Poll::Ready(Ok(()));
         }
         let len = self.read.len().min(buffer.remaining());
@@ -159,12 +171,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientIo<S> {
 mod tests {
     use super::*;
     use crate::service::budget::{Budget, Share};
-    use quorate_base::env::real::SystemClock;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::AsyncWriteExt;
 
     fn client_io<S>(read: Bytes, inner: S) -> ClientIo<S> {
-        let budget = Budget::new(1000, std::sync::Arc::new(SystemClock::new()));
-        ClientIo::new(read, inner, Transfer::new(&Share::new(&budget)))
+        let budget = Budget::for_test(1000);
+        ClientIo::new(read, inner, Transfer::new(&Share::for_test(&budget)))
     }
 
     #[tokio::test]

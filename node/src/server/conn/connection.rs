@@ -1,8 +1,5 @@
 //! Serves one client connection: detects its HTTP version and drives all its requests.
 //!
-//! All streams of an HTTP/2 connection run in the connection's task. Responses that become ready
-//! together therefore share one write and one wake-up.
-//!
 //! May assume: the stream is connected and, with TLS, already decrypted. Any byte stream works.
 //!
 //! Must not know: what a request means.
@@ -12,8 +9,10 @@ use super::bdp::LazyPongs;
 use super::client_io::ClientIo;
 use super::connection_limit::Permit;
 use super::hold::hold;
+use super::http2;
+use super::inflow::Inflow;
 use super::receive::{Pieces, RequestBody, discard, receive};
-use crate::server::context::{CONCURRENT_STREAMS_MAX, Context};
+use crate::server::context::Context;
 use crate::server::grpc;
 use crate::server::grpc::frame::{send, send_patiently, while_open};
 use crate::server::grpc::methods::Rpc;
@@ -26,9 +25,9 @@ use crate::service::budget::{Held, SMALL_BYTES, Share, Transfer};
 use crate::service::{Client, Open, Status};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::StreamExt;
 use h2::server::SendResponse;
-use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
+use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header, request};
 use http_body::{Body, Frame};
 use http_body_util::{Either, Full, StreamBody};
@@ -43,10 +42,8 @@ use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::task::unconstrained;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -54,20 +51,12 @@ use tokio_util::sync::CancellationToken;
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The time within which a client must send its first bytes or complete its request headers.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The time that an evicted connection gets to send its GOAWAY frame.
-const GOAWAY_TIMEOUT: Duration = Duration::from_millis(100);
+pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a member that is behind checks whether a client still makes only local reads.
 const USAGE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The HTTP/2 receive windows of one stream and of one connection. Further data waits at the
-/// client.
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
-
-const HEADER_BYTES_MAX: u32 = 64 << 10;
+pub(super) const HEADER_BYTES_MAX: u32 = 64 << 10;
 
 const TOKEN: HeaderName = HeaderName::from_static("token");
 
@@ -98,7 +87,8 @@ pub struct Connection {
     pub repeats_calls: OnceLock<bool>,
     /// Set before a call is refused, so that a GOAWAY precedes the refusal.
     pub must_leave: AtomicBool,
-    unfinished: AtomicUsize,
+    pub inflow: Arc<Inflow>,
+    pub(super) unfinished: AtomicUsize,
 }
 
 impl Connection {
@@ -111,6 +101,7 @@ impl Connection {
             upgrade: OnceLock::new(),
             repeats_calls: OnceLock::new(),
             must_leave: AtomicBool::new(false),
+            inflow: Inflow::new(),
             unfinished: AtomicUsize::new(0),
             context,
         }
@@ -161,9 +152,14 @@ impl Connection {
     ) -> Result<Answers, Status> {
         let context = Arc::clone(&self.context);
         let client = self.client_of(&metadata).await.into_owned();
-        Streamed { context, client }
-            .open(rpc, &metadata, requests)
-            .await
+        let _held = client.admit_stream()?;
+        Streamed {
+            context,
+            client,
+            _held,
+        }
+        .open(rpc, &metadata, requests)
+        .await
     }
 
     pub fn unfinished(&self) -> Unfinished<'_> {
@@ -180,12 +176,13 @@ impl Drop for Unfinished<'_> {
     }
 }
 
-/// Serves a connection until it closes. On eviction or shutdown, started requests are finished.
+/// Serves a connection until it closes. Unless it is aborted, started requests are finished.
 pub async fn serve<S>(connection: Connection, mut io: S, permit: Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let _open = Open::new(connection.context.metrics.server.connections.clone());
+    permit.set_client(&connection.client);
     // A client that disconnects or stays silent is dropped without a response.
     let opened = async {
         let (protocol, mut read) = timeout(HEAD_TIMEOUT, sniff(&mut io)).await??;
@@ -208,18 +205,20 @@ where
                     }
                 }
                 Protocol::Http2 => {
-                    let io = LazyPongs::new(Authorities::new(io.postponing_flushes()));
-                    http2(&connection, io, &permit).await;
+                    let io = io.postponing_flushes().paced_by(&connection.inflow);
+                    let io = LazyPongs::new(Authorities::new(io));
+                    http2::serve(&connection, io, &permit).await;
                 }
             }
         };
         let dismissed = async {
             tokio::select! {
+                () = permit.aborted() => return,
                 _ = connection.client.dismissed() => {}
                 () = must_move(&connection, dismissal) => {}
             }
             permit.closing().cancel();
-            std::future::pending().await
+            permit.aborted().await;
         };
         tokio::select! {
             biased;
@@ -263,106 +262,7 @@ async fn sniff(io: &mut (impl AsyncRead + Unpin)) -> io::Result<(Protocol, Bytes
     }
 }
 
-fn http2_settings(streams: u32) -> h2::server::Builder {
-    let mut builder = h2::server::Builder::new();
-    builder
-        .initial_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_header_list_size(HEADER_BYTES_MAX)
-        .max_concurrent_streams(streams.clamp(1, CONCURRENT_STREAMS_MAX))
-        // Allow many resets, because clients cancel many calls at once when a deadline passes.
-        // `ClientIo` already limits how many frames are read before calls are accepted.
-        .max_pending_accept_reset_streams(CONCURRENT_STREAMS_MAX as usize)
-        // Remember reset streams, because data of a rejected request may still arrive. h2 counts
-        // data on an unknown stream as an error, and closes the connection after 1,024 errors.
-        .max_concurrent_reset_streams(CONCURRENT_STREAMS_MAX as usize)
-        .reset_stream_duration(HEAD_TIMEOUT);
-    builder
-}
-
-async fn http2(connection: &Connection, io: impl AsyncRead + AsyncWrite + Unpin, permit: &Permit) {
-    let config = &connection.context.config;
-    let builder = http2_settings(config.max_concurrent_streams);
-    let handshake = timeout(HEAD_TIMEOUT, builder.handshake::<_, Bytes>(io)).await;
-    let Ok(Ok(mut http)) = handshake else {
-        return;
-    };
-    let mut silent = pin!(ping_timed_out(http.ping_pong(), config.pings));
-    let mut exchanges = FuturesUnordered::new();
-    let mut closing = pin!(permit.closing().cancelled());
-    let mut is_closing = false;
-    let is_evicted = poll_fn(|task| {
-        loop {
-            let must_leave = connection.must_leave.load(Ordering::Relaxed);
-            if !is_closing && (must_leave || closing.as_mut().poll(task).is_ready()) {
-                is_closing = true;
-                if !permit.is_evicted() {
-                    http.graceful_shutdown();
-                }
-            }
-            let mut moved = false;
-            loop {
-                match http.poll_accept(task) {
-                    Poll::Ready(Some(Ok((request, respond)))) => {
-                        permit.note_request();
-                        // Exempt calls from tokio's coop budget, which is left for socket I/O.
-                        exchanges.push(unconstrained(exchange(connection, request, respond)));
-                        moved = true;
-                    }
-                    Poll::Ready(Some(Err(error))) if is_flood(&error) => {
-                        connection.context.metrics.server.flooding_connections.inc();
-                        return Poll::Ready(false);
-                    }
-                    Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(false),
-                    Poll::Pending => break,
-                }
-            }
-            while let Poll::Ready(Some(())) = exchanges.poll_next_unpin(task) {
-                moved = true;
-            }
-            // Poll the connection again, so that it sends the output of its calls.
-            if moved {
-                continue;
-            }
-            if silent.as_mut().poll(task).is_ready() {
-                return Poll::Ready(false);
-            }
-            let is_asking = exchanges.len() > connection.unfinished.load(Ordering::Relaxed);
-            let is_waiting = is_asking || connection.client.unsent.is_held();
-            permit.set_waiting(is_waiting);
-            if is_closing && permit.is_evicted() && !is_waiting {
-                return Poll::Ready(true);
-            }
-            return Poll::Pending;
-        }
-    })
-    .await;
-    if is_evicted {
-        // After this GOAWAY, a conforming client retries its incomplete requests elsewhere.
-        http.abrupt_shutdown(Reason::NO_ERROR);
-        let _ = timeout(GOAWAY_TIMEOUT, poll_fn(|task| http.poll_closed(task))).await;
-    }
-}
-
-fn is_flood(error: &h2::Error) -> bool {
-    error.is_library() && error.reason() == Some(Reason::ENHANCE_YOUR_CALM)
-}
-
-/// Sends keepalive pings, and returns when the client fails to acknowledge one in time.
-async fn ping_timed_out(pings: Option<PingPong>, times: Option<(Duration, Duration)>) {
-    let Some((mut pings, (interval, patience))) = pings.zip(times) else {
-        return std::future::pending().await;
-    };
-    loop {
-        tokio::time::sleep(interval).await;
-        let pong = timeout(patience, pings.ping(Ping::opaque())).await;
-        if !matches!(pong, Ok(Ok(_))) {
-            return;
-        }
-    }
-}
-
-async fn exchange(
+pub(super) async fn exchange(
     connection: &Connection,
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
@@ -372,7 +272,7 @@ async fn exchange(
     if grpc::is_grpc(&head.headers) && connection.surface != Surface::Http {
         return grpc::serve(connection, head, body, respond).await;
     }
-    let body = Either::Right(RequestBody::new(body));
+    let body = Either::Right(RequestBody::new(connection, body));
     let answer = Box::pin(plain(connection, &head, body));
     let (head, payload) = tokio::select! {
         biased;

@@ -1,19 +1,23 @@
 //! Limits the number of client connections, and chooses which to evict when the limit is reached.
 //!
 //! etcd clients keep idle connections open for days, so there is no idle timeout. A connection is
-//! closed only to admit a new one. Connections that have had time to send a request and never did
-//! are evicted first, then those whose last request is oldest. A connection that is waiting for a
-//! response is never evicted.
+//! closed only to admit a new one, or to free memory. [`Rank`] gives the order, in which a client
+//! with many connections loses them before other clients do.
 //!
 //! Must not know: what a connection carries.
 
+use crate::service::budget::Account;
+use crate::service::{Client, Shares};
 use parking_lot::Mutex;
+use prometheus::IntCounter;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of client connections, whatever the file descriptor limit is. An idle
@@ -24,9 +28,22 @@ pub const CONNECTIONS_MAX: usize = 20_000;
 /// monitor ports, and the threads.
 const DESCRIPTORS_RESERVED: u64 = 1024;
 
-/// Connections are evicted in batches of the limit divided by this number, so that a burst of new
-/// connections does not need one search each.
+/// Unused connections are evicted in batches of the limit divided by this number, so that a burst
+/// of new connections does not need one search each.
 const EVICTION_DIVISOR: usize = 32;
+
+/// A client is heavy if it has more than the limit divided by this number. As many of the newest
+/// connections are spared, so that they have time to log in. It is also the limit while memory is
+/// short.
+const PARTS: usize = 4;
+
+/// An evicted client reconnects at once, which evicts its next connection. An address may do that
+/// once per interval, after a burst. It is otherwise rejected, which makes its client back off.
+const REPLACE_INTERVAL: Duration = Duration::from_millis(20);
+const REPLACE_BURST: Duration = Duration::from_secs(1);
+
+/// The minimum time between two warnings about the limit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a new connection waits for an evicted one to close.
 const LEAVING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,47 +62,114 @@ pub struct ConnectionLimit {
     /// matters only when new connections arrive.
     admissions: AtomicU64,
     taken: Mutex<BTreeMap<u64, Arc<Occupant>>>,
+    /// The address that has last replaced one of its own connections, and until when it has paid.
+    replacing: Mutex<Option<(IpAddr, Instant)>>,
+    warned: Mutex<Option<Instant>>,
+    evictions: IntCounter,
     shutdown: CancellationToken,
 }
 
+/// The order of eviction, with the first to go at the top. A number orders connections by time.
+/// A connection with a call in progress is evicted only if its client is heavy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// It has had time to send a request, and never did.
+    Unused(u64),
+    HeavyIdle(u64),
+    /// The newest goes first, so that a leak does not disturb the connections from before it.
+    HeavyBusy {
+        has_calls: bool,
+        number: Reverse<u64>,
+    },
+    Idle(u64),
+    /// It has only streams, which clients resume. The client with the most connections goes first.
+    Streaming(Reverse<(usize, u64)>),
+    New(u64),
+}
+
 struct Occupant {
+    address: Option<IpAddr>,
+    /// It is set after the TLS handshake.
+    client: OnceLock<Arc<Shares>>,
     /// The value of `ConnectionLimit::admissions` at the last request, or 0 if there was none.
     last_request: AtomicU64,
     is_waiting: AtomicBool,
     /// Whether the connection is being evicted, as opposed to closed by a server shutdown.
     is_evicted: AtomicBool,
     closing: CancellationToken,
+    aborted: CancellationToken,
+}
+
+impl Occupant {
+    fn account(&self) -> Option<Arc<Account>> {
+        Some(Arc::clone(&self.client.get()?.party.account()))
+    }
+
+    /// Returns the rank of connection `number` when `now` have been admitted, if it can be evicted.
+    fn rank(&self, number: u64, now: u64, limit: usize) -> Option<Rank> {
+        let last = self.last_request.load(Ordering::Relaxed);
+        let is_idle = !self.is_waiting.load(Ordering::Relaxed);
+        let has_calls = self.client.get().is_some_and(|client| client.calls() > 0);
+        let connections = self.account().map_or(0, |account| account.connections());
+        let is_heavy = connections > limit / PARTS;
+        let is_new = now - number <= (limit / PARTS) as u64;
+        Some(match (is_heavy, is_idle) {
+            _ if self.is_evicted.load(Ordering::Relaxed) => return None,
+            _ if is_new => return is_idle.then_some(Rank::New(number)),
+            (_, true) if last == 0 => Rank::Unused(number),
+            (true, true) => Rank::HeavyIdle(last),
+            (true, false) => Rank::HeavyBusy {
+                has_calls,
+                number: Reverse(number),
+            },
+            (false, true) => Rank::Idle(last),
+            (false, false) if has_calls => return None,
+            (false, false) => Rank::Streaming(Reverse((connections, number))),
+        })
+    }
 }
 
 impl ConnectionLimit {
-    pub fn new(permits_max: usize, shutdown: CancellationToken) -> Arc<Self> {
+    pub fn new(
+        permits_max: usize,
+        evictions: IntCounter,
+        shutdown: CancellationToken,
+    ) -> Arc<Self> {
         Arc::new(Self {
             permits_max,
             free: Arc::new(Semaphore::new(permits_max)),
             admissions: AtomicU64::new(0),
             taken: Mutex::default(),
+            replacing: Mutex::default(),
+            warned: Mutex::default(),
+            evictions,
             shutdown,
         })
     }
 
-    /// Returns a permit for a new connection, evicting idle ones if necessary. Returns `None` if
-    /// all connections are waiting for a response, or if none closes in time.
-    pub async fn take(self: &Arc<Self>) -> Option<Permit> {
-        let free = Arc::clone(&self.free);
-        let permit = match free.clone().try_acquire_owned() {
-            Ok(permit) => permit,
-            Err(_) if self.make_room() => {
-                let left = timeout(LEAVING_TIMEOUT, free.acquire_owned()).await;
-                left.ok()?.ok()?
-            }
-            Err(_) => return None,
-        };
+    /// Returns a permit for a new connection, evicting another one if necessary. Returns `None` if
+    /// none can be evicted, or if none closes in time.
+    pub async fn take(
+        self: &Arc<Self>,
+        address: Option<IpAddr>,
+        is_memory_short: bool,
+    ) -> Option<Permit> {
+        let limit = self.permits_max / if is_memory_short { PARTS } else { 1 };
+        let is_full = self.permits_max - self.free.available_permits() >= limit;
+        if is_full && !self.make_room(address, limit, Instant::now()) {
+            return None;
+        }
+        let permit = timeout(LEAVING_TIMEOUT, Arc::clone(&self.free).acquire_owned());
+        let permit = permit.await.ok()?.ok()?;
         let number = self.admissions.fetch_add(1, Ordering::Relaxed) + 1;
         let occupant = Arc::new(Occupant {
+            address,
+            client: OnceLock::new(),
             last_request: AtomicU64::new(0),
             is_waiting: AtomicBool::new(false),
             is_evicted: AtomicBool::new(false),
             closing: self.shutdown.child_token(),
+            aborted: CancellationToken::new(),
         });
         self.taken.lock().insert(number, Arc::clone(&occupant));
         Some(Permit {
@@ -96,32 +180,93 @@ impl ConnectionLimit {
         })
     }
 
-    /// Evicts a batch of idle connections, and returns whether there was any.
-    fn make_room(&self) -> bool {
-        let now = self.admissions.load(Ordering::Relaxed);
-        let taken = self.taken.lock();
-        let mut idle: Vec<_> = taken
-            .iter()
-            .filter(|(_, occupant)| !occupant.is_waiting.load(Ordering::Relaxed))
-            .map(|(&number, occupant)| (self.rank(now, number, occupant), occupant))
-            .collect();
-        let count = (self.permits_max / EVICTION_DIVISOR + 1).min(idle.len());
-        if count == 0 {
+    /// Evicts a few connections of heavy clients, to free memory.
+    pub fn shed(&self) {
+        for (rank, occupant) in self.first_to_go(self.permits_max) {
+            if rank < Rank::Idle(0) {
+                self.evict(&occupant);
+            }
+        }
+    }
+
+    /// Evicts a connection for a new one from `address`, and returns whether it did.
+    fn make_room(&self, address: Option<IpAddr>, limit: usize, now: Instant) -> bool {
+        self.warn(limit);
+        // Administrators and probes on the member's own host are always admitted.
+        let is_remote =
+            |ip: &IpAddr| ip.to_canonical() != Ipv4Addr::LOCALHOST && *ip != Ipv6Addr::LOCALHOST;
+        let address = address.filter(is_remote);
+        let mut replacing = self.replacing.lock();
+        let paid = replacing.filter(|(last, _)| Some(*last) == address);
+        let paid_until = paid.map_or(now, |(_, until)| until.max(now));
+        if paid_until > now + REPLACE_BURST {
             return false;
         }
-        idle.select_nth_unstable_by_key(count - 1, |(rank, _)| *rank);
-        for (_, occupant) in &idle[..count] {
-            occupant.is_evicted.store(true, Ordering::Relaxed);
-            occupant.closing.cancel();
+        let ranked = self.first_to_go(limit);
+        match ranked.first() {
+            None => return false,
+            Some((Rank::Unused(_), _)) => {
+                let unused = ranked
+                    .iter()
+                    .filter(|(rank, _)| matches!(rank, Rank::Unused(_)));
+                unused.for_each(|(_, occupant)| self.evict(occupant));
+            }
+            Some((_, occupant)) => {
+                if let Some(own) = address.filter(|_| occupant.address == address) {
+                    *replacing = Some((own, paid_until + REPLACE_INTERVAL));
+                }
+                self.evict(occupant);
+            }
         }
         true
     }
 
-    /// Returns a connection's eviction rank. The lowest rank is evicted first.
-    fn rank(&self, now: u64, number: u64, occupant: &Occupant) -> (bool, u64, u64) {
-        let last = occupant.last_request.load(Ordering::Relaxed);
-        let had_time = now - number > self.permits_max as u64 / 4;
-        (last != 0 || !had_time, last.max(number), number)
+    /// Returns one batch of connections in the order of eviction.
+    fn first_to_go(&self, limit: usize) -> Vec<(Rank, Arc<Occupant>)> {
+        let taken = self.taken.lock();
+        let now = self.admissions.load(Ordering::Relaxed);
+        let ranked = taken
+            .iter()
+            .filter_map(|(number, occupant)| Some((occupant.rank(*number, now, limit)?, *number)));
+        let mut ranked = Vec::from_iter(ranked);
+        let count = limit / EVICTION_DIVISOR + 1;
+        if ranked.len() > count {
+            ranked.select_nth_unstable(count);
+            ranked.truncate(count);
+        }
+        ranked.sort_unstable();
+        let with_occupant = |(rank, number)| (rank, Arc::clone(&taken[&number]));
+        ranked.into_iter().map(with_occupant).collect()
+    }
+
+    fn evict(&self, occupant: &Occupant) {
+        self.evictions.inc();
+        occupant.is_evicted.store(true, Ordering::Relaxed);
+        occupant.closing.cancel();
+        // A busy connection may never become idle.
+        if occupant.is_waiting.load(Ordering::Relaxed) {
+            occupant.aborted.cancel();
+        }
+    }
+
+    fn warn(&self, limit: usize) {
+        let mut warned = self.warned.lock();
+        if warned.is_some_and(|last| last.elapsed() < WARNING_INTERVAL) {
+            return;
+        }
+        *warned = Some(Instant::now());
+        let taken = self.taken.lock();
+        let accounts = taken.values().filter_map(|occupant| occupant.account());
+        let heaviest = accounts.max_by_key(|account| account.connections());
+        tracing::warn!(
+            connections = limit,
+            heaviest = heaviest
+                .as_ref()
+                .map(|account| tracing::field::display(&account.name)),
+            its_connections = heaviest.as_ref().map(|account| account.connections()),
+            "the connection limit is reached, so connections are closed or rejected. Fix the \
+             client that has the most, or raise the open file limit or the memory limit"
+        );
     }
 }
 
@@ -142,6 +287,17 @@ impl Permit {
     /// Returns whether the connection is evicted, and must close as soon as no response is pending.
     pub fn is_evicted(&self) -> bool {
         self.occupant.is_evicted.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the connection must close without finishing its requests.
+    pub async fn aborted(&self) {
+        self.occupant.aborted.cancelled().await;
+    }
+
+    pub fn set_client(&self, client: &Client) {
+        self.occupant
+            .client
+            .get_or_init(|| Arc::clone(&client.shares));
     }
 
     pub fn note_request(&self) {
@@ -186,19 +342,24 @@ mod tests {
         }
     }
 
+    fn limit(connections: usize) -> Arc<ConnectionLimit> {
+        let evictions = IntCounter::new("a", "a").unwrap();
+        ConnectionLimit::new(connections, evictions, CancellationToken::new())
+    }
+
     /// Runs an eviction, and returns the indexes of the evicted connections.
     fn leaving(permits: &Arc<ConnectionLimit>, open: &[Permit]) -> Vec<usize> {
-        permits.make_room();
+        permits.make_room(None, permits.permits_max, Instant::now());
         let is_evicted = |(at, permit): (usize, &Permit)| permit.is_evicted().then_some(at);
         open.iter().enumerate().filter_map(is_evicted).collect()
     }
 
     #[tokio::test]
     async fn unused_connections_are_evicted_first_then_longest_idle() {
-        let permits = ConnectionLimit::new(8, CancellationToken::new());
+        let permits = limit(8);
         let mut open = Vec::new();
         for _ in 0..8 {
-            open.push(permits.take().await.unwrap());
+            open.push(permits.take(None, false).await.unwrap());
         }
         // Connections 3 and 7 send no request. Connection 7 is spared because it has just arrived.
         for at in [0, 1, 2, 4, 5, 6] {
@@ -208,18 +369,27 @@ mod tests {
         assert_eq!(leaving(&permits, &open), [3]);
         assert!(open[3].closing().is_cancelled());
         drop(open.remove(3));
-        open.push(permits.take().await.unwrap());
+        open.push(permits.take(None, false).await.unwrap());
         open[1].note_request();
         assert_eq!(leaving(&permits, &open), [2]);
     }
 
     #[tokio::test]
-    async fn connection_awaiting_a_response_is_not_evicted() {
-        let permits = ConnectionLimit::new(2, CancellationToken::new());
-        let open = [permits.take().await.unwrap(), permits.take().await.unwrap()];
-        open.iter().for_each(|permit| permit.set_waiting(true));
-        assert!(permits.take().await.is_none());
-        drop(open);
-        assert!(permits.take().await.is_some());
+    async fn address_that_keeps_replacing_its_connections_is_rejected_alone() {
+        let permits = limit(8);
+        let now = Instant::now();
+        let leaker = Some([10, 0, 0, 1].into());
+        let mut open = Vec::new();
+        while open.len() < 8 || permits.make_room(leaker, 8, now) {
+            open.retain(|permit: &Permit| !permit.is_evicted());
+            let permit = permits.take(leaker, false).await.unwrap();
+            permit.note_request();
+            permit.set_waiting(true);
+            open.push(permit);
+        }
+        assert_eq!(permits.evictions.get(), 51);
+        assert_eq!(open[0].number, 1, "the oldest connections stay");
+        assert!(permits.make_room(Some([10, 0, 0, 2].into()), 8, now));
+        assert!(permits.make_room(leaker, 8, now + REPLACE_INTERVAL));
     }
 }

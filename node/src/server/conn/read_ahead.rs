@@ -4,6 +4,7 @@
 //! memory than its payload. A client with many leases sends that many in a burst. The buffer is
 //! bounded by the flow-control window, which is released only when the call reads it.
 
+use super::inflow::{Inflow, Window};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use h2::RecvStream;
@@ -23,13 +24,14 @@ struct Buffer {
 
 /// Returns the contents of `body`, and the future that must be polled to receive them.
 pub fn read_ahead(
+    inflow: &Arc<Inflow>,
     mut body: RecvStream,
 ) -> (
     BoxStream<'static, Result<Bytes, h2::Error>>,
-    impl Future<Output = Infallible>,
+    impl Future<Output = Infallible> + use<>,
 ) {
     let buffer = Arc::new(Mutex::new(Buffer::default()));
-    let mut window = body.flow_control().clone();
+    let mut window = Window::new(inflow, body.flow_control());
     let filled = Arc::clone(&buffer);
     let receive = poll_fn(move |task| {
         let mut buffer = filled.lock();
@@ -49,8 +51,7 @@ pub fn read_ahead(
     let contents = stream::poll_fn(move |task| {
         let mut buffer = buffer.lock();
         if !buffer.bytes.is_empty() {
-            // This fails only if the stream has been reset.
-            let _ = window.release_capacity(buffer.bytes.len());
+            window.release(buffer.bytes.len());
             return Poll::Ready(Some(Ok(std::mem::take(&mut buffer.bytes).into())));
         }
         if buffer.has_ended {

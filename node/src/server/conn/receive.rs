@@ -1,19 +1,24 @@
 //! Receives a request body. Its memory is accounted for from the first byte, and the wait for it is
 //! bounded.
 //!
+//! A body reserves its whole size at once, because bodies that each held a part could wait for each
+//! other forever. While it waits for that memory, flow control keeps the rest at the client.
+//!
 //! Must not know: what a request contains.
 
 use super::blocks::Blocks;
 use super::connection::Connection;
+use super::inflow::{Inflow, Window};
 use crate::service::Status;
 use crate::service::budget::{Held, PACE_BYTES_PER_S, Share, Transfer};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, Stream, StreamExt};
 use h2::RecvStream;
-use http::HeaderMap;
+use http::{HeaderMap, header};
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt, Either};
 use hyper::body::Incoming;
+use quorate_member::Limits;
 use std::fmt::Display;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -22,8 +27,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The memory charged for an open request before its body arrives, and the overhead per header.
-const OPEN_REQUEST_BYTES: usize = 4 << 10;
+/// The start of a body counts as part of the open request. It shows how long the body will be.
+const START_BYTES: usize = 1 << 10;
+/// The memory of a header besides its value.
 const HEADER_BYTES: usize = 128;
 /// A client that sends more than this beyond the size limit is disconnected.
 const DISCARDED_BYTES_MAX: usize = 32 << 20;
@@ -50,51 +56,93 @@ pub enum Unreceived {
 
 /// Collects a body into one buffer, whose memory is reserved until the returned `Held` is dropped.
 /// `bytes_max` gets the body's start and length so far, and returns its size limit or an error.
-pub async fn receive<B, E>(
+pub async fn receive<E: From<Unreceived>>(
     connection: &Connection,
     headers: &HeaderMap,
-    mut body: B,
+    body: &mut Pieces,
     bytes_max: impl Fn(&[u8], usize) -> Result<usize, E>,
-) -> Result<(Bytes, Held), E>
-where
-    B: Body<Data = Bytes> + Unpin,
-    B::Error: Display,
-    E: From<Unreceived>,
-{
+) -> Result<(Bytes, Held), E> {
     let _unfinished = connection.unfinished();
+    let client = &connection.client;
     let head_bytes = headers.values().map(|value| HEADER_BYTES + value.len());
-    let open_bytes = OPEN_REQUEST_BYTES + head_bytes.sum::<usize>();
-    let share = &connection.client.received;
-    let (mut held, mut transfer) = (share.nothing(), Transfer::new(share));
-    if !held.grow_or_evict(open_bytes).await {
-        return Err(Unreceived::NoRoom.into());
-    }
-    let began = Instant::now();
-    let (mut whole, mut whole_max) = (Blocks::default(), usize::MAX);
+    let open = client
+        .shares
+        .requests
+        .hold(Limits::REQUEST_BYTES + head_bytes.sum::<usize>());
+    let mut open = open.ok_or(Unreceived::NoRoom)?;
+    let stated = headers.get(header::CONTENT_LENGTH);
+    let stated = stated.and_then(|length| length.to_str().ok()?.parse().ok());
+    let mut transfer = Transfer::new(&client.received);
+    let mut began = Instant::now();
+    let mut whole = Blocks::default();
+    let mut whole_max = stated.unwrap_or(usize::MAX);
+    let mut reserved = None;
     loop {
-        let next = transfer.unless_evicted(body.frame());
-        let frame = match timeout_at(due(began, whole.len), next).await {
-            Ok(Some(Some(Ok(frame)))) => frame,
-            Ok(Some(Some(Err(error)))) => return Err(Unreceived::Broken(error.to_string()).into()),
-            Ok(Some(None)) => return Ok((whole.join(), held)),
-            Ok(None) | Err(_) => return Err(Unreceived::TooSlow.into()),
-        };
-        // Request trailers are ignored.
-        let Ok(piece) = frame.into_data() else {
-            continue;
+        let next = transfer.unless_evicted(next_piece(body));
+        let next = timeout_at(due(began, whole.len), next).await;
+        let Some(piece) = next.ok().flatten().ok_or(Unreceived::TooSlow)?? else {
+            let mut held = reserved.unwrap_or(open);
+            held.shrink_to(whole.len);
+            return Ok((whole.join(), held));
         };
         transfer.moved(piece.len());
-        if whole.len == 0 && body.is_end_stream() {
-            bytes_max(&piece, piece.len())?;
-            return Ok((piece, held));
-        }
-        let needed = open_bytes + Blocks::memory_for(whole.len + piece.len(), whole_max);
-        if needed > held.bytes() && !held.grow_or_evict(needed - held.bytes()).await {
-            return Err(Unreceived::NoRoom.into());
-        }
         whole.extend(&piece, whole_max);
-        whole_max = bytes_max(whole.start(), whole.len)?;
+        // The piece keeps a read buffer alive.
+        drop(piece);
+        whole_max = whole_max.min(bytes_max(whole.start(), whole.len)?);
+        if reserved.is_none() && whole.len > START_BYTES {
+            let size = if body.is_end_stream() {
+                whole.len
+            } else {
+                whole_max
+            };
+            let open_bytes = open.bytes();
+            let granted = tokio::select! {
+                biased;
+                held = client.received.wait(Blocks::memory_for(size, size)) => held,
+                failure = hold_back(body, &mut whole, &mut open) => return Err(failure.into()),
+            };
+            reserved = Some(granted.ok_or(Unreceived::NoRoom)?);
+            bytes_max(whole.start(), whole.len)?;
+            open.shrink_to(open_bytes);
+            began = Instant::now();
+            if let Either::Right(RequestBody {
+                window: Some(window),
+                ..
+            }) = body
+            {
+                window.reopen();
+            }
+        }
     }
+}
+
+/// Returns the next piece of a body, or `None` at its end. Trailers are ignored.
+async fn next_piece(body: &mut Pieces) -> Result<Option<Bytes>, Unreceived> {
+    let frame = body.frame().await.transpose();
+    let frame = frame.map_err(|error| Unreceived::Broken(error.to_string()))?;
+    Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
+}
+
+/// Stops the client from sending more of a body, and charges `open` for what it has sent already.
+/// It returns only if the request fails. In HTTP/1, it is enough not to read.
+async fn hold_back(body: &mut Pieces, whole: &mut Blocks, open: &mut Held) -> Unreceived {
+    let Either::Right(stream) = body else {
+        return std::future::pending().await;
+    };
+    stream.window().withhold();
+    let mut arrived_bytes = whole.len;
+    while open.grow(arrived_bytes) {
+        match next_piece(body).await {
+            Ok(Some(piece)) => {
+                arrived_bytes = piece.len();
+                whole.extend(&piece, whole.len + piece.len());
+            }
+            Ok(None) => std::future::pending().await,
+            Err(failure) => return failure,
+        }
+    }
+    Unreceived::NoRoom
 }
 
 /// Reads the rest of a rejected HTTP/1 body. Closing the connection would reset it, and a client
@@ -150,12 +198,10 @@ where
                     None => break buffer.len(),
                 };
                 transfer.moved(piece.len());
-                if !held.grow_or_evict(piece.len()).await {
-                    return Err(Unreceived::NoRoom.into());
-                }
+                held = held.grown(piece.len()).await.ok_or(Unreceived::NoRoom)?;
                 buffer.extend_from_slice(&piece);
             };
-            held.shrink(len);
+            held.shrink_to(buffer.len() - len);
             let message = buffer.split_to(len).freeze();
             if len > buffer.len() {
                 // Copy the small remainder, so that it does not keep the large buffer alive.
@@ -168,14 +214,19 @@ where
 
 pub struct RequestBody {
     stream: RecvStream,
+    inflow: Arc<Inflow>,
+    /// `None` for a body that arrives in one piece.
+    window: Option<Window>,
     /// The body's first chunk, if `at_once` has read it from the stream but not returned it.
     first: Option<Result<Bytes, h2::Error>>,
 }
 
 impl RequestBody {
-    pub fn new(stream: RecvStream) -> Self {
+    pub fn new(connection: &Connection, stream: RecvStream) -> Self {
         Self {
             stream,
+            inflow: Arc::clone(&connection.inflow),
+            window: None,
             first: None,
         }
     }
@@ -194,11 +245,20 @@ impl RequestBody {
         }
     }
 
+    fn window(&mut self) -> &mut Window {
+        let new = || Window::new(&self.inflow, self.stream.flow_control());
+        self.window.get_or_insert_with(new)
+    }
+
     fn poll_data(&mut self, task: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         let piece = ready!(self.stream.poll_data(task));
-        if let Some(Ok(piece)) = &piece {
-            // Release flow-control capacity so the client continues. Only a closed stream fails.
-            let _ = self.stream.flow_control().release_capacity(piece.len());
+        match &piece {
+            Some(Ok(last)) if self.stream.is_end_stream() => {
+                // This fails only if the stream has been reset.
+                let _ = self.stream.flow_control().release_capacity(last.len());
+            }
+            Some(Ok(piece)) => self.window().release(piece.len()),
+            Some(Err(_)) | None => {}
         }
         Poll::Ready(piece)
     }

@@ -440,7 +440,9 @@ fn room(standing: &Standing) -> pb::Room {
         shortage: match standing.shortage {
             None => pb::Shortage::Unspecified,
             // Report a memory shortage as `Quota`, because older operators know no such reason.
-            Some(Shortage::Quota { .. } | Shortage::Memory(_)) => pb::Shortage::Quota,
+            Some(Shortage::Quota { .. } | Shortage::Memory(_) | Shortage::Process { .. }) => {
+                pb::Shortage::Quota
+            }
             Some(Shortage::Disk { .. }) => pb::Shortage::Disk,
         }
         .into(),
@@ -450,6 +452,7 @@ fn room(standing: &Standing) -> pb::Room {
         free: standing.disk.free_bytes,
         exhausted_memory: match standing.shortage {
             Some(Shortage::Memory(limit)) => limit.memory_bytes,
+            Some(Shortage::Process { memory_bytes, .. }) => memory_bytes,
             _ => 0,
         },
         disk_stalled: standing.has_stalled_disk(),

@@ -10,7 +10,7 @@
 
 use super::protobuf::FRAME_HEADER_BYTES;
 use crate::server::conn::connection::Connection;
-use crate::server::conn::receive::{RequestBody, Unreceived, due, receive, split};
+use crate::server::conn::receive::{Pieces, RequestBody, Unreceived, due, receive, split};
 use crate::service::budget::{Held, Share, Transfer};
 use crate::service::{Code, Status, errors};
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use quorate_api::client::{ENDPOINTS_METADATA, KIND_METADATA, Kind};
 use quorate_api::routes::redirect;
+use quorate_member::Limits;
 use std::future::poll_fn;
 use std::io::Read;
 use std::sync::Arc;
@@ -54,13 +55,14 @@ pub fn read_messages(
         Ok(announced(so_far, bytes_max)?.filter(|len| *len <= so_far.len()))
     });
     frames.and_then(move |frame| {
-        let (encoding, mut held) = (encoding.clone(), share.nothing());
+        let encoding = encoding.clone();
+        let share = Arc::clone(&share);
         async move {
             match strip_frame(frame, bytes_max)? {
                 (false, message) => Ok(message),
                 (true, packed) => {
                     encoding?;
-                    Box::pin(inflate(&packed, bytes_max, &mut held)).await
+                    Ok(Box::pin(unpack(&packed, bytes_max, &share)).await?.bytes)
                 }
             }
         }
@@ -81,12 +83,18 @@ pub async fn read_message(
     body: RecvStream,
 ) -> Result<Message, Status> {
     let bytes_max = connection.context.receive_bytes_max();
-    let mut body = RequestBody::new(body);
+    let mut body = RequestBody::new(connection, body);
     let (frame, held) = match body.at_once().await {
         Some(frame) => (frame, None),
         None => {
             let frame_bytes = |start: &[u8], so_far| check_length(start, so_far, bytes_max);
-            let (frame, held) = receive(connection, headers, body, frame_bytes).await?;
+            let (frame, held) = Box::pin(receive(
+                connection,
+                headers,
+                &mut Pieces::Right(body),
+                frame_bytes,
+            ))
+            .await?;
             (frame, Some(held))
         }
     };
@@ -95,13 +103,15 @@ pub async fn read_message(
         return Ok(Message { bytes, held });
     }
     check_encoding(headers)?;
-    let held = held.or_else(|| connection.client.received.hold(0));
-    let mut held = held.ok_or(errors::TOO_MANY_REQUESTS)?;
-    let bytes = inflate(&bytes, bytes_max, &mut held).await?;
-    Ok(Message {
-        bytes,
-        held: Some(held),
-    })
+    // A request must not wait for a budget while it holds a part of it.
+    let open = connection
+        .client
+        .shares
+        .requests
+        .hold(Limits::REQUEST_BYTES + bytes.len());
+    let _open = open.ok_or(errors::TOO_MANY_REQUESTS)?;
+    drop(held);
+    Box::pin(unpack(&bytes, bytes_max, &connection.client.received)).await
 }
 
 impl From<Unreceived> for Status {
@@ -178,31 +188,36 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// Decompresses a message in steps. Each step reserves its memory first and yields afterward, so
-/// that a decompression bomb does not delay other requests.
-async fn inflate(packed: &[u8], bytes_max: usize, held: &mut Held) -> Result<Bytes, Status> {
-    let mut from = MultiGzDecoder::new(packed);
-    let mut message = Vec::new();
-    loop {
-        if message.capacity() - message.len() < INFLATE_BYTES {
-            let more = message.len().max(INFLATE_BYTES);
-            if !held.grow(more) {
-                return Err(errors::TOO_MANY_REQUESTS);
-            }
-            message.reserve_exact(more);
+/// Decompresses a message after reserving its size, which gzip states in its last four bytes.
+async fn unpack(packed: &[u8], bytes_max: usize, share: &Arc<Share>) -> Result<Message, Status> {
+    let stated = packed
+        .last_chunk()
+        .map_or(0, |size| u32::from_le_bytes(*size) as usize);
+    // The stated size is too low if the message consists of several gzip members.
+    for size in [stated.min(bytes_max), bytes_max] {
+        let held = share.wait(size).await.ok_or(errors::TOO_MANY_REQUESTS)?;
+        if let Some(bytes) = inflate(packed, size).await? {
+            let held = Some(held);
+            return Ok(Message { bytes, held });
         }
+    }
+    let text = format!("grpc: received message after decompression larger than max {bytes_max}");
+    Err(Status::new(Code::ResourceExhausted, text))
+}
+
+/// Decompresses a message, or returns `None` if it exceeds `bytes_max`. It yields between steps, so
+/// that a decompression bomb does not delay other requests.
+async fn inflate(packed: &[u8], bytes_max: usize) -> Result<Option<Bytes>, Status> {
+    let mut from = MultiGzDecoder::new(packed).take(bytes_max as u64 + 1);
+    let mut message = Vec::with_capacity(bytes_max + 1);
+    loop {
         let mut step = (&mut from).take(INFLATE_BYTES as u64);
         let len = step.read_to_end(&mut message).map_err(|error| {
             let text = format!("grpc: failed to decompress the received message: {error}");
             Status::new(Code::Internal, text)
         })?;
-        if message.len() > bytes_max {
-            let text =
-                format!("grpc: received message after decompression larger than max {bytes_max}");
-            return Err(Status::new(Code::ResourceExhausted, text));
-        }
         if len < INFLATE_BYTES {
-            return Ok(message.into());
+            return Ok((message.len() <= bytes_max).then(|| message.into()));
         }
         tokio::task::yield_now().await;
     }

@@ -44,7 +44,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue, header, request};
-use methods::{Kind, Method, Rpc, unknown};
+use methods::{AuthRpc, Kind, Method, Rpc, unknown};
 use refusal::Attempt;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -183,8 +183,11 @@ async fn unary(
         .client_received_bytes
         .inc_by(message.bytes.len() as u64);
     method.counters.received.inc();
-    // Only `Lock` and `Campaign` wait indefinitely. A canceled call must leave the lock's queue.
-    let queues = matches!(method.rpc, Rpc::Lock | Rpc::Campaign);
+    // A canceled call leaves its queue. Other writes finish, as they may be proposed already.
+    let queues = matches!(
+        method.rpc,
+        Rpc::Lock | Rpc::Campaign | Rpc::Range | Rpc::Auth(AuthRpc::Authenticate)
+    );
     let attempt = Attempt::of(connection, method.rpc, &headers, message.bytes.clone());
     let attempt = attempt.filter(|it| it.is_first(connection));
     let movable = attempt.as_ref().map(|it| &it.movable);
@@ -267,7 +270,7 @@ async fn streamed(
         let requests = stream::iter([Ok(request)]).boxed();
         return respond_to(connection, method, headers, requests, respond).await;
     }
-    let (pieces, receive) = read_ahead(body);
+    let (pieces, receive) = read_ahead(&connection.inflow, body);
     let requests = read_messages(connection, &headers, pieces).boxed();
     tokio::select! {
         biased;

@@ -64,7 +64,7 @@ pub async fn serve(
             return status.code;
         }
     };
-    let request = http::Request::from_parts(head, RequestBody::new(body));
+    let request = http::Request::from_parts(head, RequestBody::new(connection, body));
     let Ok(response) = routes.oneshot(request).await;
     let (head, mut body) = response.into_parts();
     let code = code_of(&head.headers);

@@ -12,6 +12,7 @@ use super::{convert, health, watch_wire};
 use crate::server::context::Context;
 use crate::server::http::reply::{unless, when_woken};
 use crate::server::pieces::Answer;
+use crate::service::budget::Held;
 use crate::service::{Call, Client, Code, Pages, Status, Terms};
 use crate::snapshot::{FORMAT_METADATA, Format};
 use bytes::Bytes;
@@ -43,6 +44,7 @@ type Frames = BoxStream<'static, Result<Bytes, Status>>;
 pub struct Streamed {
     pub context: Arc<Context>,
     pub client: Client,
+    pub _held: Held,
 }
 
 impl Streamed {

@@ -76,11 +76,11 @@ async fn unary(
     connection: &Connection,
     method: &Method,
     head: &request::Parts,
-    body: Pieces,
+    mut body: Pieces,
 ) -> Result<Payload, Status> {
     let (described, bytes_max) = (describe(method), json_bytes_max(connection));
     let check = |_: &[u8], so_far| check_size(so_far, bytes_max).map(|()| bytes_max);
-    let (json, held) = receive(connection, &head.headers, body, check).await?;
+    let (json, held) = receive(connection, &head.headers, &mut body, check).await?;
     let message = Message {
         bytes: from_json(described.input(), &json)?,
         held: Some(held),

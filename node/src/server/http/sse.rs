@@ -35,6 +35,7 @@ pub async fn watch(
     });
     call.await_start().await?;
     let leader_lost = call.open_stream()?;
+    let held = client.admit_stream()?;
     let watches = call.watch_one(watch).await?;
     if let Some(first) = call
         .compact_revision()
@@ -70,7 +71,10 @@ pub async fn watch(
         },
     );
     let ended = future::select(context.dismissal().boxed(), leader_lost.boxed());
-    let ended = ended.map(|it| it.factor_first().0);
+    let ended = ended.map(move |it| {
+        drop(held);
+        it.factor_first().0
+    });
     let payload = Payload::until_error(unless(messages.try_flatten().boxed(), ended), |status| {
         let code = quorate_member::metrics::CODES[status.code as usize];
         let data = json!({"code": code, "message": status.message});

@@ -1,6 +1,7 @@
 //! Tests the full server over loopback, in front of a one-member cluster.
 
 mod compaction;
+mod fairness;
 mod grpc;
 mod http;
 mod limits;
@@ -37,6 +38,7 @@ fn service(
         &NodeConfig::managed("solo", "unused"),
         quorate_member::Limits::default(),
     );
+    config.limits.threads = 2;
     change(&mut config);
     let (handle, clock) = (solo.handle.clone(), Arc::new(SystemClock::new()));
     let metrics = Arc::new(Metrics::default());
@@ -71,7 +73,6 @@ impl Served {
     fn with_service(solo: Solo, service: Arc<Service>, change: impl FnOnce(&mut Config)) -> Self {
         let mut config = Config {
             max_request_bytes: REQUEST_BYTES_MAX,
-            threads: 2,
             ..Config::of(&NodeConfig::managed("solo", "unused"), DESCRIPTORS)
         };
         change(&mut config);

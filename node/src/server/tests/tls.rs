@@ -70,7 +70,6 @@ impl Secure {
         let tls = Ports::open(&settings, &clock, &metrics.tls).unwrap();
         let config = Config {
             max_request_bytes: REQUEST_BYTES_MAX,
-            threads: 2,
             listen_metrics: vec![(std::net::Ipv4Addr::LOCALHOST, 0).into()],
             ..Config::of(&NodeConfig::managed("solo", "unused"), super::DESCRIPTORS)
         };
@@ -82,7 +81,10 @@ impl Secure {
         let service = Service::new(
             service::Config::of(
                 &NodeConfig::managed("solo", "unused"),
-                quorate_member::Limits::default(),
+                quorate_member::Limits {
+                    threads: 2,
+                    ..Default::default()
+                },
             ),
             handle,
             clock,

@@ -15,8 +15,6 @@ use std::task::{Context, Poll, Waker};
 pub const PACE_BYTES_PER_S: usize = 64 << 10;
 /// The accumulated time waiting for its client after which a transfer can be evicted.
 const EVICTED_AFTER_NS: u64 = 2_000_000_000;
-/// The wait after which a transfer is likely to be evicted, so others may wait for its memory.
-const SUSPECT_AFTER_NS: u64 = 250_000_000;
 
 /// Orders stalled transfers: the time at which the stall began, and a unique tiebreaker.
 type Key = (u64, u64);
@@ -49,10 +47,6 @@ impl Stalls {
         drop(state);
         oldest.into_iter().for_each(|(_, waker)| waker.wake());
         true
-    }
-
-    pub(super) fn has_suspect(&self, now_ns: u64) -> bool {
-        self.0.lock().has_delay(SUSPECT_AFTER_NS, now_ns)
     }
 }
 
@@ -132,12 +126,11 @@ impl Drop for Transfer {
 mod tests {
     use super::*;
     use crate::service::budget::Budget;
-    use quorate_base::env::real::SystemClock;
 
     #[test]
     fn longest_stalled_transfer_is_evicted_first_even_if_it_trickles_data() {
-        let budget = Budget::new(1000, Arc::new(SystemClock::new()));
-        let share = Share::new(&budget);
+        let budget = Budget::for_test(1000);
+        let share = Share::for_test(&budget);
         let (_held, task) = (share.hold(1), Context::from_waker(Waker::noop()));
         let [mut fast, mut trickling] = [PACE_BYTES_PER_S, 1].map(|bytes| {
             let mut transfer = Transfer::new(&share);

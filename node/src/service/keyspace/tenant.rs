@@ -6,7 +6,7 @@
 use super::Scope;
 use super::departures::Connections;
 use super::rate::{Bucket, WAIT_NS_MAX};
-use crate::service::call::{Client, LONG_ANSWERS_MAX, Service};
+use crate::service::call::{Client, Service};
 use crate::service::errors::{self, Status};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
@@ -16,7 +16,7 @@ use quorate_kv::{Put, Reader, Txn, quota};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -45,9 +45,6 @@ pub(in crate::service) struct Tenant {
     waiting: Semaphore,
     /// The quota cost of the writes that are not applied yet.
     pending_bytes: AtomicU64,
-    /// The bytes that the keyspace's connections hold in each of the four memory budgets.
-    held: [Arc<AtomicUsize>; 4],
-    pub(in crate::service) long_answers: Arc<Semaphore>,
     pub(super) connections: Connections,
     requests_total: IntCounter,
     throttled_total: IntCounter,
@@ -139,9 +136,9 @@ impl Tenant {
 }
 
 impl Client {
-    /// Returns the scope of a request in `keyspace`. The first keyspace that a connection uses is
-    /// charged for all of that connection's memory and blocking threads.
+    /// Returns the scope of a request in `keyspace`. The connection is charged to that keyspace.
     pub(in crate::service) fn scope(&self, keyspace: Option<Arc<Keyspace>>) -> Scope {
+        self.identify(keyspace.as_deref());
         let Some(keyspace) = keyspace else {
             return Scope(None);
         };
@@ -152,10 +149,6 @@ impl Client {
         if self.is_metered && self.tenant.set(Arc::clone(&tenant)).is_ok() {
             tenant.connections.add(self);
             self.service.follow_departures();
-            let shares = [&self.received, &self.unsent, &self.watching, &self.events];
-            for (share, held) in shares.into_iter().zip(&tenant.held) {
-                share.join(held);
-            }
         }
         Scope(Some((keyspace, tenant)))
     }
@@ -382,8 +375,6 @@ impl Service {
             watched_total: metrics.keyspace_watched_bytes.with_label_values(&label),
             waiting: Semaphore::new(WAITING_MAX),
             pending_bytes: AtomicU64::new(0),
-            held: Default::default(),
-            long_answers: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
             connections: Connections::default(),
             requests_total: metrics.keyspace_requests.with_label_values(&label),
             throttled_total: metrics.keyspace_throttled.with_label_values(&label),

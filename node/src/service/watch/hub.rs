@@ -7,7 +7,7 @@
 use super::groups::{Groups, Match};
 use super::outbox::{Item, Outbox, Replay, Taken};
 use super::types::{EventList, NO_WATCHER, Watch, WatchPayload, WatchResponse};
-use crate::service::budget::{Held, Share};
+use crate::service::budget::Held;
 use crate::service::errors::Status;
 use crate::service::keyspace::Tenancy;
 use bytes::Bytes;
@@ -327,7 +327,7 @@ impl Hub {
         &mut self,
         stream: u64,
         current: Revision,
-        unsent: &Share,
+        fits: impl Fn(usize) -> bool,
         waker: &Waker,
     ) -> Poll<Result<Next, Status>> {
         let outbox = &mut self
@@ -338,7 +338,7 @@ impl Hub {
         if let Some(error) = &outbox.error {
             return Poll::Ready(Err(error.clone()));
         }
-        match outbox.take(|watcher| self.watchers.contains_key(&watcher), unsent) {
+        match outbox.take(|watcher| self.watchers.contains_key(&watcher), fits) {
             Taken::NeedsRoom(bytes) => return Poll::Ready(Ok(Next::AwaitRoom(bytes))),
             Taken::Responses(responses) if responses.is_empty() => {}
             Taken::Responses(responses) => return Poll::Ready(Ok(Next::Send(responses))),

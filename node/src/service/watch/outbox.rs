@@ -3,7 +3,7 @@
 //! Must not know: which events a watcher wants.
 
 use super::types::WatchResponse;
-use crate::service::budget::{Held, SMALL_BYTES, Share};
+use crate::service::budget::{Held, SMALL_BYTES};
 use crate::service::errors::{self, Status};
 use quorate_kv::Revision;
 use std::collections::VecDeque;
@@ -90,8 +90,8 @@ impl Outbox {
         }
     }
 
-    /// Removes a batch of the responses before the first replay, as far as they fit into `unsent`.
-    pub fn take(&mut self, exists: impl Fn(u64) -> bool, unsent: &Share) -> Taken {
+    /// Removes a batch of the responses before the first replay, as far as their size `fits`.
+    pub fn take(&mut self, exists: impl Fn(u64) -> bool, fits: impl Fn(usize) -> bool) -> Taken {
         if self.items.is_empty() {
             return Taken::Responses(Vec::new());
         }
@@ -108,7 +108,7 @@ impl Outbox {
                 Item::Replay(_) | Item::Events { .. } => 0,
             };
             total += bytes;
-            if total > SMALL_BYTES && !unsent.has_room(total) {
+            if total > SMALL_BYTES && !fits(total) {
                 needed = Some(total);
                 break;
             }
@@ -161,16 +161,15 @@ fn bytes_beside(response: &WatchResponse, bytes: usize, neighbor: Option<&Item>)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::budget::Budget;
+    use crate::service::budget::{Budget, Share};
     use crate::service::watch::types::{SharedEvent, WatchPayload};
-    use quorate_base::env::real::SystemClock;
     use quorate_kv::{Event, KeyValue};
     use std::sync::Arc;
 
     #[test]
     fn memory_of_an_event_shared_by_watchers_is_counted_once_until_sent() {
-        let budget = Budget::new(usize::MAX, Arc::new(SystemClock::new()));
-        let share = Share::new(&budget);
+        let budget = Budget::for_test(usize::MAX);
+        let share = Share::for_test(&budget);
         let mut outbox = Outbox::new(share.nothing(), share.nothing());
         let kv = KeyValue {
             value: vec![0; 1 << 20].into(),
@@ -185,12 +184,11 @@ mod tests {
             },
         };
         assert!((1..=10).all(|watcher| outbox.offer(watcher, response.clone(), 1 << 20)));
-        let small = Share::new(&Budget::new(1 << 20, Arc::new(SystemClock::new())));
-        let _taken = small.hold(300 << 10).unwrap();
-        assert!(matches!(outbox.take(|_| true, &small), Taken::NeedsRoom(_)));
+        let small = |bytes| bytes < 1 << 20;
+        assert!(matches!(outbox.take(|_| true, small), Taken::NeedsRoom(_)));
         for _ in 1..=10 {
             assert_eq!(budget.held() >> 20, 1);
-            let taken = outbox.take(|_| true, &share);
+            let taken = outbox.take(|_| true, |_| true);
             assert!(matches!(taken, Taken::Responses(it) if it.len() == 1));
         }
         assert_eq!(budget.held(), 0);

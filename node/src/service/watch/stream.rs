@@ -200,17 +200,19 @@ impl WatchStream {
 
     async fn next_with(&self, takes_pieces: bool) -> Result<(Vec<WatchResponse>, Lists), Status> {
         let (service, unsent) = (&self.client.service, &self.client.unsent);
+        let mut granted_bytes = 0;
         loop {
             if let Some(scope) = self.scope.get() {
                 let is_urgent = || service.hub.lock().has_notice(self.number);
                 scope.pace_watchers(service, is_urgent).await;
             }
+            let fits = move |bytes| bytes <= granted_bytes || unsent.has_room(bytes);
             let next = poll_fn(|task| {
                 let current = service.watched_revision();
                 service
                     .hub
                     .lock()
-                    .poll(self.number, current, unsent, task.waker())
+                    .poll(self.number, current, fits, task.waker())
             });
             let (responses, lists) = match next.await? {
                 Next::Send(responses) => (responses, Lists::default()),
@@ -222,6 +224,7 @@ impl WatchStream {
                             .await
                             .ok_or(errors::WATCH_WITHOUT_MEMORY)?,
                     );
+                    granted_bytes = bytes;
                     continue;
                 }
                 Next::Replay(replay, watch, to) => {

@@ -1,4 +1,4 @@
-//! Finds out how much memory this process may use.
+//! Finds out how much memory this process may use, and how much it uses.
 
 use std::io;
 use std::path::Path;
@@ -19,6 +19,13 @@ pub fn machine_memory() -> Option<u64> {
     machine_below(Path::new("/"), &mut |_| {})
 }
 
+/// Returns the memory of this process that the kernel cannot reclaim, or `None` on a system that
+/// does not report it.
+pub fn resident_memory() -> Option<u64> {
+    let text = read(Path::new("/proc/self/status"), &mut |_| {});
+    size_in(&text, "RssAnon:")
+}
+
 /// Returns the text of a file, or nothing if it cannot be read. A missing file is no failure.
 fn read(path: &Path, failed: &mut impl FnMut(io::Error)) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| {
@@ -30,9 +37,12 @@ fn read(path: &Path, failed: &mut impl FnMut(io::Error)) -> String {
 }
 
 fn machine_below(root: &Path, failed: &mut impl FnMut(io::Error)) -> Option<u64> {
-    let text = read(&root.join("proc/meminfo"), failed);
+    size_in(&read(&root.join("proc/meminfo"), failed), "MemTotal:")
+}
+
+fn size_in(text: &str, label: &str) -> Option<u64> {
     text.lines().find_map(|line| {
-        let kib = line.strip_prefix("MemTotal:")?.strip_suffix("kB")?;
+        let kib = line.strip_prefix(label)?.strip_suffix("kB")?;
         Some(kib.trim().parse::<u64>().ok()? << 10)
     })
 }

@@ -1,0 +1,168 @@
+//! Tests that a client which floods the member leaves room for the others.
+
+use super::limits::metric;
+use super::{Served, http, service};
+use crate::service::{Client, Headroom, Password, Service, Terms, errors};
+use futures_util::poll;
+use quorate_kv::auth::AuthOp;
+use quorate_kv::{Caller, Identity, Interval, Put, RangeRequest};
+use quorate_member::Limits;
+use quorate_member::testing::solo::Solo;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+const MIB: u64 = 1 << 20;
+
+fn small(solo: &Solo) -> Arc<Service> {
+    service(solo, None, |config| {
+        config.limits = Limits::of_memory(256 * MIB);
+        config.bcrypt_cost = 4;
+    })
+}
+
+fn connect(service: &Arc<Service>, name: &str) -> Client {
+    service.client(Caller {
+        identity: Identity::Certificate(name.into()),
+        address: None,
+    })
+}
+
+/// Opens a watch on a new connection, and waits for its response to start.
+async fn watch(served: &Served) -> TcpStream {
+    let mut stream = TcpStream::connect(served.address()).await.unwrap();
+    let request = b"GET /watch?prefix=k HTTP/1.1\r\nHost: x\r\n\r\n";
+    stream.write_all(request).await.unwrap();
+    stream.read_u8().await.unwrap();
+    stream
+}
+
+#[tokio::test]
+async fn leaked_watch_connections_make_room_and_the_oldest_stay() {
+    let solo = Solo::joined();
+    let service = small(&solo);
+    let client = connect(&service, "writer");
+    let served = Served::with_service(solo, service, |config| config.connections_max = 16);
+    let mut leaked = Vec::new();
+    for _ in 0..50 {
+        leaked.push(watch(&served).await);
+    }
+    let evicted = metric(&served, "quorate_server_evicted_connections_total").await;
+    assert_eq!(evicted, 51 - 16);
+    assert_eq!(http::get(&served, "/livez").await.status, 200);
+    let put = Put::new("k", "!");
+    client.call(Terms::default()).put(put).await.unwrap();
+    while leaked[0].read_u8().await.unwrap() != b'!' {}
+}
+
+#[tokio::test]
+async fn requests_of_one_user_leave_room_for_many_of_another() {
+    let solo = Solo::joined();
+    solo.hold_reads.store(true, Ordering::Relaxed);
+    let service = small(&solo);
+    let flood = Vec::from_iter((0..20).map(|_| connect(&service, "flood")));
+    let quiet = connect(&service, "quiet");
+    let mut open = Vec::new();
+    let mut headroom = Vec::new();
+    let mut admitted = Vec::new();
+    for client in flood.iter().chain([&quiet]) {
+        let before = open.len();
+        headroom.push(client.headroom());
+        let rejection = loop {
+            let request = RangeRequest::new(Interval::Key("k".into()));
+            let mut read = Box::pin(client.call(Terms::default()).range(request, |_, _| ()));
+            match poll!(&mut read) {
+                std::task::Poll::Ready(result) => break result,
+                std::task::Poll::Pending => open.push(read),
+            }
+        };
+        assert_eq!(rejection, Err(errors::TOO_MANY_REQUESTS));
+        admitted.push(open.len() - before);
+    }
+    assert_eq!([0, 19, 20].map(|at| admitted[at]), [1536, 8, 192]);
+    let expected = [Headroom::Plenty, Headroom::Little, Headroom::Some];
+    assert_eq!([0, 19, 20].map(|at| headroom[at]), expected);
+    assert_eq!(
+        metric_of(&service, "quorate_server_inflight_requests"),
+        open.len()
+    );
+    open.clear();
+    assert_eq!(metric_of(&service, "quorate_server_inflight_requests"), 0);
+}
+
+fn metric_of(service: &Service, name: &str) -> usize {
+    let text = service.render_metrics();
+    let value = text.lines().find_map(|line| line.strip_prefix(name));
+    value.unwrap().trim().parse().unwrap()
+}
+
+#[tokio::test]
+async fn small_write_is_applied_before_the_large_ones_that_wait() {
+    let solo = Solo::joined();
+    let service = small(&solo);
+    let client = connect(&service, "apiserver");
+    let call = client.call(Terms::default());
+    let window = client.shares.writes.hold(1 << 20).unwrap();
+    let large = |_| Box::pin(call.put(Put::new("large", vec![0; 60_000])));
+    let mut large = Vec::from_iter((0..100).map(large));
+    for write in &mut large {
+        assert!(poll!(write).is_pending());
+    }
+    let (revision, _) = call.put(Put::new("small", "v")).await.unwrap();
+    assert_eq!(revision.0, 2);
+    drop(window);
+    futures_util::future::try_join_all(large).await.unwrap();
+}
+
+#[tokio::test]
+async fn measured_memory_limits_streams_and_then_writes() {
+    let solo = Solo::joined();
+    let service = small(&solo);
+    let client = connect(&service, "leaker");
+    let admitted = async |resident_mib| {
+        service.follow_memory(resident_mib * MIB);
+        let streams = Vec::from_iter(std::iter::from_fn(|| client.admit_stream().ok()));
+        let put = client.call(Terms::default()).put(Put::new("k", "v")).await;
+        (streams.len(), put.err())
+    };
+    let normal = admitted(100).await;
+    assert!(normal.0 > 1000 && normal.1.is_none(), "{normal:?}");
+    assert_eq!(admitted(220).await, (normal.0 / 16, None));
+    assert_eq!(admitted(245).await.1, Some(errors::NO_SPACE));
+    assert_eq!(metric_of(&service, "quorate_memory_pressure"), 2);
+    assert_eq!(admitted(100).await, normal);
+}
+
+#[tokio::test]
+async fn remembered_password_is_void_after_a_change() {
+    let solo = Solo::joined();
+    let client = small(&solo).client(Caller::NODE);
+    let call = client.call(Terms::default());
+    let hash = async |text: &str| call.hash_password(Password::Plain(text.into())).await.ok();
+    let root = || "root".to_owned();
+    let changes = [
+        AuthOp::AddUser {
+            user: root(),
+            hash: hash("old").await,
+        },
+        AuthOp::GrantRole {
+            user: root(),
+            role: root(),
+        },
+        AuthOp::Enable,
+    ];
+    for change in changes {
+        call.change_auth(change).await.unwrap();
+    }
+    let accepts = async |text: &str| call.authenticate("root", text.into()).await.is_ok();
+    for _ in 0..2 {
+        assert!(accepts("old").await && !accepts("new").await);
+    }
+    let change = AuthOp::SetPassword {
+        user: root(),
+        hash: hash("new").await.unwrap(),
+    };
+    call.change_auth(change).await.unwrap();
+    assert!(!accepts("old").await && accepts("new").await);
+}

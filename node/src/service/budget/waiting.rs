@@ -1,0 +1,146 @@
+//! Queues the reservations that do not fit yet, and grants them as others are released.
+
+use super::queue::{Blocks, FairQueue, Ticket};
+use super::{Account, Budget, Held};
+use quorate_base::env::locks::Mutex;
+use quorate_base::env::within;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// How often a waiting request checks whether a stalled transfer can be evicted.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
+/// The time that an evicted transfer gets to release its memory before the next one is evicted.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(5);
+
+struct Waiter {
+    held: Held,
+    amount: usize,
+    reply: oneshot::Sender<Held>,
+}
+
+pub(super) struct Waiting {
+    queue: Mutex<FairQueue<Waiter>>,
+    /// It is set before a waiter checks the budget, and read after a release. Both use `SeqCst`, so
+    /// either the waiter sees the release, or the release sees the waiter.
+    is_busy: AtomicBool,
+    /// The amount that the first waiter needs. Reservations that cannot wait must leave it free.
+    claimed: AtomicUsize,
+    /// The number of the only account that must leave it free, or 0 if all must.
+    claimed_from: AtomicU64,
+}
+
+impl Waiting {
+    pub(super) fn new() -> Self {
+        Self {
+            queue: Mutex::new(FairQueue::new()),
+            is_busy: AtomicBool::new(false),
+            claimed: AtomicUsize::new(0),
+            claimed_from: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_busy.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn claimed_from(&self, account: &Account) -> usize {
+        let from = self.claimed_from.load(Ordering::Relaxed);
+        let applies = from == 0 || from == account.number;
+        usize::from(applies) * self.claimed.load(Ordering::Relaxed)
+    }
+
+    /// Grants the waiting reservations that fit now.
+    pub(super) fn serve(&self) {
+        if self.is_busy() {
+            self.serve_after(|_| ());
+        }
+    }
+
+    fn serve_after<T>(&self, change: impl FnOnce(&mut FairQueue<Waiter>) -> T) -> T {
+        let mut queue = self.queue.lock();
+        self.is_busy.store(true, Ordering::SeqCst);
+        let changed = change(&mut queue);
+        let mut granted = Vec::new();
+        let mut claim = None;
+        while let Some(waiter) = queue.pop(|waiter| waiter.try_grant(&mut claim)) {
+            granted.push(waiter);
+        }
+        let (claimed, from) = claim.unwrap_or_default();
+        self.claimed.store(claimed, Ordering::Relaxed);
+        self.claimed_from.store(from, Ordering::Relaxed);
+        self.is_busy.store(!queue.is_empty(), Ordering::SeqCst);
+        // A reservation that finds no receiver is released, which needs the lock.
+        drop(queue);
+        for Waiter { held, reply, .. } in granted {
+            drop(reply.send(held));
+        }
+        changed
+    }
+}
+
+impl Waiter {
+    fn try_grant(&mut self, claim: &mut Option<(usize, u64)>) -> Result<(), Blocks> {
+        let Err(blocks) = self.held.grow_in_turn(self.amount) else {
+            return Ok(());
+        };
+        let share = &self.held.share;
+        let needed = share.held() + 2 * share.budget.capped(self.amount);
+        match blocks {
+            Blocks::All => *claim = Some((needed, 0)),
+            Blocks::Client => _ = claim.get_or_insert((needed, share.party.account().number)),
+            Blocks::Connection | Blocks::SizeClass => {}
+        }
+        Err(blocks)
+    }
+}
+
+/// Removes a waiter from the queue if its request is dropped.
+struct Place<'a> {
+    waiting: &'a Waiting,
+    ticket: Option<Ticket>,
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        if let Some(ticket) = self.ticket {
+            drop(self.waiting.serve_after(|queue| queue.remove(ticket)));
+        }
+    }
+}
+
+impl Budget {
+    /// Waits until `held` has grown by `amount`. `cost` is charged to its turns in the queue.
+    pub(super) async fn enqueue(&self, held: Held, amount: usize, cost: u64) -> Held {
+        let client = held.share.party.account().number;
+        let connection = held.share.party.number;
+        let (reply, mut granted) = oneshot::channel();
+        let waiter = Waiter {
+            held,
+            amount,
+            reply,
+        };
+        let waiting = &self.waiting;
+        let ticket = waiting.serve_after(|queue| queue.push(client, connection, cost, waiter));
+        let mut place = Place {
+            waiting,
+            ticket: Some(ticket),
+        };
+        let mut pause = RELEASE_INTERVAL;
+        let held = loop {
+            let Some(evictions) = &self.evictions else {
+                break (&mut granted).await;
+            };
+            if let Some(held) = within(&*self.clock, pause, &mut granted).await {
+                break held;
+            }
+            pause = EVICTION_INTERVAL;
+            if self.stalls.evict_oldest(self.clock.monotonic_ns()) {
+                evictions.inc();
+                pause = RELEASE_INTERVAL;
+            }
+        };
+        place.ticket = None;
+        held.expect("a waiter stays in the queue until it is granted")
+    }
+}
