@@ -182,13 +182,21 @@ const PARTS: &[Part] = &[
         about: "Measures requests, watches, leases, failovers and bad disks next to etcd",
         commands: &[
             "xtask bench --trials --skip backup: --skip archive: --skip keyspace: --skip size: \
-             --skip outage:",
+             --skip outage: --skip flood: --skip memory:",
         ],
     },
     Part {
         name: "bench-outages",
         about: "Counts a client's failed requests during outages, next to etcd",
         commands: &["xtask bench --trials --check --only outage:"],
+    },
+    Part {
+        name: "bench-floods",
+        about: "Checks that a flood neither disturbs a quiet client nor exhausts a member's memory",
+        commands: &[
+            "xtask bench --trials --check --trial-rounds 3 --only flood:",
+            "xtask bench --trials --check --only memory:",
+        ],
     },
     Part {
         name: "bench-features",

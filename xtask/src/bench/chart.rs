@@ -35,7 +35,7 @@ fn heading(table: Table) -> &'static str {
         Table::Kubernetes => "CPU per Kubernetes update or list",
         Table::Failover => "Median write gap when the leader stops",
         Table::Trials => "CPU per event or request",
-        Table::Disk => "p99 latency of a client with all endpoints",
+        Table::Disk | Table::Floods => "p99 latency of a client with all endpoints",
         Table::Outages => "Failed requests",
         Table::Large => "Sustained rate",
         Table::Counts => "Work per request",

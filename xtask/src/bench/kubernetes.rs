@@ -11,7 +11,7 @@ use quorate_support::certificates;
 use quorate_support::cluster::{Cluster, Layout};
 use std::path::Path;
 
-const OBJECTS: u32 = 20_000;
+pub const OBJECTS: u32 = 20_000;
 /// Each workload with its highest allowed CPU ratio to etcd. `list` reads what `update` wrote.
 const LOADS: [(&str, f64); 2] = [("update", 0.20), ("list", 0.25)];
 

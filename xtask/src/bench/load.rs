@@ -14,6 +14,7 @@ pub type Trial = (&'static str, fn(&Stage) -> Result<Vec<String>>);
 
 pub const ETCD: u16 = 0;
 pub const QUORATE: u16 = 1;
+pub const BEFORE: u16 = 2;
 
 pub struct Stage<'a> {
     /// The servers at the indexes [`ETCD`] and [`QUORATE`], and then the `--before` binary, if any.

@@ -13,6 +13,7 @@ mod control;
 mod counts;
 mod disks;
 mod failover;
+mod floods;
 mod keyspaces;
 mod kubernetes;
 mod large;
@@ -57,10 +58,10 @@ pub struct Options {
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also measure watchers, leases, outages, backups and large stores (three hours, 40 GB).
+    /// Also measure watchers, leases, outages, floods, backups and large stores (3 hours, 40 GB).
     #[arg(long)]
     trials: bool,
-    /// The number of rounds for each watch, lease and transaction trial.
+    /// The number of rounds for each watch, lease, transaction and flood trial.
     #[arg(long, default_value_t = 1)]
     trial_rounds: usize,
     /// The first client port. The next few hundred ports must be free.
@@ -72,6 +73,9 @@ pub struct Options {
     /// Also measure this `quorate` binary, such as a build of an earlier commit.
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
+    /// Leave etcd out of the `flood:` rows, along with the goals that depend on its figures.
+    #[arg(long, conflicts_with = "publish")]
+    without_etcd: bool,
     /// Run every workload of the benchmarks page, print its tables, and write its charts.
     #[arg(long)]
     publish: bool,
@@ -126,8 +130,10 @@ fn draw_charts(rows: Vec<Row>, failures: &[(&str, [f64; 2])], machine: &str) -> 
         (chart::OUTAGES_PATH, chart::draw_failures(failures, machine)),
     ];
     let charts = charts.map(|(path, chart)| Some((path, chart?)));
+    // The floods have a table, but no chart.
+    let has_floods = others.iter().any(|it| it.table == Table::Floods);
     ensure!(
-        charts.iter().any(Option::is_some),
+        has_floods || charts.iter().any(Option::is_some),
         "there is no chart, because no selected workload runs on etcd"
     );
     for (path, chart) in charts.into_iter().flatten() {
@@ -154,6 +160,7 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
     }
     disks::run(stage, report)?;
     outages::run(stage, report)?;
+    floods::run(stage, report)?;
     large::run(stage, report)?;
     trials::run(stage, report)?;
     counts::run(stage, report)?;

@@ -51,6 +51,15 @@ fn columns(table: Table) -> &'static [&'static str] {
             "Lost leases",
             "Lost events",
         ],
+        Table::Floods => &[
+            "Failures",
+            "p50 (ms)",
+            "p99 (ms)",
+            "Root's login (ms)",
+            "Flood's rate (1/s)",
+            "Flood's errors",
+            "First in `top`",
+        ],
         Table::Background => &["Time (s)", "p99 of puts (ms)", "Usual p99 (ms)"],
         Table::Size => &[
             "Keys",

@@ -12,6 +12,7 @@ pub enum Table {
     Expiry,
     Disk,
     Outages,
+    Floods,
     Size,
     Background,
     Large,

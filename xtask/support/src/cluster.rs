@@ -402,6 +402,11 @@ impl Cluster {
         self.memory_bytes(slot, "VmHWM:")
     }
 
+    /// Returns the part of a member's resident memory that no file backs, in bytes.
+    pub fn anonymous_bytes(&self, slot: usize) -> Result<u64> {
+        self.memory_bytes(slot, "RssAnon:")
+    }
+
     fn memory_bytes(&self, slot: usize, field: &str) -> Result<u64> {
         let status = shell::read(Path::new(&format!("/proc/{}/status", self.pid(slot))))?;
         let line = status.lines().find_map(|line| line.strip_prefix(field));

@@ -159,6 +159,22 @@ pub fn large() -> Result<PathBuf> {
     client("etcd-large", include_str!("large.go"))
 }
 
+/// Builds the Go module `xtask/flood` if it has changed, and returns the path of its program.
+pub fn flood() -> Result<PathBuf> {
+    let target = go::cache()?.join("bin/etcd-flood");
+    let output = format!("-o={}", target.display());
+    let args = [
+        "build",
+        "-buildvcs=false",
+        "-trimpath",
+        "-ldflags=-s -w",
+        &output,
+    ];
+    let source = shell::root().join("xtask/flood");
+    shell::with_progress("building etcd-flood", || go::run(&source, &args))?;
+    Ok(target)
+}
+
 /// Builds one of our etcd clients from its source if it is missing, and returns its path.
 fn client(name: &'static str, main: &'static str) -> Result<PathBuf> {
     let program = Program {

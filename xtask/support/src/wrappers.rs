@@ -1,5 +1,5 @@
-//! Creates programs that start a server with a slow disk, a small volume, a wrong clock or its own
-//! group.
+//! Creates programs that start a server with a slow disk, a small volume, a wrong clock, another
+//! number of cores or its own group.
 
 use crate::cluster::Server;
 use crate::shell;
@@ -7,6 +7,9 @@ use anyhow::{Context, Result};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+
+/// The file name of the library that [`with_cores`] preloads.
+pub const CORES_LIBRARY: &str = "cores.so";
 
 /// Delays each sync by the milliseconds in the file `DATA_DIR.delay`, while that exists.
 ///
@@ -35,6 +38,15 @@ pub fn with_clock(server: &Server, shift: &Path) -> Result<Server> {
     compile_clock(&library)?;
     let prefix = format!("env LD_PRELOAD={library:?} CLOCK_SHIFT={shift:?}");
     prefixed(server, &prefix, shift.with_extension("sh"))
+}
+
+/// Lets a dynamically linked server see this many cores. It still runs on the real ones.
+pub fn with_cores(server: &Server, dir: &Path, cores: u32) -> Result<Server> {
+    let library = dir.join(CORES_LIBRARY);
+    let define = format!("-DCORES={cores}");
+    compile("cores.c", &["-shared", "-fPIC", &define], &library)?;
+    let prefix = format!("env LD_PRELOAD={library:?}");
+    prefixed(server, &prefix, dir.join("with-cores"))
 }
 
 /// Runs the member `mN` with the group ID `first_group + N`, by which a firewall can recognize it.
