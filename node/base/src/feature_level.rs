@@ -29,6 +29,8 @@ impl FeatureLevel {
     pub const AUTHORITIES: Self = Self(5);
     /// A keyspace records a restore of its keys until that has finished.
     pub const TENANT_RESTORES: Self = Self(5);
+    /// Small guarded updates are applied under the `NOSPACE` alarm.
+    pub const GUARDED_UPDATES: Self = Self(5);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::BOUNDED_COPIES;
 }

@@ -15,7 +15,8 @@ pub struct Alarm {
 /// The problem that an alarm reports, as in etcd's `AlarmType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmKind {
-    /// Requests that add data are rejected. Deletions and compactions are still allowed.
+    /// Requests that add data are rejected. Deletions, compactions and small guarded updates are
+    /// still allowed.
     NoSpace,
     /// Clients cannot change keys, or grant or revoke leases.
     Corrupt,

@@ -57,6 +57,7 @@ pub mod error;
 mod events;
 mod export;
 mod gate;
+pub mod guarded;
 mod hash;
 mod history;
 mod index;

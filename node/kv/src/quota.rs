@@ -4,9 +4,11 @@
 use super::alarms::{Alarm, AlarmKind};
 use super::command::Op;
 use super::error::Error;
+use super::guarded::GuardedUpdate;
 use super::keyspace::{Entry, KeyspaceOp, MoveStep};
 use super::leases::LeaseOp;
 use super::types::{DeleteRange, Interval, Put, Txn, TxnOp};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log::Sizes;
 use std::collections::BTreeSet;
 
@@ -111,13 +113,19 @@ pub fn txn_bounds_bytes(txn: &Txn) -> u64 {
 }
 
 /// Rejects an operation that the most severe active alarm forbids.
-pub(super) fn check_alarms(alarms: &BTreeSet<Alarm>, op: &Op) -> Result<(), Error> {
+pub(super) fn check_alarms(
+    alarms: &BTreeSet<Alarm>,
+    op: &Op,
+    level: FeatureLevel,
+) -> Result<(), Error> {
     let Some(gravest) = alarms.last() else {
         return Ok(());
     };
     match (gravest.kind, op) {
         (_, Op::Alarm { raised: true, .. }) if alarms.len() >= ALARMS_MAX => Err(Error::NoSpace),
-        (AlarmKind::NoSpace, _) if cost(op) > 0 => Err(Error::NoSpace),
+        (AlarmKind::NoSpace, _) if cost(op) > 0 && GuardedUpdate::of(op, level).is_none() => {
+            Err(Error::NoSpace)
+        }
         (AlarmKind::Corrupt, _) if is_forbidden_when_corrupt(op) => Err(Error::Corrupt),
         _ => Ok(()),
     }

@@ -373,7 +373,8 @@ impl Store {
             _ => authorize(&self.shared, credentials, Access::of(&command.op))?,
         };
         let keyspace = keyspace.as_deref();
-        check_alarms(&self.shared.state.read().alarms, &command.op)?;
+        let level = self.feature_level();
+        check_alarms(&self.shared.state.read().alarms, &command.op, level)?;
         self.check_not_moving(&command.op).map_err(Error::from)?;
         match &command.op {
             Op::Noop => Ok((self.revision(), Response::Done)),

@@ -7,6 +7,7 @@ use super::gate::GatedHandle;
 use super::keyspace::{Tenant, Tenants};
 use super::logins::Logins;
 use super::overload::{Admission, Shares};
+use super::reserve::Ledger;
 use super::response::{Lists, PIECE_BYTES};
 use super::samples::Points;
 use super::serving::{Movable, Usage};
@@ -153,6 +154,7 @@ pub struct Service {
     /// Whether a status request has waited in vain for the member to catch up.
     pub(super) is_start_slow: AtomicBool,
     pub(super) copies: Copies,
+    pub(super) reserve: Mutex<Ledger>,
     /// The tasks that wait for a lock or an election, or withdraw from its queue.
     pub(super) contenders: TaskTracker,
     /// The cost of the smallest write that was rejected for lack of space and would still be
@@ -190,6 +192,7 @@ impl Service {
             rendering: Mutex::default(),
             is_start_slow: AtomicBool::new(false),
             copies: Copies::default(),
+            reserve: Mutex::default(),
             contenders: TaskTracker::new(),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS

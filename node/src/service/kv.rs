@@ -225,8 +225,18 @@ async fn write_txn(
     };
     let admitted = scope.admit_write(service, cost).await;
     stopwatch.resume_after(scope);
-    let _pending = admitted?;
-    service.check_quota(quota_bytes).await?;
+    let checked = match &admitted {
+        Ok(_pending) => service.check_quota(quota_bytes).await,
+        Err(rejection) => Err(rejection.clone()),
+    };
+    let mut reservation = match checked {
+        Ok(()) => None,
+        Err(rejection) => Box::pin(service.use_reserve(scope, &txn, rejection)).await?,
+    };
+    if admitted.is_err() {
+        // The keyspace has rejected the update before it applied its write rate.
+        Box::pin(scope.pace_write(quota_bytes)).await?;
+    }
     validate::txn(&txn, service.config.max_txn_ops)?;
     scope.inbound(&mut txn);
     let scanned = service
@@ -237,9 +247,17 @@ async fn write_txn(
     scope.admit_response(scanned.compared_bytes).await?;
     stopwatch.enter(Phase::Room);
     let room = call.room_for_write(scope, &txn).await?;
+    if let Some(reservation) = &mut reservation {
+        reservation.note_proposal();
+    }
     let applied = propose_write(call, scope, stopwatch, Op::Txn(txn)).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
-        (revision, Response::Txn(result)) => Ok((revision, result)),
+        (revision, Response::Txn(result)) => {
+            if let Some(reservation) = &mut reservation {
+                reservation.note_result(revision, &result);
+            }
+            Ok((revision, result))
+        }
         (_, other) => Err(mismatch(&other)),
     }
 }

@@ -46,6 +46,7 @@ mod overload;
 mod permissions;
 mod quarantine;
 mod range_stream;
+mod reserve;
 mod response;
 mod samples;
 mod serving;

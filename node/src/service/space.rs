@@ -6,6 +6,7 @@
 use super::call::Service;
 use super::errors::{self, Status};
 use super::overload::Pressure;
+use quorate_kv::guarded::GuardedUpdate;
 use quorate_kv::{Alarm, AlarmKind, Op, memory, quota};
 use quorate_member::Limits;
 use std::sync::atomic::Ordering;
@@ -96,10 +97,17 @@ impl Service {
 
     /// Rejects a write that would grow a full state. It must have its place in the write window.
     pub(super) fn check_growth(&self, op: &Op) -> Result<(), Status> {
-        match memory::growth(op) > 0 && self.memory_shortage().is_some() {
+        let is_full = memory::growth(op) > 0 && self.memory_shortage().is_some();
+        match is_full && !self.is_guarded_update(op) {
             true => Err(errors::NO_SPACE),
             false => Ok(()),
         }
+    }
+
+    /// Returns whether `op` is a guarded update, which the quota check or the reserve has admitted.
+    fn is_guarded_update(&self, op: &Op) -> bool {
+        let reader = self.handle.reader_for_status();
+        reader.is_some_and(|it| GuardedUpdate::of(op, it.members().feature_level).is_some())
     }
 
     /// Returns whether memory is so full that a keyspace move into this cluster must stop.

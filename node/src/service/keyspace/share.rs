@@ -49,7 +49,12 @@ impl Service {
     }
 
     /// Returns whether a keyspace may add a write of this size, whichever user sends it.
-    pub(super) fn is_within_share(&self, reader: &Reader, keyspace: &Keyspace, bytes: u64) -> bool {
+    pub(in crate::service) fn is_within_share(
+        &self,
+        reader: &Reader,
+        keyspace: &Keyspace,
+        bytes: u64,
+    ) -> bool {
         // A full cluster is left to the cluster's quota check, which also raises the alarm. A large
         // write must not get that far, because the alarm would stop the other tenants too.
         let is_cluster_full = || self.shortage_for(bytes.min(SMALL_WRITE_BYTES)).is_some();

@@ -203,11 +203,19 @@ impl Scope {
                 pending = service.reserve_space(keyspace, tenant, cost)?;
             }
             let pending = pending.ok_or_else(|| tenant.reject_as_full())?;
-            let per_second = keyspace.settings.limits.write_bytes_per_second;
-            tenant.pace(&tenant.written, bytes, per_second).await?;
+            self.pace_write(bytes).await?;
             Ok(Some(pending))
         };
         Box::pin(admit).await
+    }
+
+    /// Applies the keyspace's write rate.
+    pub(in crate::service) async fn pace_write(&self, bytes: u64) -> Result<(), Status> {
+        let Some((keyspace, tenant)) = &self.0 else {
+            return Ok(());
+        };
+        let per_second = keyspace.settings.limits.write_bytes_per_second;
+        tenant.pace(&tenant.written, bytes, per_second).await
     }
 
     /// Waits until the keyspace's watchers are within their rate limit, or `is_urgent` is true.

@@ -28,6 +28,11 @@ const META_FIXED_BYTES: usize = 8;
 pub const META_BYTES_MAX: usize = BODY_BYTES_MAX - META_FIXED_BYTES;
 const MARK_BYTES: usize = 48;
 
+/// Returns the size on disk of the record of a put, including its header and padding.
+pub const fn put_disk_bytes(key: &[u8], value: &[u8]) -> u64 {
+    (HEADER_BYTES + padded(PUT_FIXED_BYTES + key.len() + value.len())) as u64
+}
+
 /// The frame type. The numbers are stored on disk and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]

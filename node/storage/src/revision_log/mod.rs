@@ -73,7 +73,7 @@ pub use compact::{Compacted, Compactor, KeyIndex, Moved};
 pub use copy::Source;
 pub use defragment::{Defragmentation, Pending};
 pub use feed::{Fed, Packed, Place, pack_record, unpack_records};
-pub use frame::META_BYTES_MAX;
+pub use frame::{META_BYTES_MAX, put_disk_bytes};
 pub use hold::Hold;
 pub use peek::peek_row;
 pub use read::{LogReader, Pin};
