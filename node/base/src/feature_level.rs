@@ -31,6 +31,8 @@ impl FeatureLevel {
     pub const TENANT_RESTORES: Self = Self(5);
     /// Small guarded updates are applied under the `NOSPACE` alarm.
     pub const GUARDED_UPDATES: Self = Self(5);
+    /// A compaction frees the numbers of the authors that the history no longer has.
+    pub const REUSED_AUTHORS: Self = Self(5);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::BOUNDED_COPIES;
 }

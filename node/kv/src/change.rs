@@ -6,7 +6,7 @@
 
 use super::digest::Digest;
 use super::error::Fatal;
-use super::index::Version;
+use super::index::{Label, Version};
 use super::keyspace::{Entry, Owner, owner_of_range};
 use super::provenance::Made;
 use super::range;
@@ -155,7 +155,9 @@ impl<'a> Change<'a> {
         leases.attach(key, lease);
         let before = index.upsert(key, |before| {
             let (create, version) = origin.unwrap_or(match before {
-                Some(before) if !before.is_deletion() => (before.create, before.version + 1),
+                Some(before) if !before.is_deletion() => {
+                    (before.create, before.label.version() + 1)
+                }
                 Some(_) | None => (main, 1),
             });
             let record = Record::Put {
@@ -176,7 +178,7 @@ impl<'a> Change<'a> {
             Version {
                 main,
                 create,
-                version,
+                label: Label::new(version, self.made.author),
                 sub,
                 location,
             }
@@ -258,12 +260,14 @@ impl<'a> Change<'a> {
         state.leases.detach(interval);
         match interval {
             Interval::Key(key) => {
-                let deletion = Version::deletion(main, sub, location);
+                let deletion = Version::deletion(main, sub, self.made.author, location);
                 state.index.upsert(key, |_| deletion);
             }
             Interval::From(start) | Interval::Between { start, .. } => {
                 let place = (main, sub);
-                state.index.delete(start, end.as_deref(), place, location);
+                state
+                    .index
+                    .delete(start, end.as_deref(), place, self.made.author, location);
             }
         }
     }

@@ -98,7 +98,7 @@ fn fold(hash: u32, key: &[u8], version: &Version, pin: &Pin) -> Result<u32, Erro
         version.main.cast_unsigned(),
         version.sub.into(),
         version.create.cast_unsigned(),
-        version.version.cast_unsigned(),
+        version.label.version().cast_unsigned(),
         lease.0.cast_unsigned(),
     ] {
         hash = crc32c_append(hash, &number.to_le_bytes());

@@ -55,7 +55,7 @@ impl Reader {
             .keyspace()
             .map_or((0, -1), |it| (it.created.0, it.compacted.0));
         let pin = self.shared.log.pin();
-        let newest: Vec<Version> = {
+        let newest: Vec<(Version, Option<Caller>)> = {
             let state = self.shared.state.read();
             let entry = state.index.get(key);
             let newest = entry.into_iter().flat_map(|entry| entry.versions().rev());
@@ -66,26 +66,33 @@ impl Reader {
                 let next = next.replace(version.main);
                 version.main > created && kept(version, next, state.compacted.max(compacted))
             });
-            let found = |version: &Version| Version {
-                location: state.index.location(version),
-                ..*version
+            // Look up the authors under the lock, because a compaction can free their numbers.
+            let authors = self.shared.authors.read();
+            let found = |version: &Version| {
+                let location = state.index.location(version);
+                let author = authors.get(version.label.author()).cloned();
+                (
+                    Version {
+                        location,
+                        ..*version
+                    },
+                    author,
+                )
             };
             readable.take(limit.min(CHANGES_MAX)).map(found).collect()
         };
-        let changes = newest.into_iter().map(|version| {
+        let changes = newest.into_iter().map(|(version, author)| {
             let stored = pin.read(version.location)?;
             let (made, value_bytes) = match stored.record() {
                 Record::Put { made, value, .. } => (made, value.len() as u64),
                 Record::Delete { made, .. } | Record::DeleteRange { made, .. } => (made, 0),
                 other => panic!("unexpected record at {}: {other:?}", version.location),
             };
-            let Made { unix_ms, author } = Made::from_bits(made);
-            let author = self.shared.authors.read().get(author).cloned();
             Ok(KeyChange {
                 revision: Revision(version.main),
-                unix_ms,
+                unix_ms: Made::from_bits(made).unix_ms,
                 author: author.unwrap_or(Caller::UNKNOWN),
-                version: version.version,
+                version: version.label.version(),
                 value_bytes,
             })
         });

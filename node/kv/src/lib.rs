@@ -45,6 +45,7 @@ mod access;
 mod alarms;
 pub mod auth;
 mod authorities;
+mod authors;
 mod backup;
 mod browse;
 mod change;

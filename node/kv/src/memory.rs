@@ -21,6 +21,8 @@ pub(super) const ATTACHED_BYTES: u64 = 128;
 pub(super) const ROW_BYTES: u64 = 112;
 /// The memory for the usage totals and the revision list of one name under `keyspaces/`.
 pub(super) const OWNER_BYTES: u64 = 256;
+/// The memory of an author, excluding its name.
+pub(super) const AUTHOR_BYTES: u64 = 240;
 
 /// The estimated memory of the key index and the leases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,9 +39,10 @@ impl Reader {
     /// Returns the estimated memory of the state, in constant time.
     pub fn memory(&self) -> StateMemory {
         let rows = self.shared.log.row_count();
+        let tables = self.shared.authors.read().memory_bytes() + rows * ROW_BYTES;
         let state = self.shared.state.read();
         StateMemory {
-            bytes: state.index.memory_bytes() + state.leases.memory_bytes() + rows * ROW_BYTES,
+            bytes: state.index.memory_bytes() + state.leases.memory_bytes() + tables,
             spared_bytes: state.spared_memory_bytes,
             is_compacted: state.compacted >= state.revision,
         }

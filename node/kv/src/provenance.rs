@@ -8,10 +8,7 @@
 //! level 4 on. This module must not know about clocks.
 
 use super::rebuild::FIRST_REVISION;
-use bytes::Bytes;
-use quorate_base::caller::Caller;
-use quorate_base::codec::{Codec, DecodeError, Reader};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 /// Clocks that differ by at most this much count as equal.
@@ -34,7 +31,7 @@ const AUTHOR_BITS: u32 = u16::BITS;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Made {
     pub(super) unix_ms: u64,
-    /// The author's number in [`Authors`], or 0 if the author is unknown.
+    /// The author's number in the table of authors, or 0 if the author is unknown.
     pub(super) author: u16,
 }
 
@@ -49,46 +46,6 @@ impl Made {
             unix_ms: bits >> AUTHOR_BITS,
             author: bits as u16,
         }
-    }
-}
-
-/// Every caller that has made a change, numbered from 1.
-#[derive(Debug, Default)]
-pub(super) struct Authors {
-    callers: Vec<Caller>,
-    numbers: BTreeMap<Caller, u16>,
-}
-
-impl Authors {
-    pub(super) fn find(&self, caller: &Caller) -> Option<u16> {
-        self.numbers.get(caller).copied()
-    }
-
-    pub(super) fn get(&self, number: u16) -> Option<&Caller> {
-        self.callers.get(usize::from(number).checked_sub(1)?)
-    }
-
-    pub(super) fn row(caller: &Caller) -> Vec<u8> {
-        let mut out = Vec::new();
-        caller.write(&mut out);
-        out
-    }
-
-    pub(super) fn read(rows: &[Bytes]) -> Result<Self, DecodeError> {
-        let mut authors = Self::default();
-        for row in rows {
-            authors.add(Reader::new(row, 0).read_all()?);
-        }
-        Ok(authors)
-    }
-
-    /// Assigns a number to a new caller. Returns `None` if all numbers are in use, and the caller
-    /// then stays unknown.
-    pub(super) fn add(&mut self, caller: Caller) -> Option<u16> {
-        let number = u16::try_from(self.callers.len() + 1).ok()?;
-        self.callers.push(caller.clone());
-        self.numbers.insert(caller, number);
-        Some(number)
     }
 }
 

@@ -70,7 +70,7 @@ impl Found {
             key: self.key,
             create_revision: Revision(self.version.create),
             mod_revision: Revision(self.version.main),
-            version: self.version.version,
+            version: self.version.label.version(),
             value: if keep_value { value } else { Bytes::new() },
             lease,
         }
@@ -323,7 +323,7 @@ fn compare(
     b: &Found,
 ) -> Ordering {
     let by_target = match target {
-        SortTarget::Version => a.version.version.cmp(&b.version.version),
+        SortTarget::Version => a.version.label.version().cmp(&b.version.label.version()),
         SortTarget::Create => a.version.create.cmp(&b.version.create),
         SortTarget::Mod => origins
             .shown(a.version.main)

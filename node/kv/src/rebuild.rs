@@ -11,13 +11,14 @@
 use super::alarms::{self, Alarm};
 use super::auth::{Auth, Row};
 use super::authorities::{AUTHORITIES_ROW, Authorities};
+use super::authors::{Authors, SETTLED_ROW};
 use super::error::Fatal;
-use super::index::{Index, Version, Want};
+use super::index::{Index, Label, Version, Want};
 use super::journal::Journal;
 use super::keyspace::{Owner, Rows, owner_of_range};
 use super::leases::Leases;
 use super::membership::Members;
-use super::provenance::{Authors, CORRECTION_ROW, Made, RESTORED_AT_ROW, RESTORED_ROW, Timeline};
+use super::provenance::{CORRECTION_ROW, Made, RESTORED_AT_ROW, RESTORED_ROW, Timeline};
 use super::state::{CHUNK_ENTRIES, State, Tables};
 use super::store::PendingLeap;
 use super::types::{Interval, LeaseId};
@@ -64,7 +65,8 @@ pub(super) struct Rebuild {
     made_ms: u64,
     last_ms: u64,
     timeline: Timeline,
-    authors: Vec<Bytes>,
+    authors: BTreeMap<u16, Bytes>,
+    settled_authors: u64,
     batch_records: usize,
     pass: Pass,
     /// The bytes of the compacted records in each segment.
@@ -131,7 +133,8 @@ impl Rebuild {
             made_ms: 0,
             last_ms: 0,
             timeline: Timeline::default(),
-            authors: Vec::new(),
+            authors: BTreeMap::new(),
+            settled_authors: 0,
         }
     }
 
@@ -155,15 +158,15 @@ impl Rebuild {
             } => {
                 self.leases.attach(key, LeaseId(lease));
                 let Revision { main, sub } = mod_rev;
-                self.made(main.cast_signed(), made);
+                let author = self.made(main.cast_signed(), made);
                 let (main, create) = (main.cast_signed(), create.cast_signed());
-                let version = version.cast_signed();
+                let label = Label::new(version.cast_signed(), author);
                 self.add(
                     key,
                     Version {
                         main,
                         create,
-                        version,
+                        label,
                         sub,
                         location,
                     },
@@ -176,9 +179,10 @@ impl Rebuild {
                 made,
             } => {
                 let Revision { main, sub } = mod_rev;
-                self.made(main.cast_signed(), made);
+                let author = self.made(main.cast_signed(), made);
                 self.leases.attach(key, LeaseId(0));
-                self.add(key, Version::deletion(main.cast_signed(), sub, location));
+                let deletion = Version::deletion(main.cast_signed(), sub, author, location);
+                self.add(key, deletion);
             }
             Recovered::DeleteRange {
                 start,
@@ -187,12 +191,9 @@ impl Rebuild {
                 made,
                 location,
             } => {
-                self.made(main.cast_signed(), made);
-                self.delete(
-                    &Interval::of_record(start, end),
-                    (main.cast_signed(), sub),
-                    location,
-                );
+                let author = self.made(main.cast_signed(), made);
+                let interval = Interval::of_record(start, end);
+                self.delete(&interval, (main.cast_signed(), sub), author, location);
             }
             Recovered::Compaction { revision, made } => {
                 self.stamped(made);
@@ -215,8 +216,13 @@ impl Rebuild {
                 self.last_ms = u64::from_le_bytes(decode_row(bytes)?);
                 self.timeline.note(self.revision, self.last_ms);
             }
-            // Each author was written once, in the order of the author numbers.
-            (MetaKind::Author, _) => self.authors.push(Bytes::copy_from_slice(bytes)),
+            (MetaKind::Author, _) => {
+                let number = u16::from_be_bytes(decode_row(key)?);
+                self.authors.insert(number, Bytes::copy_from_slice(bytes));
+            }
+            (MetaKind::Cluster, SETTLED_ROW) => {
+                self.settled_authors = u64::from_le_bytes(decode_row(bytes)?);
+            }
             (MetaKind::Lease, _) => self
                 .leases
                 .set(decode_row(key)?, decode_unless_gone(bytes)?),
@@ -240,9 +246,11 @@ impl Rebuild {
         Ok(())
     }
 
-    fn made(&mut self, revision: i64, made: u64) {
+    /// Notes the time of a change, and returns its author.
+    fn made(&mut self, revision: i64, made: u64) -> u16 {
         self.stamped(made);
         self.timeline.note(revision, self.last_ms);
+        Made::from_bits(made).author
     }
 
     fn stamped(&mut self, made: u64) {
@@ -279,13 +287,18 @@ impl Rebuild {
         self.timeline.forget(compacted);
     }
 
-    fn delete(&mut self, interval: &Interval, place: (i64, u32), location: Location) {
+    fn delete(&mut self, interval: &Interval, place: (i64, u32), author: u16, location: Location) {
         self.note_write(owner_of_range(interval), place.0, place.1, location);
         self.leases.detach(interval);
         // Insert the pending batch first, because the deletion must apply to all earlier writes.
         self.insert_batch();
-        self.index
-            .delete(interval.start(), interval.end().as_deref(), place, location);
+        self.index.delete(
+            interval.start(),
+            interval.end().as_deref(),
+            place,
+            author,
+            location,
+        );
         let compacted = self.known_compaction();
         if place.0 >= compacted {
             return;
@@ -331,7 +344,8 @@ impl Rebuild {
             Some(bytes) => Members::decode(bytes).map_err(Fatal::UnreadableMembers)?,
             None => Members::default(),
         };
-        let authors = Authors::read(&self.authors).map_err(Fatal::UnreadableAuthors)?;
+        let authors =
+            Authors::read(&self.authors, self.settled_authors).map_err(Fatal::UnreadableAuthors)?;
         // The store had reached the compacted revision, even if no record of it remains.
         let revision = self.revision.max(self.compacted);
         if members.feature_level >= FeatureLevel::TIMESTAMPS {

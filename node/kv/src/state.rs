@@ -9,6 +9,7 @@
 use super::alarms::Alarm;
 use super::auth::{Auth, Sessions};
 use super::authorities::Authorities;
+use super::authors::Authors;
 use super::counts::Counts;
 use super::error::Error;
 use super::index::Index;
@@ -16,7 +17,7 @@ use super::journal::Journal;
 use super::keyspace::Keyspaces;
 use super::leases::Leases;
 use super::membership::Members;
-use super::provenance::{Authors, Timeline};
+use super::provenance::Timeline;
 use super::types::Interval;
 use arc_swap::ArcSwap;
 use quorate_base::env::locks::{Mutex, RwLock};

@@ -4,6 +4,7 @@
 //! a command needs a stored value, for a compare or for `ignore_value`. This module must not know
 //! the current time or which member is the leader.
 
+mod authors;
 mod credentials;
 mod keys;
 mod keyspaces;
@@ -19,6 +20,7 @@ use super::access::{Access, authorize};
 use super::alarms::{self, Alarm};
 use super::auth::{AuthOp, Row, SessionTime};
 use super::authorities::AUTHORITIES_ROW;
+use super::authors::Authors;
 use super::change::{Change, RangeDeletion};
 use super::command::{Applied, Command, Op, OpKind, RequestId, Response};
 use super::compactor::Compactor;
@@ -27,7 +29,7 @@ use super::error::{Error, Fatal};
 use super::keyspace::KeyspaceError;
 use super::leases::Lease;
 use super::membership::Members;
-use super::provenance::{Authors, Made};
+use super::provenance::Made;
 use super::quota::check_alarms;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};

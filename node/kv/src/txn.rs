@@ -154,7 +154,7 @@ struct Facts {
 impl Facts {
     fn of(version: &Version) -> Self {
         Self {
-            version: version.version,
+            version: version.label.version(),
             create: version.create,
             ..Self::default()
         }

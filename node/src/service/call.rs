@@ -155,6 +155,8 @@ pub struct Service {
     pub(super) is_start_slow: AtomicBool,
     pub(super) copies: Copies,
     pub(super) reserve: Mutex<Ledger>,
+    /// Whether the last write found the table of authors full, so that only changes are logged.
+    pub(super) had_too_many_authors: AtomicBool,
     /// The tasks that wait for a lock or an election, or withdraw from its queue.
     pub(super) contenders: TaskTracker,
     /// The cost of the smallest write that was rejected for lack of space and would still be
@@ -193,6 +195,7 @@ impl Service {
             is_start_slow: AtomicBool::new(false),
             copies: Copies::default(),
             reserve: Mutex::default(),
+            had_too_many_authors: AtomicBool::new(false),
             contenders: TaskTracker::new(),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS

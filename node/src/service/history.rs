@@ -1,12 +1,33 @@
 //! Quorate's History service, which reports the time and author of revisions.
 
-use super::call::Call;
+use super::call::{Call, Service};
 use super::errors::{self, Code, Status};
 use super::kv::propose;
 use super::permissions::Request;
 use bytes::Bytes;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::{Interval, KeyChange, Op, REVISION_MAX, Revision, Skipped, Uncertain};
+use std::sync::atomic::Ordering;
+
+impl Service {
+    /// Logs when the table of authors becomes full, and when it has room again.
+    pub(super) fn report_authors(&self) {
+        let reader = self.handle.reader_for_status();
+        let is_full = reader.is_some_and(|it| it.has_too_many_authors());
+        let was_full = &self.had_too_many_authors;
+        if was_full.load(Ordering::Relaxed) != is_full
+            && was_full.swap(is_full, Ordering::Relaxed) != is_full
+        {
+            match is_full {
+                true => tracing::warn!(
+                    "the table of authors is full, so the history may omit the address or the name \
+                     of a new client. From feature level 5, a compaction frees unused entries"
+                ),
+                false => tracing::info!("the table of authors has free entries again"),
+            }
+        }
+    }
+}
 
 impl Call<'_> {
     /// Returns the member's time for timestamps, in milliseconds since the Unix epoch.

@@ -270,6 +270,7 @@ fn propose_write<'a>(
     op: Op,
 ) -> impl Future<Output = Result<(Revision, Response), Status>> + use<'a> {
     stopwatch.enter(Phase::Quorum);
+    call.client.service.report_authors();
     match quorate_kv::copies::count(&op) {
         0 => Either::Left(propose(call.client, op)),
         // Copies are rare, so they must not enlarge the future of every request.

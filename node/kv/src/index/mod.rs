@@ -20,6 +20,7 @@
 //! The versions of a key must be inserted in increasing order. This module must not know about
 //! locks, requests or disks.
 
+mod label;
 mod ledger;
 mod tree;
 
@@ -29,6 +30,7 @@ mod tests;
 use super::keyspace::Footprint;
 use super::memory::{KEY_BYTES, OWNER_BYTES, VERSION_BYTES};
 use super::types::Interval;
+pub use label::Label;
 use ledger::Ledger;
 use quorate_storage::revision_log::Location;
 use std::collections::BTreeMap;
@@ -42,26 +44,25 @@ pub struct Version {
     pub main: i64,
     /// Revision of the put that (re-)created the key; 0 for a deletion.
     pub create: i64,
-    /// The number of puts since the key was created, or 0 for a deletion.
-    pub version: i64,
+    pub label: Label,
     pub sub: u32,
     pub location: Location,
 }
 
 impl Version {
     /// Creates a tombstone.
-    pub fn deletion(main: i64, sub: u32, location: Location) -> Self {
+    pub fn deletion(main: i64, sub: u32, author: u16, location: Location) -> Self {
         Self {
             main,
             create: 0,
-            version: 0,
+            label: Label::new(0, author),
             sub,
             location,
         }
     }
 
     pub fn is_deletion(&self) -> bool {
-        self.version == 0
+        self.label.version() == 0
     }
 }
 
@@ -329,9 +330,10 @@ impl Index {
         start: &[u8],
         end: Option<&[u8]>,
         (main, sub): (i64, u32),
+        author: u16,
         location: Location,
     ) {
-        let deletion = Version::deletion(main, sub, Location::SHARED);
+        let deletion = Version::deletion(main, sub, author, Location::SHARED);
         self.tree.delete(start, end, &deletion);
         self.deletions.insert((main, sub), location);
         self.ledger

@@ -52,7 +52,7 @@ fn change(index: &mut Index, model: &mut Model, key: &[u8], main: i64, change: C
             let new = Version {
                 main,
                 create: main,
-                version,
+                label: super::Label::new(version, 0),
                 sub: 0,
                 location: location(main),
             };
@@ -76,7 +76,7 @@ fn change(index: &mut Index, model: &mut Model, key: &[u8], main: i64, change: C
                 before[*newest].main == at && before[*newest].location == Location::SHARED
             });
             let stays = |place: usize, v: &Version| {
-                let is_in_force = Some(place) == newest && v.version != 0;
+                let is_in_force = Some(place) == newest && v.label.version() != 0;
                 v.main >= at || is_in_force || ended_now == Some(place + 1)
             };
             let mut place = 0;
@@ -120,9 +120,9 @@ fn delete_from(index: &mut Index, model: &mut Model, key: &[u8], main: i64, coun
         .range_mut(key.to_vec()..)
         .take_while(|(key, _)| end.as_ref().is_none_or(|end| *key < end));
     let living = inside.filter(|(_, versions)| versions.last().is_some_and(|v| !v.is_deletion()));
-    let deletion = Version::deletion(main, 0, Location::SHARED);
+    let deletion = Version::deletion(main, 0, 0, Location::SHARED);
     living.for_each(|(_, versions)| versions.push(deletion));
-    index.delete(key, end.as_deref(), (main, 0), location(main));
+    index.delete(key, end.as_deref(), (main, 0), 0, location(main));
     assert_eq!(index.location(&deletion), location(main));
 }
 
@@ -217,7 +217,7 @@ fn compare(index: &Index, model: &Model, probes: &[(Vec<u8>, Vec<u8>)], revision
         backwards.iter().rev().eq(model.keys()),
         "backwards is not the reverse of forwards"
     );
-    let alive = |versions: &Vec<Version>| versions.last().is_some_and(|v| v.version != 0);
+    let alive = |versions: &Vec<Version>| versions.last().is_some_and(|v| v.label.version() != 0);
     assert_eq!(
         index.live(),
         model.values().filter(|v| alive(v)).count() as u64
@@ -251,7 +251,7 @@ fn compare(index: &Index, model: &Model, probes: &[(Vec<u8>, Vec<u8>)], revision
         let at = model
             .get(a)
             .and_then(|v| v.iter().rev().find(|v| v.main <= revision));
-        let at = at.filter(|v| v.version != 0);
+        let at = at.filter(|v| v.label.version() != 0);
         assert_eq!(index.get(a).and_then(|entry| entry.at(revision)), at);
         let mut before = None;
         index.visit_back(Some(a), Want::All, |entry| {

@@ -130,7 +130,8 @@ impl Reader {
                 };
                 if let Some(version) = version {
                     (entry.value, entry.lease) = range::read(&log_pin, &version)?;
-                    (entry.created, entry.version) = (Revision(version.create), version.version);
+                    (entry.created, entry.version) =
+                        (Revision(version.create), version.label.version());
                 }
                 let modified = version.map_or(0, |it| keyspace.lineage.origins.shown(it.main));
                 if visit(entry, Revision(modified)).is_break() {

@@ -95,6 +95,7 @@ impl Store {
         state.made_ms = made.unix_ms;
         state.timeline.forget(wanted.0);
         drop(state);
+        self.sweep_authors(wanted.0);
         self.end_pending_leap(PendingLeap::ByLeader);
         Ok((current, Response::Compact))
     }

@@ -2,8 +2,7 @@
 
 use super::Store;
 use crate::command::Command;
-use crate::provenance::{Authors, CORRECTION_ROW, Made, TIME_ROW};
-use quorate_base::caller::Caller;
+use crate::provenance::{CORRECTION_ROW, Made, TIME_ROW};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log::{MetaKind, Record};
 
@@ -41,25 +40,5 @@ impl Store {
         state.made_ms = now_ms;
         state.timeline.note(state.revision, now_ms);
         state.revision
-    }
-
-    /// Returns the number of an author, and records the author if it is new.
-    fn author(&mut self, caller: &Caller) -> u16 {
-        if *caller == Caller::UNKNOWN {
-            return 0;
-        }
-        let known = self.shared.authors.read().find(caller);
-        if let Some(number) = known {
-            return number;
-        }
-        let Some(number) = self.shared.authors.write().add(caller.clone()) else {
-            return 0;
-        };
-        self.record(&Record::Meta {
-            kind: MetaKind::Author,
-            key: &number.to_be_bytes(),
-            bytes: &Authors::row(caller),
-        });
-        number
     }
 }
