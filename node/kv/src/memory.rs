@@ -2,6 +2,10 @@
 //!
 //! The sizes include the overhead of the allocator that release builds use.
 
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests;
+
 use super::command::Op;
 use super::keyspace::KeyspaceOp;
 use super::leases::LeaseOp;
@@ -23,8 +27,15 @@ pub(super) const ROW_BYTES: u64 = 112;
 pub(super) const OWNER_BYTES: u64 = 256;
 /// The memory of an author, excluding its name.
 pub(super) const AUTHOR_BYTES: u64 = 240;
+/// The memory of a login session, excluding the name of its user.
+pub(super) const SESSION_BYTES: u64 = 256;
 
-/// The estimated memory of the key index and the leases.
+/// Returns the memory of a string of this length, which the allocator rounds up to a size class.
+pub(super) const fn allocated(len: usize) -> u64 {
+    (len + len / 4) as u64
+}
+
+/// The estimated memory of the key index, leases, users, roles, login sessions and authors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StateMemory {
     /// The total estimated memory, in bytes.
@@ -39,7 +50,9 @@ impl Reader {
     /// Returns the estimated memory of the state, in constant time.
     pub fn memory(&self) -> StateMemory {
         let rows = self.shared.log.row_count();
-        let tables = self.shared.authors.read().memory_bytes() + rows * ROW_BYTES;
+        let authors = self.shared.authors.read().memory_bytes();
+        let sessions = self.shared.sessions.lock().memory_bytes();
+        let tables = self.shared.auth.load().memory_bytes() + authors + sessions + rows * ROW_BYTES;
         let state = self.shared.state.read();
         StateMemory {
             bytes: state.index.memory_bytes() + state.leases.memory_bytes() + tables,
@@ -49,7 +62,8 @@ impl Reader {
     }
 }
 
-/// Returns the most that `op` adds to [`StateMemory::bytes`].
+/// Returns the most that `op` adds to [`StateMemory::bytes`], or 0 if a full memory still allows
+/// it. Login sessions and authors are left out, because their tables have fixed limits.
 pub fn growth(op: &Op) -> u64 {
     match op {
         Op::Put(put) => put_growth(put),
@@ -59,6 +73,7 @@ pub fn growth(op: &Op) -> u64 {
             let entries = step.entries().iter();
             entries.map(|it| key_growth(&it.key, it.lease)).sum()
         }
+        Op::Auth(op) => op.growth(),
         _ => 0,
     }
 }

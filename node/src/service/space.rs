@@ -31,8 +31,8 @@ pub enum Shortage {
     )]
     Disk { free_bytes: u64, total_bytes: u64 },
     #[error(
-        "quorate: the keys, their history and the leases fill the {} MiB that member {:x} has for \
-         them in its memory limit of {} MiB: delete keys or leases and compact, or raise the limit",
+        "quorate: keys, history, leases, users and roles fill the {} MiB that member {:x} has for \
+         them in its memory limit of {} MiB: delete some of them and compact, or raise the limit",
         .0.state_bytes >> 20, .0.member_id, .0.memory_bytes >> 20
     )]
     Memory(MemoryLimit),

@@ -5,6 +5,7 @@
 
 mod declared;
 mod limits;
+mod memory;
 mod sessions;
 mod types;
 
@@ -16,9 +17,11 @@ pub use types::*;
 
 use super::interval_set::IntervalSet;
 use super::types::Interval;
+use bytes::Bytes;
 use quorate_base::codec::codec;
 use quorate_base::feature_level::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 /// An immutable snapshot of all users, all roles and the auth status.
@@ -29,6 +32,10 @@ pub struct Auth {
     users: BTreeMap<String, Account>,
     /// The permissions of each role, sorted by start key.
     pub roles: BTreeMap<String, Arc<Vec<Permission>>>,
+    /// The estimated memory of the users and roles.
+    stored_bytes: OnceLock<u64>,
+    /// The estimated memory of the [`Rights`] that were computed so far.
+    merged_bytes: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -58,6 +65,23 @@ codec! {
 
 fn require(holds: bool, error: AuthError) -> Result<(), AuthError> {
     holds.then_some(()).ok_or(error)
+}
+
+/// Copies the keys of a permission, which would otherwise keep its whole log entry in memory.
+fn copied(permission: &Permission) -> Permission {
+    let copy = |key: &Bytes| Bytes::copy_from_slice(key);
+    let interval = match &permission.interval {
+        Interval::Key(key) => Interval::Key(copy(key)),
+        Interval::From(start) => Interval::From(copy(start)),
+        Interval::Between { start, end } => Interval::Between {
+            start: copy(start),
+            end: copy(end),
+        },
+    };
+    Permission {
+        interval,
+        ..*permission
+    }
 }
 
 impl Auth {
@@ -96,7 +120,9 @@ impl Auth {
                 is_root: user.roles.contains(ROOT),
                 ..Rights::default()
             };
-            for permission in user.roles.iter().flat_map(|role| self.role(role)).flatten() {
+            let permissions = user.roles.iter().flat_map(|role| self.role(role)).flatten();
+            self.charge_merged(permissions.clone());
+            for permission in permissions {
                 if permission.reads {
                     rights.reads.add(&permission.interval);
                 }
@@ -148,8 +174,8 @@ impl Auth {
         // Copy the state without the cached permissions, which the command may invalidate.
         let mut next = Self {
             status: self.status,
-            users: BTreeMap::new(),
             roles: self.roles.clone(),
+            ..Self::default()
         };
         for (name, account) in &self.users {
             next.set_user(name, Some(Arc::clone(&account.user)));
@@ -268,12 +294,13 @@ impl Auth {
         )?;
         let mut all = self.without_duplicates(role, interval, level)?;
         match all.iter_mut().find(|it| it.interval == *interval) {
-            Some(same) => *same = permission.clone(),
+            Some(same) => *same = copied(permission),
             None => all.insert(
                 all.partition_point(|it| it.interval.start() <= start),
-                permission.clone(),
+                copied(permission),
             ),
         }
+        all.shrink_to_fit();
         Ok(self.set_role(role, Some(all)))
     }
 }

@@ -96,6 +96,8 @@ impl Store {
         state.timeline.forget(wanted.0);
         drop(state);
         self.sweep_authors(wanted.0);
+        let now_ms = self.session_time.monotonic_ms;
+        self.shared.sessions.lock().expire(now_ms);
         self.end_pending_leap(PendingLeap::ByLeader);
         Ok((current, Response::Compact))
     }
