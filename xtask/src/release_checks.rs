@@ -159,6 +159,11 @@ const PARTS: &[Part] = &[
         commands: &["xtask kube test --suite platforms"],
     },
     Part {
+        name: "kube-quota",
+        about: "Runs a Kubernetes on Quorate with a full quota",
+        commands: &["xtask kube test --suite quota"],
+    },
+    Part {
         name: "dist",
         about: "Builds the release files, and tests each package and the binary in them",
         commands: &[

@@ -3,8 +3,8 @@
 use super::{
     backup, cel, chaos, cleanup, copies, diagnostics, drain, fields, fleet, full, hosted, install,
     keyspaces, kubeadm, leave, life, manifests, manual, mishaps, namespace, nodes, objects,
-    platforms, plugin, pool_restore, production, recover, release, rewind, store, switch, tls,
-    upgrade, users,
+    platforms, plugin, pool_restore, production, quota, recover, release, rewind, store, switch,
+    tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -31,6 +31,8 @@ pub enum Suite {
     Fleets,
     /// Long scenarios that start a Kubernetes cluster with other nodes or another store.
     Platforms,
+    /// The scenario with a full quota, which waits for several compactions of the API server.
+    Quota,
 }
 
 /// The prerequisite of a scenario.
@@ -366,6 +368,14 @@ pub const SCENARIOS: &[Scenario] = &[
         shows: "the guide moves kubeadm's static pod to Quorate and back, and loses no object",
         needs: Needs::Image,
         run: kubeadm::there_and_back,
+    },
+    Scenario {
+        name: "quota",
+        suite: Suite::Quota,
+        shows: "a controller manager leads for ten minutes with a full quota, and the API server's \
+            compaction frees the space of deleted objects",
+        needs: Needs::Node,
+        run: |kube| store::on_quorate(kube, quota::leadership_survives),
     },
 ];
 

@@ -39,6 +39,7 @@ mod plugin;
 mod pool_restore;
 mod production;
 mod promises;
+mod quota;
 mod recover;
 mod release;
 mod rewind;

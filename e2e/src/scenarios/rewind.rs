@@ -116,14 +116,16 @@ fn controller_follows_the_earlier_spec(kube: &Kube, pod: &str) -> Result<()> {
     })
 }
 
-fn stop(kube: &Kube, name: &str) -> Result<()> {
+/// Stops a member of the store, and keeps it stopped.
+pub fn stop(kube: &Kube, name: &str) -> Result<()> {
     std::fs::write(kube.run().stopped(name), "")?;
     wait::try_until("the member has stopped", STEP_MAX, || {
         Ok(kill_store(kube, name)? == 0)
     })
 }
 
-fn start(kube: &Kube, name: &str, args: &[&str]) -> Result<()> {
+/// Lets a stopped process start again, with these additional arguments.
+pub fn start(kube: &Kube, name: &str, args: &[&str]) -> Result<()> {
     std::fs::write(kube.run().extra_args(name), args.join("\n"))?;
     Ok(std::fs::remove_file(kube.run().stopped(name))?)
 }

@@ -129,7 +129,7 @@ fn page(kube: &Kube, port: u16, path: &'static str) -> Result<(u16, String)> {
 }
 
 /// Returns the rest of the member's first metrics line that has the prefix `start`.
-fn metric(kube: &Kube, port: u16, start: &str) -> Result<String> {
+pub fn metric(kube: &Kube, port: u16, start: &str) -> Result<String> {
     let (_, metrics) = page(kube, port, "/metrics")?;
     let rest = metrics.lines().find_map(|line| line.strip_prefix(start));
     Ok(rest.context("no such metric")?.trim().to_owned())
