@@ -14,6 +14,7 @@ mod maintenance;
 mod openapi;
 mod provenance;
 mod quota;
+mod reserve;
 mod tls;
 mod watches;
 mod wire;

@@ -1,6 +1,7 @@
 //! Tests of the state machine on real files, in one binary.
 
 mod authorities;
+mod authors;
 mod gate;
 mod keyspaces;
 mod large_delete;
