@@ -36,8 +36,10 @@ impl Edition {
     pub const THIN_POOLS: Self = Self(9);
     /// Adds DNS, silent connections, slow links, version 0.2.0, and the availability drill.
     pub const AVAILABILITY: Self = Self(10);
+    /// Adds the drill with the `NOSPACE` alarm.
+    pub const NO_SPACE: Self = Self(11);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::AVAILABILITY;
+    pub const LATEST: Self = Self::NO_SPACE;
 }
 
 /// The input that determines every choice of a run.

@@ -14,7 +14,7 @@
 //! the store (`revisions`). So are the restores of `backups`.
 //!
 //! Some promises hold only in a healthy cluster. Drills check them after healing: `failover`,
-//! `availability`, `removal`, `fast_clocks` and `last_upload`.
+//! `availability`, `removal`, `fast_clocks`, `last_upload` and `no_space`.
 
 mod admin;
 mod availability;
@@ -37,6 +37,7 @@ mod last_upload;
 mod machine;
 mod moves;
 mod network;
+mod no_space;
 mod observer;
 mod options;
 mod permissions;
@@ -206,13 +207,21 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
             last_upload::drill(world, backups)?;
             heal()?;
         }
-        // This drill comes last, because the other checks need true times in the archive.
+        // This drill follows the checks that need true times in the archive.
         if world.options.has_clock_drill {
             fast_clocks::drill(world, backups)?;
             heal()?;
         }
     }
+    if world.options.has_space_drill {
+        no_space::drill(world)?;
+        heal()?;
+    }
+    judge(world)
+}
 
+/// Checks the recorded calls and watch responses against the revisions, and sums up the run.
+fn judge(world: &World) -> Result<Summary, Violation> {
     let (calls, revisions) = (world.calls.lock(), world.revisions.lock());
     history::judge(&calls, &revisions)?;
     let watched = world.watched.lock();

@@ -93,6 +93,8 @@ pub struct Options {
     pub has_clock_drill: bool,
     /// Whether a fault is held in place in the healed cluster, whose majority must keep serving.
     pub has_availability_drill: bool,
+    /// Whether clients write under the `NOSPACE` alarm in the healed cluster.
+    pub has_space_drill: bool,
     /// Whether peer URLs have host names, and DNS can fail.
     pub has_dns: bool,
     /// Whether the old binary of an upgrade is version 0.2.0 instead of 0.1.0.
@@ -138,6 +140,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
     "availability-drill": has_availability_drill = false;
+    "space-drill": has_space_drill = false;
     "dns": has_dns = false;
     "clock-drill": has_clock_drill = false;
     "shutdown-drill": has_shutdown_drill = false;
@@ -252,6 +255,9 @@ impl Options {
             self.has_dns = tape.chance(500);
             self.upgrades_from_0_2 = tape.chance(500);
         }
+        if self.edition >= Edition::NO_SPACE && !self.operator {
+            self.has_space_drill = !self.has_moves && tape.chance(300);
+        }
     }
 }
 
@@ -313,6 +319,7 @@ impl Mixture for Options {
             has_shutdown_drill: false,
             has_clock_drill: false,
             has_availability_drill: false,
+            has_space_drill: false,
             has_dns: false,
             upgrades_from_0_2: false,
             upgrades_ms: 0,
