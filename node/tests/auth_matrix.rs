@@ -26,7 +26,7 @@ const INVALID: &str = "invalid auth token";
 const DENIED: &str = "permission denied";
 /// The methods that any user may call, and those that only root may, whatever their arguments.
 const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate \
-    Children Search Leases Claims Rights Overview Versions Routes";
+    Children Search Leases Claims Rights Overview Load Versions Routes";
 const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel BackupStatus Wait Keep List Set Remove \
     RaiseRevision \
     Export Move Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \

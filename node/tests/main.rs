@@ -9,6 +9,7 @@ mod embedded;
 mod inspect;
 mod keyspaces;
 mod leases;
+mod load;
 mod lone;
 mod maintenance;
 mod openapi;

@@ -236,6 +236,68 @@ pub struct SlowRequest {
     #[prost(uint64, tag = "9")]
     pub read_us: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadRequest {}
+/// The rows are not sorted, and their counters only grow. To compute rates, call twice and subtract
+/// the rows that have the same ID. A row that is only in the second response started from zero.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LoadResponse {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub member_id: u64,
+    /// The time since this member started to count.
+    #[prost(uint64, tag = "3")]
+    pub uptime_us: u64,
+    /// At most 1024 rows, one for each pair of a user and an address.
+    #[prost(message, repeated, tag = "4")]
+    pub clients: ::prost::alloc::vec::Vec<LoadRow>,
+    /// At most 256 rows, one for each user.
+    #[prost(message, repeated, tag = "5")]
+    pub users: ::prost::alloc::vec::Vec<LoadRow>,
+    /// At most 1024 rows, one for each pair of a user and a key prefix.
+    #[prost(message, repeated, tag = "6")]
+    pub prefixes: ::prost::alloc::vec::Vec<LoadRow>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LoadRow {
+    /// Identifies the row in its list. A row that was evicted returns with another ID.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// The user or the certificate's common name, truncated to 64 bytes. Empty if it is anonymous.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// The user's keyspace. Empty if the user has none, or if it was removed.
+    #[prost(string, tag = "3")]
+    pub keyspace: ::prost::alloc::string::String,
+    /// The IP address, in `clients`. Empty for a Unix socket.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// Up to two levels of the key as the user sees it, in `prefixes`. It is truncated to 64 bytes.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The estimated work for all activities. A small read counts as 4096.
+    #[prost(uint64, tag = "6")]
+    pub work: u64,
+    #[prost(message, repeated, tag = "7")]
+    pub activities: ::prost::alloc::vec::Vec<LoadActivity>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadActivity {
+    /// One of "reads", "writes", "watches", "events", "logins", "connections" and "incomplete". The
+    /// last one counts requests that were canceled or rejected before they were fully received.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// The number of requests, events or connections, whether they succeeded or not.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// The approximate size of the keys and values in both directions.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The total duration of the requests that have ended, including their waits.
+    #[prost(uint64, tag = "4")]
+    pub time_us: u64,
+}
 /// Generated client implementations.
 pub mod inspect_client {
     #![allow(
@@ -509,6 +571,29 @@ pub mod inspect_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "SlowRequests"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the counters of this member's heaviest clients, users and key prefixes. It needs no
+        /// quorum. Root sees all of them, and any other caller sees only its own.
+        pub async fn load(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LoadRequest>,
+        ) -> std::result::Result<tonic::Response<super::LoadResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.inspect.v1.Inspect/Load",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.inspect.v1.Inspect", "Load"));
             self.inner.unary(req, path, codec).await
         }
     }

@@ -277,7 +277,7 @@ async fn accept(
     let mut turns = workers.iter().cycle();
     loop {
         let accepted = tokio::select! {
-            accepted = accept_one(&listener) => accepted,
+            accepted = accept_one(&context, &listener) => accepted,
             () = shutdown.cancelled() => return,
         };
         let stream = match accepted {
@@ -316,10 +316,21 @@ async fn accept(
     }
 }
 
-async fn accept_one(listener: &Either<TcpListener, UnixListener>) -> io::Result<Unregistered> {
+async fn accept_one(
+    context: &Context,
+    listener: &Either<TcpListener, UnixListener>,
+) -> io::Result<Unregistered> {
     Ok(match listener {
-        Either::Left(tcp) => Either::Left(prepared(tcp.accept().await?.0)?),
-        Either::Right(unix) => Either::Right(unix.accept().await?.0.into_std()?),
+        Either::Left(tcp) => {
+            let (stream, from) = tcp.accept().await?;
+            context.service.count_connection(Some(from.ip()));
+            Either::Left(prepared(stream)?)
+        }
+        Either::Right(unix) => {
+            let (stream, _) = unix.accept().await?;
+            context.service.count_connection(None);
+            Either::Right(stream.into_std()?)
+        }
     })
 }
 

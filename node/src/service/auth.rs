@@ -122,6 +122,7 @@ impl Call<'_> {
         user: &str,
         password: String,
     ) -> Result<(Revision, String), Status> {
+        let _meter = self.client.meter_login(user);
         let _room = self.enter(Request::Authenticate).await?;
         let reader = self.client.fresh_reader(Request::Authenticate).await?;
         // An activation changes the users before the keyspace, so read them in the other order.

@@ -5,6 +5,7 @@ use super::copies::Copies;
 use super::errors::{self, Status};
 use super::gate::GatedHandle;
 use super::keyspace::{Tenant, Tenants};
+use super::load::Load;
 use super::logins::Logins;
 use super::overload::{Admission, Shares};
 use super::reserve::Ledger;
@@ -147,6 +148,7 @@ pub struct Service {
     /// Whether the thread that disconnects the clients of moved keyspaces has been started.
     pub(super) follows_departures: AtomicBool,
     pub(super) timers: Timers,
+    pub(super) load: Load,
     pub(super) points: Mutex<Points>,
     /// Serializes metrics scrapes, each of which sets the gauges and then renders them.
     pub(super) rendering: Mutex<()>,
@@ -198,6 +200,7 @@ impl Service {
             had_too_many_authors: AtomicBool::new(false),
             contenders: TaskTracker::new(),
             timers: Timers::new(&metrics.server),
+            load: Load::new(clock.monotonic_ns()),
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),
             refused_bytes: AtomicU64::new(u64::MAX),

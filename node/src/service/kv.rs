@@ -16,7 +16,7 @@ use futures_util::future::Either;
 use quorate_kv::keyspace::KeyspaceOp;
 use quorate_kv::{
     Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult, RangeRequest,
-    RangeResult, Response, Revision, Txn, TxnOp, TxnOpResult, TxnResult, quota, validate,
+    RangeResult, Response, Revision, Txn, TxnOp, TxnOpResult, TxnResult, Weight, quota, validate,
 };
 use quorate_member::MemberStatus;
 use std::sync::Arc;
@@ -134,7 +134,16 @@ async fn range<T: Send + 'static>(
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() && !scope.has_request_rate() {
         stopwatch.enter(Phase::Read);
-        return Ok(make(scope.outbound(reader.range(&request)?)?, &member));
+        let result = scope.outbound(reader.range(&request)?)?;
+        if let Some(found) = result.kvs.first() {
+            let weight = Weight {
+                keys: 1,
+                bytes: (found.key.len() + found.value.len()) as u64,
+                ..SHORT
+            };
+            client.count_response(&found.key, false, weight);
+        }
+        return Ok(make(result, &member));
     }
     let unread = reader.begin_range(&request)?;
     let make = move |result| match result {

@@ -3,6 +3,7 @@
 use super::call::{ApiVersion, Call, Client};
 use super::errors::{self, Status};
 use super::keyspace::Scope;
+use super::load::Meter;
 use super::overload::Admitted;
 use quorate_kv::keyspace::Keyspace;
 use quorate_kv::{
@@ -77,6 +78,7 @@ pub(super) enum Request<'a> {
 pub(super) struct Entered<'a> {
     _room: Admitted<'a>,
     pub(super) scope: Scope,
+    _meter: Option<Meter<'a>>,
 }
 
 impl<'a> Request<'a> {
@@ -156,7 +158,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    fn may_change_something(self) -> bool {
+    pub(super) fn may_change_something(self) -> bool {
         match self {
             Self::Txn(txn) => !txn.is_read_only(),
             Self::Put(_)
@@ -330,6 +332,7 @@ impl Client {
 impl<'a> Call<'a> {
     /// Admits and authorizes the call, or rejects it. Every call of etcd's API starts here.
     pub(super) async fn enter(self, asked: Request<'_>) -> Result<Entered<'a>, Status> {
+        let _meter = self.client.meter(asked);
         let served_by = asked.served_by();
         self.check_stays(served_by, asked.is_kv())?;
         let service = &self.client.service;
@@ -354,7 +357,11 @@ impl<'a> Call<'a> {
         if self.client.is_metered && !matches!(asked, Request::KeepAlive(_) | Request::Watch(_)) {
             scope.admit_request().await?;
         }
-        Ok(Entered { _room, scope })
+        Ok(Entered {
+            _room,
+            scope,
+            _meter,
+        })
     }
 
     /// Waits until a stream can be opened. It need not wait for an election, which it outlasts.

@@ -167,6 +167,7 @@ impl<'a> Call<'a> {
                 .offload(move || Ok((unread.weigh(Weight::MAX)?, unread)))
                 .await?;
         }
+        client.count_response(stopwatch.key(), room.is_some(), weight);
         let Room { held, prepaid } = match room {
             Some(room) => room,
             // A short response needs no memory reservation, because it is charged once it is built.

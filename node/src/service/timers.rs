@@ -136,6 +136,11 @@ impl<'a> Stopwatch<'a> {
         }
     }
 
+    /// Returns the first key of the request, as the client has sent it.
+    pub(super) fn key(&self) -> &[u8] {
+        &self.key
+    }
+
     pub(super) fn enter(&mut self, phase: Phase) {
         let now_ns = self.client.service.clock.monotonic_ns();
         self.phases_ns[self.phase as usize] += now_ns.saturating_sub(self.since_ns);

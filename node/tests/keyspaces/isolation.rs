@@ -37,7 +37,7 @@ const SERVED: &str = "KV.Range KV.Put KV.DeleteRange KV.Txn KV.Compact KV.RangeS
     Lease.LeaseLeases Cluster.MemberList Maintenance.Status Maintenance.Alarm Auth.Authenticate \
     Auth.AuthStatus Lock.Lock Lock.Unlock Election.Campaign Election.Proclaim Election.Leader \
     Election.Observe Election.Resign History.RevisionAt History.Changes Inspect.Children \
-    Inspect.Render Upgrade.Versions Keyspaces.Routes";
+    Inspect.Render Inspect.Load Upgrade.Versions Keyspaces.Routes";
 
 /// Fills in requests from their descriptors, so that a new method or field is covered too.
 struct Generator(u64);

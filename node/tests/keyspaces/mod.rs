@@ -5,6 +5,7 @@ mod arrivals;
 mod departures;
 mod isolation;
 mod limits;
+mod load;
 mod routes;
 
 use crate::auth::post;

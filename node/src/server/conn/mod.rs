@@ -13,6 +13,7 @@ mod gather;
 pub mod hold;
 mod http2;
 mod huffman;
+mod incomplete;
 mod inflow;
 pub mod listeners;
 pub mod monitor_port;

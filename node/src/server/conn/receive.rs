@@ -8,6 +8,7 @@
 
 use super::blocks::Blocks;
 use super::connection::Connection;
+use super::incomplete::Incomplete;
 use super::inflow::{Inflow, Window};
 use crate::service::Status;
 use crate::service::budget::{Held, PACE_BYTES_PER_S, Share, Transfer};
@@ -63,6 +64,10 @@ pub async fn receive<E: From<Unreceived>>(
     bytes_max: impl Fn(&[u8], usize) -> Result<usize, E>,
 ) -> Result<(Bytes, Held), E> {
     let _unfinished = connection.unfinished();
+    let incomplete = Incomplete {
+        connection,
+        headers,
+    };
     let client = &connection.client;
     let head_bytes = headers.values().map(|value| HEADER_BYTES + value.len());
     let open = client
@@ -81,6 +86,7 @@ pub async fn receive<E: From<Unreceived>>(
         let next = transfer.unless_evicted(next_piece(body));
         let next = timeout_at(due(began, whole.len), next).await;
         let Some(piece) = next.ok().flatten().ok_or(Unreceived::TooSlow)?? else {
+            incomplete.complete();
             let mut held = reserved.unwrap_or(open);
             held.shrink_to(whole.len);
             return Ok((whole.join(), held));
@@ -106,12 +112,8 @@ pub async fn receive<E: From<Unreceived>>(
             bytes_max(whole.start(), whole.len)?;
             open.shrink_to(open_bytes);
             began = Instant::now();
-            if let Either::Right(RequestBody {
-                window: Some(window),
-                ..
-            }) = body
-            {
-                window.reopen();
+            if let Either::Right(stream) = body {
+                stream.window.iter_mut().for_each(Window::reopen);
             }
         }
     }

@@ -6,7 +6,7 @@ use super::methods::InspectRpc;
 use super::protobuf::{decode, encode};
 use crate::server::context::Context;
 use crate::server::http::info;
-use crate::service::{Call, ListedClaim, ListedLease, Rights, SlowRequest, Status};
+use crate::service::{Call, ListedClaim, ListedLease, LoadRow, Rights, SlowRequest, Status};
 use bytes::Bytes;
 use quorate_api::document::Document;
 use quorate_api::inspect::v1 as pb;
@@ -56,6 +56,7 @@ pub async fn answer(
         }
         InspectRpc::Rights => encode(&rights(call.rights().await?)),
         InspectRpc::Overview => encode(&overview(context, call, decode(message)?).await?),
+        InspectRpc::Load => encode(&load(context, call).await?),
         InspectRpc::SlowRequests => {
             let (threshold_ms, requests) = call.slow_requests().await?;
             encode(&pb::SlowRequestsResponse {
@@ -157,6 +158,38 @@ async fn overview(
         operator_status_age_ms,
         metrics: metrics.map(text).unwrap_or_default(),
     })
+}
+
+async fn load(context: &Context, call: Call<'_>) -> Result<pb::LoadResponse, Status> {
+    let report = call.load().await?;
+    let member = context.service.member();
+    Ok(pb::LoadResponse {
+        cluster_id: member.cluster_id,
+        member_id: member.member_id,
+        uptime_us: report.uptime_us,
+        clients: report.clients.into_iter().map(load_row).collect(),
+        users: report.users.into_iter().map(load_row).collect(),
+        prefixes: report.prefixes.into_iter().map(load_row).collect(),
+    })
+}
+
+fn load_row(row: LoadRow) -> pb::LoadRow {
+    let activities = row.counters.activities();
+    let activities = activities.map(|(kind, totals)| pb::LoadActivity {
+        kind: kind.to_owned(),
+        count: totals.count,
+        bytes: totals.bytes,
+        time_us: totals.time_us,
+    });
+    pb::LoadRow {
+        id: row.id,
+        user: row.user,
+        keyspace: row.keyspace.as_deref().unwrap_or_default().to_owned(),
+        address: row.address.map(|it| it.to_string()).unwrap_or_default(),
+        prefix: row.prefix,
+        work: row.counters.work,
+        activities: activities.collect(),
+    }
 }
 
 fn slow_request(request: SlowRequest) -> pb::SlowRequest {

@@ -102,6 +102,7 @@ pub enum InspectRpc {
     Rights,
     Overview,
     SlowRequests,
+    Load,
 }
 
 /// The streaming type of a method, as reported in the `grpc_type` label.
@@ -206,6 +207,7 @@ const METHODS: &[Row] = rows! {
         Rights: Unary Inspect(Rights) "/inspect/rights";
         Overview: Unary Inspect(Overview) "/inspect/overview";
         SlowRequests: Unary Inspect(SlowRequests) "/inspect/slow";
+        Load: Unary Inspect(Load) "/inspect/load";
     }
     "quorate.upgrade.v1.Upgrade" {
         Versions: Unary Versions "/upgrade/versions";

@@ -45,7 +45,8 @@ pub struct WatchStream {
 impl Call<'_> {
     /// Opens a stream with one watcher; fails unless the caller may read its keys.
     pub async fn watch_one(self, watch: Watch) -> Result<WatchStream, Status> {
-        let entered = self.enter(Request::Watch(&watch.interval)).await?;
+        let entered = self.enter(Request::Watch(&watch.interval)).await;
+        let entered = entered.inspect_err(|_| drop(self.client.meter_watch(&watch.interval)))?;
         entered.scope.check_owned(&watch.interval)?;
         drop(entered);
         let stream = self.watch()?;
@@ -98,6 +99,7 @@ impl WatchStream {
     /// Adds a watcher. The stream answers with [`WatchPayload::Created`] or
     /// [`WatchPayload::Rejected`].
     pub async fn create(&self, mut watch: Watch) -> Result<(), Status> {
+        let _meter = self.client.meter_watch(&watch.interval);
         let permitted = self.admit(&mut watch).await;
         if permitted
             .as_ref()
@@ -245,6 +247,7 @@ impl WatchStream {
             }
             let events = responses.iter().map(|it| it.events().len() as u64);
             service.metrics.server.events.inc_by(events.sum());
+            self.client.count_events(&responses);
             return match scope {
                 Some(scope) => {
                     let events = responses.iter().flat_map(WatchResponse::events);
@@ -276,6 +279,8 @@ impl WatchStream {
                 service.metrics.server.events.inc_by(large.count as u64);
                 let scope = self.scope.get().cloned().unwrap_or_default();
                 scope.charge_watchers(service, large.bytes);
+                self.client
+                    .count_history(&watch.interval, large.count, large.bytes);
                 let source = Source::Events(large.events, watch);
                 lists
                     .lists
@@ -319,6 +324,7 @@ impl WatchStream {
             true => usual,
             false => MERGED_BYTES_MIN.min(usual),
         };
+        let watched = &watch.interval;
         loop {
             let reserved = unsent.wait(COPIES * bytes_max).await;
             let reserved = reserved.ok_or(errors::WATCH_WITHOUT_MEMORY)?;
@@ -332,6 +338,7 @@ impl WatchStream {
                 Ok(((read, reserved), skipped_bytes))
             };
             let (read, skipped_bytes) = self.client.offload(read).await?;
+            self.client.count_history(watched, 0, skipped_bytes);
             if let Some(scope) = self.scope.get() {
                 scope.charge_watchers(service, skipped_bytes);
             }
