@@ -143,7 +143,7 @@ pub enum Command {
         after_help = "Example:\n  quorate endpoint status --cluster"
     )]
     Endpoint(EndpointCommand),
-    /// Show the write rate by key prefix.
+    /// Show which clients and key prefixes cause the load.
     Top(keys::top::TopArgs),
     /// Write a support bundle that has no keys, values or secrets.
     Report(cluster::report::ReportArgs),

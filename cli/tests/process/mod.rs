@@ -40,4 +40,5 @@ mod stop;
 mod supervisor;
 mod tenants;
 mod tls;
+mod top;
 mod writers;

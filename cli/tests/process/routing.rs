@@ -18,6 +18,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("diff app/o/1", "+paid"),
     ("watch app/o/1 --rev=1 --count=1", "old"),
     ("top app/ --count=1 --interval=100ms", "(all)"),
+    ("top --count=1 --interval=100ms", "Members:"),
     ("edit app/o/1", "OK"),
     ("revert app/o/1", "-edited +paid"),
     ("txn --file=txn", "paid"),
