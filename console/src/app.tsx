@@ -9,6 +9,7 @@ import { Keys } from "./keys";
 import { Keyspaces } from "./keyspaces";
 import { Leases, Locks } from "./leases";
 import { useChanges, useLoad, useTicks } from "./live";
+import { Load } from "./load";
 import { Login } from "./login";
 import { Members, Slow } from "./members";
 import { Overview } from "./overview";
@@ -27,13 +28,14 @@ const PAGES = {
   slow: "Slow log",
   backup: "Backup",
   keyspaces: "Keyspaces",
+  load: "Load",
 };
 const ROOT_PAGES = ["slow", "backup", "keyspaces"];
 const THEME = "quorate-theme";
 const PERMISSION_DENIED = 7;
 
 const SHORTCUTS = [
-  ["1 to 9", "Go to a page"],
+  ["1 to 9, 0", "Go to a page"],
   ["t", "Focus the key tree, then use the arrow keys, Page Up, Page Down, Home, End and Enter"],
   ["/", "Search"],
   ["m", "View keys at an earlier time"],
@@ -71,7 +73,7 @@ function App() {
   const [isLoggedOut, setLoggedOut] = useState(false);
   const { value: rights, error, reload } = useLoad(loadRights, [], useTicks(10_000));
   // The overview polls, and a watch would only add noise to its chart of watchers.
-  const isWatching = !isLoggedOut && page !== "overview";
+  const isWatching = !isLoggedOut && page !== "overview" && page !== "load";
   const [changes, isLive] = useChanges(isWatching ? (rights?.reads ?? []) : []);
   const polled = useLoad(loadCluster, [], useTicks(1000) * Number(!isLoggedOut));
   const cluster = polled.value;
@@ -132,7 +134,7 @@ function App() {
             <a
               href={`#/${name}`}
               aria-current={text === title ? "page" : undefined}
-              aria-keyshortcuts={String(at + 1)}
+              aria-keyshortcuts={String((at + 1) % 10)}
             >
               {text}
             </a>
@@ -173,6 +175,7 @@ function App() {
             {page === "slow" && <Slow />}
             {page === "backup" && <BackupPage status={cluster?.status} />}
             {page === "keyspaces" && <Keyspaces />}
+            {page === "load" && <Load member={cluster?.status.name} isRoot={rights.is_root} />}
           </RightsContext.Provider>
         ) : (
           error &&

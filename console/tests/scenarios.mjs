@@ -1061,6 +1061,44 @@ export const withUsers = {
     }
   },
 
+  async "the load page names the heaviest client, and hides it from other users"({
+    reader,
+    store,
+    another,
+  }) {
+    const ada = new Store(new URL(store.origin).port);
+    await ada.logIn("ada");
+    const markup = "<img src=x onerror=alert(1)>/";
+    let isOver = false;
+    const flood = until("the end of the scenario", async () => {
+      await ada.put("app/ada/large", "x".repeat(100_000));
+      await store.put(`${markup}a`, "");
+      return isOver;
+    });
+    const first = (who, table) => who.role("table", table).getByRole("row").nth(1);
+    try {
+      await reader.open("load");
+      await reader.logIn("root");
+      await first(reader, "Clients")
+        .filter({ hasText: /ada.*127\.0\.0\.1.*writes/ })
+        .waitFor();
+      await reader.click("Bytes");
+      await first(reader, "Key prefixes").getByText("app/ada/").waitFor();
+      await reader.see(markup);
+      assert.equal(await reader.page.locator("main img").count(), 0);
+      await reader.audit();
+
+      const viewer = await another();
+      await viewer.open("load");
+      await viewer.logIn("viewer");
+      await first(viewer, "Clients").getByText("viewer").waitFor();
+      assert.doesNotMatch(await viewer.page.locator("main").innerText(), /ada|root|onerror/);
+    } finally {
+      isOver = true;
+      await flood;
+    }
+  },
+
   async "a tenant is told why it is denied, and is not green at its limits"({ reader, store }) {
     const limits = { full: { quota_bytes: 2048 }, slow: { requests_per_second: 1 } };
     const tenants = [];
