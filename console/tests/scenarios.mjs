@@ -1075,7 +1075,7 @@ export const withUsers = {
       await store.put(`${markup}a`, "");
       return isOver;
     });
-    const first = (who, table) => who.role("table", table).getByRole("row").nth(1);
+    const first = (who, table) => who.role("table", table).locator("tbody tr").first();
     try {
       await reader.open("load");
       await reader.logIn("root");
@@ -1092,7 +1092,8 @@ export const withUsers = {
       await viewer.open("load");
       await viewer.logIn("viewer");
       await first(viewer, "Clients").getByText("viewer").waitFor();
-      assert.doesNotMatch(await viewer.page.locator("main").innerText(), /ada|root|onerror/);
+      const users = await viewer.page.locator("td[data-name=User]").allTextContents();
+      assert.deepEqual(new Set(users.map((it) => it.trim())), new Set(["viewer"]));
     } finally {
       isOver = true;
       await flood;
