@@ -159,7 +159,7 @@ impl Call<'_> {
         value: Bytes,
     ) -> Result<(Revision, Claim), Status> {
         self.check_stays(ServedBy::Voters, false)?;
-        let _held = self.client.admit_stream()?;
+        let _held = self.client.admit_stream(false)?;
         let lease = if lease == LeaseId(0) {
             self.grant(lease, DEFAULT_TTL).await?.1
         } else {

@@ -51,6 +51,8 @@ pub(crate) struct Shares {
     pub(crate) writes: Arc<Share>,
     pub(super) copies: Arc<Share>,
     pub(super) threads: Arc<Share>,
+    /// Streams other than watches have a separate share, so that watchers cannot cost a lease.
+    streams: Arc<Share>,
     calls: AtomicUsize,
 }
 
@@ -141,6 +143,7 @@ impl Admission {
             requests: Share::new(&self.requests, &party),
             writes: Share::new(&self.writes, &party),
             copies: Share::new(&self.copies, &party),
+            streams: Share::new(&self.watching, &party),
             threads: Share::new(&self.threads, &party),
             calls: AtomicUsize::new(0),
             party,
@@ -169,11 +172,16 @@ impl Client {
     }
 
     /// Reserves the memory of a call that stays open indefinitely.
-    pub(crate) fn admit_stream(&self) -> Result<Held, Status> {
+    pub(crate) fn admit_stream(&self, is_watch: bool) -> Result<Held, Status> {
         let reader = self.service.handle.reader_for_status();
         let keyspace = reader.and_then(|reader| reader.keyspace_of(self.credentials.as_ref()));
         self.identify(keyspace.as_deref());
-        let held = self.watching.hold(STREAM_BYTES);
+        let share = if is_watch {
+            &self.watching
+        } else {
+            &self.shares.streams
+        };
+        let held = share.hold(STREAM_BYTES);
         held.ok_or(errors::TOO_MANY_REQUESTS)
     }
 

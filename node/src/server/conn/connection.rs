@@ -152,7 +152,7 @@ impl Connection {
     ) -> Result<Answers, Status> {
         let context = Arc::clone(&self.context);
         let client = self.client_of(&metadata).await.into_owned();
-        let _held = client.admit_stream()?;
+        let _held = client.admit_stream(rpc == Rpc::Watch)?;
         Streamed {
             context,
             client,

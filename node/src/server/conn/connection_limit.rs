@@ -37,8 +37,8 @@ const EVICTION_DIVISOR: usize = 32;
 /// short.
 const PARTS: usize = 4;
 
-/// An evicted client reconnects at once, which evicts its next connection. An address may do that
-/// once per interval, after a burst. It is otherwise rejected, which makes its client back off.
+/// An evicted client reconnects at once, which evicts the next connection. That may happen once per
+/// interval, after a burst. Further connections are rejected, which makes their clients back off.
 const REPLACE_INTERVAL: Duration = Duration::from_millis(20);
 const REPLACE_BURST: Duration = Duration::from_secs(1);
 
@@ -62,8 +62,8 @@ pub struct ConnectionLimit {
     /// matters only when new connections arrive.
     admissions: AtomicU64,
     taken: Mutex<BTreeMap<u64, Arc<Occupant>>>,
-    /// The address that has last replaced one of its own connections, and until when it has paid.
-    replacing: Mutex<Option<(IpAddr, Instant)>>,
+    /// The time until which the replacements so far have used up their rate.
+    replaced_until: Mutex<Option<Instant>>,
     warned: Mutex<Option<Instant>>,
     evictions: IntCounter,
     shutdown: CancellationToken,
@@ -140,7 +140,7 @@ impl ConnectionLimit {
             free: Arc::new(Semaphore::new(permits_max)),
             admissions: AtomicU64::new(0),
             taken: Mutex::default(),
-            replacing: Mutex::default(),
+            replaced_until: Mutex::default(),
             warned: Mutex::default(),
             evictions,
             shutdown,
@@ -192,16 +192,6 @@ impl ConnectionLimit {
     /// Evicts a connection for a new one from `address`, and returns whether it did.
     fn make_room(&self, address: Option<IpAddr>, limit: usize, now: Instant) -> bool {
         self.warn(limit);
-        // Administrators and probes on the member's own host are always admitted.
-        let is_remote =
-            |ip: &IpAddr| ip.to_canonical() != Ipv4Addr::LOCALHOST && *ip != Ipv6Addr::LOCALHOST;
-        let address = address.filter(is_remote);
-        let mut replacing = self.replacing.lock();
-        let paid = replacing.filter(|(last, _)| Some(*last) == address);
-        let paid_until = paid.map_or(now, |(_, until)| until.max(now));
-        if paid_until > now + REPLACE_BURST {
-            return false;
-        }
         let ranked = self.first_to_go(limit);
         match ranked.first() {
             None => return false,
@@ -211,14 +201,35 @@ impl ConnectionLimit {
                     .filter(|(rank, _)| matches!(rank, Rank::Unused(_)));
                 unused.for_each(|(_, occupant)| self.evict(occupant));
             }
-            Some((_, occupant)) => {
-                if let Some(own) = address.filter(|_| occupant.address == address) {
-                    *replacing = Some((own, paid_until + REPLACE_INTERVAL));
-                }
-                self.evict(occupant);
-            }
+            Some((Rank::Idle(_) | Rank::New(_), occupant)) => self.evict(occupant),
+            Some((_, occupant)) if self.may_replace(address, occupant, now) => self.evict(occupant),
+            Some(_) => return false,
         }
         true
+    }
+
+    /// Applies the rate of replacements, unless the new connection has the better claim.
+    fn may_replace(&self, address: Option<IpAddr>, evicted: &Occupant, now: Instant) -> bool {
+        // Administrators and probes on the member's own host are always admitted.
+        let is_local =
+            |ip: IpAddr| ip.to_canonical() == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST;
+        let taken = self.taken.lock();
+        let count = |address| {
+            taken
+                .values()
+                .filter(|other| other.address == address)
+                .count()
+        };
+        if address.is_none_or(is_local) || 2 * (count(address) + 1) < count(evicted.address) {
+            return true;
+        }
+        let mut replaced_until = self.replaced_until.lock();
+        let until = replaced_until.map_or(now, |until| until.max(now));
+        let is_within_rate = until <= now + REPLACE_BURST;
+        if is_within_rate {
+            *replaced_until = Some(until + REPLACE_INTERVAL);
+        }
+        is_within_rate
     }
 
     /// Returns one batch of connections in the order of eviction.
@@ -375,10 +386,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn address_that_keeps_replacing_its_connections_is_rejected_alone() {
+    async fn addresses_that_keep_replacing_connections_are_rejected_alone() {
         let permits = limit(8);
         let now = Instant::now();
-        let leaker = Some([10, 0, 0, 1].into());
+        let [mut leaker, mut next] = [1, 3].map(|last| Some([10, 0, 0, last].into()));
         let mut open = Vec::new();
         while open.len() < 8 || permits.make_room(leaker, 8, now) {
             open.retain(|permit: &Permit| !permit.is_evicted());
@@ -386,6 +397,7 @@ mod tests {
             permit.note_request();
             permit.set_waiting(true);
             open.push(permit);
+            std::mem::swap(&mut leaker, &mut next);
         }
         assert_eq!(permits.evictions.get(), 51);
         assert_eq!(open[0].number, 1, "the oldest connections stay");

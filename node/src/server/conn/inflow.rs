@@ -70,6 +70,13 @@ impl Inflow {
         self.credit.fetch_sub(bytes, Ordering::Relaxed);
     }
 
+    /// Returns whether this member, and not the client, may be the reason why a body is slow. It
+    /// last received `piece_bytes`, `idle` ago.
+    pub fn throttles(&self, piece_bytes: usize, idle: Duration) -> bool {
+        let fills_its_window = piece_bytes >= STREAM_WINDOW_BYTES_MIN / 4 && idle < PAUSE_MAX;
+        self.credit() == 0 || self.waiting() > 0 && fills_its_window
+    }
+
     fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
     }

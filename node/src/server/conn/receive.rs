@@ -82,9 +82,19 @@ pub async fn receive<E: From<Unreceived>>(
     let mut whole = Blocks::default();
     let mut whole_max = stated.unwrap_or(usize::MAX);
     let mut reserved = None;
+    let mut last_piece = (0, began);
     loop {
         let next = transfer.unless_evicted(next_piece(body));
         let next = timeout_at(due(began, whole.len), next).await;
+        let is_evicted = matches!(next, Ok(None));
+        if is_evicted
+            && connection
+                .inflow
+                .throttles(last_piece.0, last_piece.1.elapsed())
+        {
+            transfer = Transfer::new(&client.received);
+            continue;
+        }
         let Some(piece) = next.ok().flatten().ok_or(Unreceived::TooSlow)?? else {
             incomplete.complete();
             let mut held = reserved.unwrap_or(open);
@@ -92,31 +102,44 @@ pub async fn receive<E: From<Unreceived>>(
             return Ok((whole.join(), held));
         };
         transfer.moved(piece.len());
+        last_piece = (piece.len(), Instant::now());
         whole.extend(&piece, whole_max);
         // The piece keeps a read buffer alive.
         drop(piece);
         whole_max = whole_max.min(bytes_max(whole.start(), whole.len)?);
         if reserved.is_none() && whole.len > START_BYTES {
-            let size = if body.is_end_stream() {
-                whole.len
-            } else {
-                whole_max
-            };
-            let open_bytes = open.bytes();
-            let granted = tokio::select! {
-                biased;
-                held = client.received.wait(Blocks::memory_for(size, size)) => held,
-                failure = hold_back(body, &mut whole, &mut open) => return Err(failure.into()),
-            };
-            reserved = Some(granted.ok_or(Unreceived::NoRoom)?);
+            let held = reserve(&client.received, body, &mut whole, whole_max, &mut open);
+            reserved = Some(held.await?);
             bytes_max(whole.start(), whole.len)?;
-            open.shrink_to(open_bytes);
             began = Instant::now();
-            if let Either::Right(stream) = body {
-                stream.window.iter_mut().for_each(Window::reopen);
-            }
         }
     }
+}
+
+/// Waits for the memory of a body that has at most `whole_max` bytes.
+async fn reserve(
+    share: &Arc<Share>,
+    body: &mut Pieces,
+    whole: &mut Blocks,
+    whole_max: usize,
+    open: &mut Held,
+) -> Result<Held, Unreceived> {
+    let size = if body.is_end_stream() {
+        whole.len
+    } else {
+        whole_max
+    };
+    let open_bytes = open.bytes();
+    let held = tokio::select! {
+        biased;
+        held = share.wait(Blocks::memory_for(size, size)) => held.ok_or(Unreceived::NoRoom)?,
+        failure = hold_back(body, whole, open) => return Err(failure),
+    };
+    open.shrink_to(open_bytes);
+    if let Either::Right(stream) = body {
+        stream.window.iter_mut().for_each(Window::reopen);
+    }
+    Ok(held)
 }
 
 /// Returns the next piece of a body, or `None` at its end. Trailers are ignored.

@@ -183,11 +183,12 @@ async fn unary(
         .client_received_bytes
         .inc_by(message.bytes.len() as u64);
     method.counters.received.inc();
-    // A canceled call leaves its queue. Other writes finish, as they may be proposed already.
-    let queues = matches!(
-        method.rpc,
-        Rpc::Lock | Rpc::Campaign | Rpc::Range | Rpc::Auth(AuthRpc::Authenticate)
-    );
+    // A canceled call must leave its queue. Administrative calls have several steps, and finish.
+    let queues = shape(method.rpc).is_some()
+        || matches!(
+            method.rpc,
+            Rpc::Lock | Rpc::Campaign | Rpc::Auth(AuthRpc::Authenticate)
+        );
     let attempt = Attempt::of(connection, method.rpc, &headers, message.bytes.clone());
     let attempt = attempt.filter(|it| it.is_first(connection));
     let movable = attempt.as_ref().map(|it| &it.movable);

@@ -35,7 +35,7 @@ pub async fn watch(
     });
     call.await_start().await?;
     let leader_lost = call.open_stream()?;
-    let held = client.admit_stream()?;
+    let held = client.admit_stream(true)?;
     let watches = call.watch_one(watch).await?;
     if let Some(first) = call
         .compact_revision()

@@ -1,13 +1,14 @@
 //! Tests that a client which floods the member leaves room for the others.
 
-use super::limits::metric;
+use super::grpc::{channel, put};
+use super::limits::{metric, wait_for};
 use super::{Served, http, service};
 use crate::service::{Client, Headroom, Password, Service, Terms, errors};
 use futures_util::poll;
 use quorate_kv::auth::AuthOp;
 use quorate_kv::{Caller, Identity, Interval, Put, RangeRequest};
-use quorate_member::Limits;
 use quorate_member::testing::solo::Solo;
+use quorate_member::{Limits, Serving};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -116,13 +117,48 @@ async fn small_write_is_applied_before_the_large_ones_that_wait() {
 }
 
 #[tokio::test]
+async fn queued_write_fails_without_effect_when_its_member_is_cut_off() {
+    let solo = Solo::joined();
+    let client = connect(&small(&solo), "writer");
+    let _window = client.shares.writes.hold(1 << 20).unwrap();
+    let put = Put::new("large", vec![0; 60_000]);
+    let mut write = Box::pin(client.call(Terms::default()).put(put));
+    assert!(poll!(&mut write).is_pending());
+    solo.change(|status| status.serving = Serving::CutOff);
+    assert_eq!(write.await.err(), Some(errors::NO_LEADER));
+}
+
+#[tokio::test]
+async fn canceled_write_leaves_the_queue() {
+    let solo = Solo::joined();
+    let service = small(&solo);
+    let window = connect(&service, "other").shares.writes.hold(2 << 20);
+    let served = Served::with_service(solo, service, |_| {});
+    let kv = quorate_api::client::kv(channel(served.address()).await);
+    let inflight = "quorate_server_inflight_requests";
+    let put = async || kv.clone().put(put(b"k", "v")).await.unwrap();
+    tokio::select! {
+        _ = put() => panic!("the window is full"),
+        _ = wait_for(&served, inflight, |calls| calls == 1) => {}
+    }
+    wait_for(&served, inflight, |calls| calls == 0).await;
+    assert_eq!(
+        metric(&served, "quorate_server_refused_overload_total").await,
+        0
+    );
+    drop(window);
+    assert_eq!(put().await.into_inner().header.unwrap().revision, 2);
+}
+
+#[tokio::test]
 async fn measured_memory_limits_streams_and_then_writes() {
     let solo = Solo::joined();
     let service = small(&solo);
     let client = connect(&service, "leaker");
     let admitted = async |resident_mib| {
         service.follow_memory(resident_mib * MIB);
-        let streams = Vec::from_iter(std::iter::from_fn(|| client.admit_stream().ok()));
+        let streams = Vec::from_iter(std::iter::from_fn(|| client.admit_stream(true).ok()));
+        assert!(client.admit_stream(false).is_ok(), "a lease can be renewed");
         let put = client.call(Terms::default()).put(Put::new("k", "v")).await;
         (streams.len(), put.err())
     };

@@ -56,7 +56,11 @@ pub(super) async fn metric(served: &Served, name: &str) -> usize {
 }
 
 /// Polls a metric until `is_right` accepts its value, and returns that value.
-async fn wait_for(served: &Served, name: &str, is_right: impl Fn(usize) -> bool) -> usize {
+pub(super) async fn wait_for(
+    served: &Served,
+    name: &str,
+    is_right: impl Fn(usize) -> bool,
+) -> usize {
     let mut value = 0;
     wait::until_async(name, Duration::from_secs(60), async || {
         value = metric(served, name).await;
