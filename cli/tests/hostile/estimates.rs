@@ -2,6 +2,7 @@
 
 use super::http2::{DATA, HEADERS, Http2, OPEN_WINDOW};
 use super::member::Member;
+use crate::process::harness::wait_for;
 use pb::watch_request::RequestUnion::CreateRequest;
 use quorate_api::etcdserverpb as pb;
 
@@ -29,9 +30,12 @@ fn assert_fills_share(mut open: impl FnMut(&mut Http2, usize) -> bool) {
     assert!(open(&mut client, 0));
     let before = member.memory_bytes();
     let mut count = 1;
-    while open(&mut client, count) && member.memory_bytes() < before + 2 * STREAMS_SHARE {
-        count += 1;
-    }
+    wait_for("the member to lend the state's unused memory", || {
+        while open(&mut client, count) && member.memory_bytes() < before + 2 * STREAMS_SHARE {
+            count += 1;
+        }
+        count > 500
+    });
     let grown = member.memory_bytes() - before;
     println!("{count} took {} bytes each", grown / count);
     assert!(

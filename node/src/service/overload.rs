@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 /// The memory of an open stream or a waiting lock call, without its watchers.
-const STREAM_BYTES: usize = 15 << 10;
+const STREAM_BYTES: usize = 18 << 10;
 /// Requests and streams may each borrow the state's unused memory divided by this number.
 const BORROWED_PARTS: u64 = 4;
 /// A connection has plenty of room if its share can grow by the budget divided by this number.
