@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 /// The memory of an open stream or a waiting lock call, without its watchers.
 const STREAM_BYTES: usize = 18 << 10;
-/// Requests and streams may each borrow the state's unused memory divided by this number.
+/// Requests, bodies and streams may each borrow the state's unused memory divided by this number.
 const BORROWED_PARTS: u64 = 4;
 /// A connection has plenty of room if its share can grow by the budget divided by this number.
 const PLENTY_PARTS: usize = 4;
@@ -52,7 +52,9 @@ pub(crate) struct Shares {
     pub(super) copies: Arc<Share>,
     pub(super) threads: Arc<Share>,
     /// Streams other than watches have a separate share, so that watchers cannot cost a lease.
-    streams: Arc<Share>,
+    pub(crate) streams: Arc<Share>,
+    /// Keep-alives and status calls have a separate share, so that a burst cannot crowd them out.
+    urgent: Arc<Share>,
     calls: AtomicUsize,
 }
 
@@ -143,6 +145,7 @@ impl Admission {
             requests: Share::new(&self.requests, &party),
             writes: Share::new(&self.writes, &party),
             copies: Share::new(&self.copies, &party),
+            urgent: Share::new(&self.requests, &party),
             streams: Share::new(&self.watching, &party),
             threads: Share::new(&self.threads, &party),
             calls: AtomicUsize::new(0),
@@ -161,8 +164,16 @@ impl Admission {
 
 impl Client {
     /// Admits a request of `bytes`, which is 0 if its memory is accounted for elsewhere.
-    pub(super) fn admit_request(&self, bytes: usize) -> Result<Admitted<'_>, Status> {
-        let held = self.shares.requests.hold(Limits::REQUEST_BYTES + bytes);
+    pub(super) fn admit_request(
+        &self,
+        bytes: usize,
+        is_urgent: bool,
+    ) -> Result<Admitted<'_>, Status> {
+        let share = match is_urgent {
+            true => &self.shares.urgent,
+            false => &self.shares.requests,
+        };
+        let held = share.hold(Limits::REQUEST_BYTES + bytes);
         let held = held.ok_or(errors::TOO_MANY_REQUESTS)?;
         let admission = &self.service.admission;
         self.shares.calls.fetch_add(1, Ordering::Relaxed);
@@ -253,7 +264,7 @@ impl Service {
         let lent = (self.unused_state_bytes() / BORROWED_PARTS) as usize;
         let budgets = [
             (&admission.requests, lent),
-            (&admission.received, 0),
+            (&admission.received, lent),
             (&admission.unsent, 0),
             (&admission.watching, lent),
             (&admission.events, 0),
@@ -280,8 +291,9 @@ impl Service {
 
     /// Returns the part of the state's budget that is neither used nor borrowed.
     pub(super) fn spare_bytes(&self) -> u64 {
-        let [requests, _, _, watching, _] = memory_budgets(self.limits());
+        let [requests, received, _, watching, _] = memory_budgets(self.limits());
         let borrowed = self.admission.requests.held().saturating_sub(requests)
+            + self.admission.received.held().saturating_sub(received)
             + self.admission.watching.held().saturating_sub(watching);
         self.unused_state_bytes().saturating_sub(borrowed as u64)
     }

@@ -348,7 +348,8 @@ impl<'a> Call<'a> {
                 service.failed_over(1).await;
             }
         }
-        let _room = self.admit(served_by)?;
+        let is_urgent = matches!(asked, Request::KeepAlive(_) | Request::Status);
+        let _room = self.admit(served_by, is_urgent)?;
         if self.client.is_read_only && asked.may_change_something() {
             return Err(errors::READ_ONLY);
         }
@@ -389,12 +390,12 @@ impl<'a> Call<'a> {
 
     /// Admits a stream. Each request on it is authorized separately.
     pub(super) fn enter_stream(self) -> Result<(), Status> {
-        self.admit(ServedBy::Voters).map(drop)
+        self.admit(ServedBy::Voters, true).map(drop)
     }
 
     /// Checks phase, learner, API version, leader and overload. The order is etcd's, because a
     /// client sees only the first error.
-    fn admit(self, served_by: ServedBy) -> Result<Admitted<'a>, Status> {
+    fn admit(self, served_by: ServedBy, is_urgent: bool) -> Result<Admitted<'a>, Status> {
         let service = &*self.client.service;
         let member = service.handle.status();
         let is_serving = matches!(member.phase, Phase::Joined | Phase::Stopping);
@@ -415,7 +416,7 @@ impl<'a> Call<'a> {
         if self.terms.needs_leader && service.lacks_leader() {
             return Err(errors::NO_LEADER);
         }
-        self.client.admit_request(self.terms.bytes)
+        self.client.admit_request(self.terms.bytes, is_urgent)
     }
 
     /// Admits a stream. Returns a future that ends it if it requires a leader and has none.

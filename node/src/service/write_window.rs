@@ -81,6 +81,7 @@ impl WriteWindow {
         }
         let is_slow = latency_ns > self.base_ns / 2 * 3 + DELAY_NS;
         let bytes = match (is_slow, has_waiters) {
+            _ if self.size() < self.bytes => self.bytes,
             (true, _) => self.bytes / 4 * 3,
             (false, true) => self.bytes / 8 * 9,
             (false, false) => self.bytes,

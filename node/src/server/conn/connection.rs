@@ -12,6 +12,7 @@ use super::hold::hold;
 use super::http2;
 use super::inflow::Inflow;
 use super::receive::{Pieces, RequestBody, discard, receive};
+use super::windows::{Announcing, Windows};
 use crate::server::context::Context;
 use crate::server::grpc;
 use crate::server::grpc::frame::{send, send_patiently, while_open};
@@ -87,6 +88,7 @@ pub struct Connection {
     pub repeats_calls: OnceLock<bool>,
     /// Set before a call is refused, so that a GOAWAY precedes the refusal.
     pub must_leave: AtomicBool,
+    pub windows: Arc<Windows>,
     pub inflow: Arc<Inflow>,
     pub(super) unfinished: AtomicUsize,
 }
@@ -101,6 +103,7 @@ impl Connection {
             upgrade: OnceLock::new(),
             repeats_calls: OnceLock::new(),
             must_leave: AtomicBool::new(false),
+            windows: Windows::new(context.service.limits()),
             inflow: Inflow::new(),
             unfinished: AtomicUsize::new(0),
             context,
@@ -162,6 +165,11 @@ impl Connection {
         .await
     }
 
+    /// Lets the client send a body of any length, whose messages are charged as they are read.
+    pub fn open_window(&self, body: &RecvStream) {
+        self.windows.open(body, usize::MAX);
+    }
+
     pub fn unfinished(&self) -> Unfinished<'_> {
         self.unfinished.fetch_add(1, Ordering::Relaxed);
         Unfinished(self)
@@ -207,6 +215,7 @@ where
                 Protocol::Http2 => {
                     let io = io.postponing_flushes().paced_by(&connection.inflow);
                     let io = LazyPongs::new(Authorities::new(io));
+                    let io = Announcing::new(io, &connection.windows);
                     http2::serve(&connection, io, &permit).await;
                 }
             }
@@ -272,7 +281,7 @@ pub(super) async fn exchange(
     if grpc::is_grpc(&head.headers) && connection.surface != Surface::Http {
         return grpc::serve(connection, head, body, respond).await;
     }
-    let body = Either::Right(RequestBody::new(connection, body));
+    let body = Either::Right(RequestBody::new(body));
     let answer = Box::pin(plain(connection, &head, body));
     let (head, payload) = tokio::select! {
         biased;

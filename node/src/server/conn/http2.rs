@@ -6,6 +6,7 @@
 use super::connection::{Connection, HEAD_TIMEOUT, HEADER_BYTES_MAX, exchange};
 use super::connection_limit::Permit;
 use super::inflow::{Backlog, Pacer};
+use super::windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use crate::server::context::CONCURRENT_STREAMS_MAX;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -22,10 +23,11 @@ use tokio::time::timeout;
 /// The time that an evicted connection gets to send its GOAWAY frame.
 const GOAWAY_TIMEOUT: Duration = Duration::from_millis(100);
 
-fn settings(streams: u32, pacer: &Pacer<'_>) -> h2::server::Builder {
+fn settings(streams: u32) -> h2::server::Builder {
     let mut builder = h2::server::Builder::new();
-    pacer.configure(&mut builder);
     builder
+        .initial_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_header_list_size(HEADER_BYTES_MAX)
         .max_concurrent_streams(streams.clamp(1, CONCURRENT_STREAMS_MAX))
         // Allow many resets, because clients cancel many calls at once when a deadline passes.
@@ -45,7 +47,7 @@ pub async fn serve(
 ) {
     let config = &connection.context.config;
     let mut pacer = Pacer::new(&connection.inflow, connection.context.service.limits());
-    let builder = settings(config.max_concurrent_streams, &pacer);
+    let builder = settings(config.max_concurrent_streams);
     let handshake = timeout(HEAD_TIMEOUT, builder.handshake::<_, Bytes>(io)).await;
     let Ok(Ok(mut http)) = handshake else {
         return;
@@ -86,13 +88,10 @@ pub async fn serve(
                 moved = true;
             }
             // Poll the connection again, so that it sends the output of its calls.
-            if moved {
+            if connection.windows.needs_flush() || moved {
                 continue;
             }
             let backlog = backlog(connection);
-            if pacer.set_windows(&mut http, backlog.is_crowded()) {
-                continue;
-            }
             pacer.end_step(backlog, task);
             if silent.as_mut().poll(task).is_ready() {
                 return Poll::Ready(false);
@@ -118,6 +117,7 @@ fn backlog(connection: &Connection) -> Backlog {
     Backlog {
         headroom: client.headroom(),
         is_sending: client.unsent.is_held(),
+        may_renew_leases: client.shares.streams.is_held(),
         calls: client.shares.calls(),
         bodies: connection.unfinished.load(Ordering::Relaxed),
     }

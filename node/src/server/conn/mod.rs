@@ -21,3 +21,4 @@ pub mod read_ahead;
 pub mod receive;
 pub mod secure;
 pub mod socket;
+mod windows;

@@ -4,7 +4,6 @@
 //! memory than its payload. A client with many leases sends that many in a burst. The buffer is
 //! bounded by the flow-control window, which is released only when the call reads it.
 
-use super::inflow::{Inflow, Window};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use h2::RecvStream;
@@ -24,14 +23,13 @@ struct Buffer {
 
 /// Returns the contents of `body`, and the future that must be polled to receive them.
 pub fn read_ahead(
-    inflow: &Arc<Inflow>,
     mut body: RecvStream,
 ) -> (
     BoxStream<'static, Result<Bytes, h2::Error>>,
-    impl Future<Output = Infallible> + use<>,
+    impl Future<Output = Infallible>,
 ) {
     let buffer = Arc::new(Mutex::new(Buffer::default()));
-    let mut window = Window::new(inflow, body.flow_control());
+    let mut window = body.flow_control().clone();
     let filled = Arc::clone(&buffer);
     let receive = poll_fn(move |task| {
         let mut buffer = filled.lock();
@@ -51,7 +49,8 @@ pub fn read_ahead(
     let contents = stream::poll_fn(move |task| {
         let mut buffer = buffer.lock();
         if !buffer.bytes.is_empty() {
-            window.release(buffer.bytes.len());
+            // This fails only if the stream has been reset.
+            let _ = window.release_capacity(buffer.bytes.len());
             return Poll::Ready(Some(Ok(std::mem::take(&mut buffer.bytes).into())));
         }
         if buffer.has_ended {

@@ -9,7 +9,6 @@
 use super::blocks::Blocks;
 use super::connection::Connection;
 use super::incomplete::Incomplete;
-use super::inflow::{Inflow, Window};
 use crate::service::Status;
 use crate::service::budget::{Held, PACE_BYTES_PER_S, Share, Transfer};
 use bytes::{Bytes, BytesMut};
@@ -82,16 +81,11 @@ pub async fn receive<E: From<Unreceived>>(
     let mut whole = Blocks::default();
     let mut whole_max = stated.unwrap_or(usize::MAX);
     let mut reserved = None;
-    let mut last_piece = (0, began);
     loop {
         let next = transfer.unless_evicted(next_piece(body));
         let next = timeout_at(due(began, whole.len), next).await;
-        let is_evicted = matches!(next, Ok(None));
-        if is_evicted
-            && connection
-                .inflow
-                .throttles(last_piece.0, last_piece.1.elapsed())
-        {
+        // The client has not stalled if this member has left its input unread.
+        if matches!(next, Ok(None)) && connection.inflow.credit() == 0 {
             transfer = Transfer::new(&client.received);
             continue;
         }
@@ -102,13 +96,12 @@ pub async fn receive<E: From<Unreceived>>(
             return Ok((whole.join(), held));
         };
         transfer.moved(piece.len());
-        last_piece = (piece.len(), Instant::now());
         whole.extend(&piece, whole_max);
         // The piece keeps a read buffer alive.
         drop(piece);
         whole_max = whole_max.min(bytes_max(whole.start(), whole.len)?);
         if reserved.is_none() && whole.len > START_BYTES {
-            let held = reserve(&client.received, body, &mut whole, whole_max, &mut open);
+            let held = reserve(connection, body, &mut whole, whole_max, &mut open);
             reserved = Some(held.await?);
             bytes_max(whole.start(), whole.len)?;
             began = Instant::now();
@@ -118,7 +111,7 @@ pub async fn receive<E: From<Unreceived>>(
 
 /// Waits for the memory of a body that has at most `whole_max` bytes.
 async fn reserve(
-    share: &Arc<Share>,
+    connection: &Connection,
     body: &mut Pieces,
     whole: &mut Blocks,
     whole_max: usize,
@@ -132,12 +125,12 @@ async fn reserve(
     let open_bytes = open.bytes();
     let held = tokio::select! {
         biased;
-        held = share.wait(Blocks::memory_for(size, size)) => held.ok_or(Unreceived::NoRoom)?,
+        held = connection.client.received.wait(Blocks::memory_for(size, size)) => held.ok_or(Unreceived::NoRoom)?,
         failure = hold_back(body, whole, open) => return Err(failure),
     };
     open.shrink_to(open_bytes);
-    if let Either::Right(stream) = body {
-        stream.window.iter_mut().for_each(Window::reopen);
+    if let Either::Right(body) = body {
+        connection.windows.open(&body.stream, size);
     }
     Ok(held)
 }
@@ -149,13 +142,12 @@ async fn next_piece(body: &mut Pieces) -> Result<Option<Bytes>, Unreceived> {
     Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
 }
 
-/// Stops the client from sending more of a body, and charges `open` for what it has sent already.
-/// It returns only if the request fails. In HTTP/1, it is enough not to read.
+/// Receives the first window of a waiting body, which would otherwise use up the connection's
+/// window, and charges `open` for it. It returns only if the request fails. HTTP/1 is not read.
 async fn hold_back(body: &mut Pieces, whole: &mut Blocks, open: &mut Held) -> Unreceived {
-    let Either::Right(stream) = body else {
+    if let Either::Left(_) = body {
         return std::future::pending().await;
-    };
-    stream.window().withhold();
+    }
     let mut arrived_bytes = whole.len;
     while open.grow(arrived_bytes) {
         match next_piece(body).await {
@@ -238,20 +230,15 @@ where
 }
 
 pub struct RequestBody {
-    stream: RecvStream,
-    inflow: Arc<Inflow>,
-    /// `None` for a body that arrives in one piece.
-    window: Option<Window>,
+    pub stream: RecvStream,
     /// The body's first chunk, if `at_once` has read it from the stream but not returned it.
     first: Option<Result<Bytes, h2::Error>>,
 }
 
 impl RequestBody {
-    pub fn new(connection: &Connection, stream: RecvStream) -> Self {
+    pub fn new(stream: RecvStream) -> Self {
         Self {
             stream,
-            inflow: Arc::clone(&connection.inflow),
-            window: None,
             first: None,
         }
     }
@@ -270,20 +257,11 @@ impl RequestBody {
         }
     }
 
-    fn window(&mut self) -> &mut Window {
-        let new = || Window::new(&self.inflow, self.stream.flow_control());
-        self.window.get_or_insert_with(new)
-    }
-
     fn poll_data(&mut self, task: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         let piece = ready!(self.stream.poll_data(task));
-        match &piece {
-            Some(Ok(last)) if self.stream.is_end_stream() => {
-                // This fails only if the stream has been reset.
-                let _ = self.stream.flow_control().release_capacity(last.len());
-            }
-            Some(Ok(piece)) => self.window().release(piece.len()),
-            Some(Err(_)) | None => {}
+        if let Some(Ok(piece)) = &piece {
+            // Release flow-control capacity so the client continues. Only a closed stream fails.
+            let _ = self.stream.flow_control().release_capacity(piece.len());
         }
         Poll::Ready(piece)
     }

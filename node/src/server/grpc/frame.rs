@@ -83,7 +83,7 @@ pub async fn read_message(
     body: RecvStream,
 ) -> Result<Message, Status> {
     let bytes_max = connection.context.receive_bytes_max();
-    let mut body = RequestBody::new(connection, body);
+    let mut body = RequestBody::new(body);
     let (frame, held) = match body.at_once().await {
         Some(frame) => (frame, None),
         None => {

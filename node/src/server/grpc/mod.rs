@@ -271,7 +271,8 @@ async fn streamed(
         let requests = stream::iter([Ok(request)]).boxed();
         return respond_to(connection, method, headers, requests, respond).await;
     }
-    let (pieces, receive) = read_ahead(&connection.inflow, body);
+    connection.open_window(&body);
+    let (pieces, receive) = read_ahead(body);
     let requests = read_messages(connection, &headers, pieces).boxed();
     tokio::select! {
         biased;

@@ -64,7 +64,8 @@ pub async fn serve(
             return status.code;
         }
     };
-    let request = http::Request::from_parts(head, RequestBody::new(connection, body));
+    connection.open_window(&body);
+    let request = http::Request::from_parts(head, RequestBody::new(body));
     let Ok(response) = routes.oneshot(request).await;
     let (head, mut body) = response.into_parts();
     let code = code_of(&head.headers);

@@ -140,6 +140,9 @@ async fn streamed(
     head: &request::Parts,
     body: Pieces,
 ) -> Result<Payload, Status> {
+    if let Pieces::Right(body) = &body {
+        connection.open_window(&body.stream);
+    }
     let (metadata, pieces) = (metadata(&head.headers), body.into_data_stream());
     let answers = lines(connection, method, metadata, pieces);
     // As in etcd, the HTTP status is not sent until the first response is ready.
