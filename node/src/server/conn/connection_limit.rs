@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of client connections, whatever the file descriptor limit is. An idle
-/// connection uses about 20 kB.
+/// connection uses about 20 kB, and one with a watch about 57 kB.
 pub const CONNECTIONS_MAX: usize = 20_000;
 
 /// The file descriptors reserved for the WAL, the revision log, peer connections, the admin and
@@ -182,7 +182,7 @@ impl ConnectionLimit {
 
     /// Evicts a few connections of heavy clients, to free memory.
     pub fn shed(&self) {
-        for (rank, occupant) in self.first_to_go(self.permits_max) {
+        for (rank, occupant) in self.first_to_go(self.permits_max / PARTS) {
             if rank < Rank::Idle(0) {
                 self.evict(&occupant);
             }

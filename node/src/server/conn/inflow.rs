@@ -20,6 +20,10 @@ const CROWDED_STEP_BYTES: usize = 1 << 10;
 /// A tiny request takes a hundred times its size in memory. A step is at most the budget for
 /// requests divided by this number, so that it cannot fill more than a quarter.
 const STEP_PARTS: usize = 400;
+/// A client's connections divide this many steps, down to the given size. That also bounds the
+/// memory that h2 keeps on each connection for the most streams that it has ever had.
+const CLIENT_STEPS: usize = 10;
+const DIVIDED_STEP_BYTES_MIN: usize = 4 << 10;
 /// A step with this many requests is followed by a short one.
 const DENSE_REQUESTS: usize = 64;
 /// A connection with at most this many calls in progress is always read.
@@ -52,6 +56,10 @@ pub struct Backlog {
     pub is_sending: bool,
     /// Whether keep-alives may be waiting behind the requests.
     pub may_renew_leases: bool,
+    /// Whether a large body has its memory, and may still be arriving.
+    pub is_receiving: bool,
+    /// The number of connections that this one's client has.
+    pub connections: usize,
     pub calls: usize,
     /// The number of requests whose body has not arrived in full.
     pub bodies: usize,
@@ -81,12 +89,16 @@ impl<'a> Pacer<'a> {
     }
 
     pub fn begin_step(&mut self, backlog: Backlog, task: &mut Context<'_>) {
-        let credit = match backlog.headroom {
+        let mut credit = match backlog.headroom {
             _ if self.is_paused(backlog, task) => 0,
             Headroom::Little if backlog.bodies <= 1 => CROWDED_STEP_BYTES,
             Headroom::Plenty if self.requests < DENSE_REQUESTS => self.step_bytes,
             _ => DENSE_STEP_BYTES,
         };
+        if !backlog.is_receiving {
+            let divided = CLIENT_STEPS * self.step_bytes / backlog.connections.max(1);
+            credit = credit.min(divided.max(DIVIDED_STEP_BYTES_MIN));
+        }
         if credit > 0 {
             self.requests = 0;
             // A lease must not expire, so all pauses share one timeout until the input is drained.
@@ -124,6 +136,8 @@ mod tests {
         headroom: Headroom::Little,
         is_sending: false,
         may_renew_leases: false,
+        is_receiving: false,
+        connections: 1,
         calls: 100,
         bodies: 0,
     };
@@ -136,6 +150,26 @@ mod tests {
         pacer.inflow.spend(credit);
         pacer.end_step(backlog, task);
         credit > 0
+    }
+
+    #[test]
+    fn client_with_many_connections_gets_shorter_steps() {
+        let inflow = Inflow::new();
+        let mut pacer = Pacer::new(&inflow, &Limits::default());
+        let task = &mut Context::from_waker(std::task::Waker::noop());
+        let steps_kib = [1000, 40, 1].map(|connections| {
+            let headroom = Headroom::Plenty;
+            pacer.begin_step(
+                Backlog {
+                    headroom,
+                    connections,
+                    ..CROWDED
+                },
+                task,
+            );
+            inflow.credit() >> 10
+        });
+        assert_eq!(steps_kib, [4, 32, 128]);
     }
 
     #[tokio::test]

@@ -75,17 +75,20 @@ fn measure(stage: &Stage, generator: &Generator, which: u16, flood: Flood) -> Re
     quiet.release()?;
     let started = wait::now();
     std::thread::sleep(HEAD_START);
-    let root_login_ms = generator.root_login_ms(&cluster)?;
-    let top_seconds = (which == QUORATE).then(|| {
-        top::check(&stage.servers[usize::from(which)].program, &cluster)?;
-        Ok(started.elapsed().as_secs_f64())
+    let program = &stage.servers[usize::from(which)].program;
+    let endpoints = cluster.endpoints();
+    let run_top = || top::check(program, &endpoints).map(|()| started.elapsed().as_secs_f64());
+    let (root_login_ms, top_seconds) = std::thread::scope(|scope| {
+        let top = scope.spawn(|| (which == QUORATE).then(run_top));
+        let login_ms = generator.root_login_ms(&cluster);
+        (login_ms, top.join().expect("running `top` does not panic"))
     });
     let [failures, p50_ms, p99_ms] = quiet.figures()?;
     Ok(Outcome {
         failures,
         p50_ms,
         p99_ms,
-        root_login_ms,
+        root_login_ms: root_login_ms?,
         flood: flooder.stop()?,
         top_seconds,
     })

@@ -1,16 +1,15 @@
 //! Checks that `quorate top` names the flooding client.
 
 use anyhow::{Context, Result, ensure};
-use quorate_support::cluster::Cluster;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
 /// Runs `quorate top` as root, and fails unless it lists the flooding client first.
-pub fn check(program: &Path, cluster: &Cluster) -> Result<()> {
+pub fn check(program: &Path, endpoints: &str) -> Result<()> {
     let output = Command::new(program)
         .args(["top", "--count=1", "--interval=2s", "--output=json"])
-        .args(["--user=root:root", "--endpoints", &cluster.endpoints()])
+        .args(["--user=root:root", "--endpoints", endpoints])
         .output()
         .context("it cannot start")?;
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -20,7 +19,9 @@ pub fn check(program: &Path, cluster: &Cluster) -> Result<()> {
 
 fn check_ranking(printed: &Value) -> Result<()> {
     let first = printed["clients"].get(0).context("it lists no clients")?;
-    let is_flood = first["user"] == "flood" && first["address"] == "127.0.0.2";
+    // A connection is counted before it has a user, so its row has only the address.
+    let is_connecting = first["user"] == "" && first["activities"]["connections"].is_object();
+    let is_flood = (first["user"] == "flood" || is_connecting) && first["address"] == "127.0.0.2";
     ensure!(is_flood, "its first client is {first}");
     Ok(())
 }
