@@ -165,6 +165,8 @@ pub struct Core {
     persistence: Persistence,
     announcing: Announcing,
     to_apply: Backlog,
+    /// The applied index at the last tick, and how long it has waited there for the revision log.
+    flush_wait: (LogIndex, u64),
     applying: ApplyState,
     retention: Retention,
 
@@ -225,6 +227,7 @@ impl Core {
             stalled_moves: stalled_moves::Deadlines::new(),
             persistence: Persistence::new(),
             announcing: Announcing::default(),
+            flush_wait: (LogIndex(0), 0),
             to_apply: Backlog::new(config.limits.log_bytes),
             applying: ApplyState::new(store.applied().term),
             retention: Retention::new(),
@@ -381,7 +384,17 @@ impl Core {
     fn is_overloaded(&self) -> bool {
         self.proposals.len() >= PROPOSALS_MAX
             || self.to_apply.is_long()
-            || self.store().log().is_over_memory_limit()
+            // A short wait for a flush only delays writes, which the write window bounds.
+            || self.flush_wait.1 >= self.config.election_ms && self.store().log().is_over_memory_limit()
+    }
+
+    fn time_flush_wait(&mut self) {
+        let (before, waited_ms) = self.flush_wait;
+        let applied = self.applied().index;
+        self.flush_wait = match applied == before && self.store().log().is_over_memory_limit() {
+            true => (applied, waited_ms + self.config.tick_ms),
+            false => (applied, 0),
+        };
     }
 
     /// Sets the monotonic time. Timeouts counted in ticks advance only with [`Core::tick`].
@@ -415,6 +428,7 @@ impl Core {
             }
         }
         self.leader.tick();
+        self.time_flush_wait();
         self.progress.tick(self.raft.leader().is_some());
         self.weigh_refusals();
         let election_ms = self.config.election_ms;

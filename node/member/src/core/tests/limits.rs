@@ -46,6 +46,8 @@ fn f12_applying_pauses_until_the_state_on_disk_catches_up() {
         "{} bytes are in memory only",
         unsynced(&lone)
     );
+    // A write during a short wait is delayed, and not rejected.
+    answers.push(lone.propose(b"delayed"));
     for _ in 0..50 {
         lone.tick();
     }
