@@ -144,7 +144,7 @@ families! {
         pub memory_limit_bytes: gauge "quorate_memory_limit_bytes"
             "The memory limit from which this member derives its budgets.";
         pub memory_state_bytes: gauge "quorate_memory_state_bytes"
-            "Estimated memory of the key index and the leases.";
+            "Estimated memory of the key index, leases, users and roles.";
         pub memory_state_limit_bytes: gauge "quorate_memory_state_limit_bytes"
             "Memory for the key index and the leases on the smallest member. Writes are rejected above it.";
         pub volume_reserve_bytes: gauge "quorate_volume_reserve_bytes"

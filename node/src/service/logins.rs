@@ -24,6 +24,9 @@ const PERIODS: u64 = 100;
 /// After this many logins in one period, the further logins of each user share one token.
 const OWN_TOKENS_MAX: usize = 128;
 
+/// A token, which the first login that needs it creates.
+type Token = Arc<OnceCell<String>>;
+
 #[derive(Default)]
 pub(super) struct Logins {
     key: Option<[u8; 32]>,
@@ -33,7 +36,7 @@ pub(super) struct Logins {
     period: u64,
     own_tokens: usize,
     /// The shared tokens of this period, by user and auth revision.
-    shared_tokens: BTreeMap<(Arc<str>, Option<u64>), Arc<OnceCell<String>>>,
+    shared_tokens: BTreeMap<(Arc<str>, Option<u64>), Token>,
 }
 
 impl Logins {
@@ -54,12 +57,7 @@ impl Logins {
 
     /// Returns the place for a login's token. Every member stores a session for each token, so
     /// sharing them bounds that memory.
-    pub(super) fn token(
-        &mut self,
-        credentials: &Credentials,
-        ttl_ms: u64,
-        now_ms: u64,
-    ) -> Arc<OnceCell<String>> {
+    pub(super) fn token(&mut self, credentials: &Credentials, ttl_ms: u64, now_ms: u64) -> Token {
         let period = now_ms / (ttl_ms / PERIODS).max(1);
         if std::mem::replace(&mut self.period, period) != period {
             self.own_tokens = 0;

@@ -119,12 +119,17 @@ impl Client {
         let keyspace = self.charged_keyspace();
         let keyspace = keyspace.as_deref();
         let source = self.load_source_in(keyspace);
+        let mut last: (&[u8], &[u8]) = (&[], &[]);
         let events = responses
             .iter()
             .flat_map(WatchResponse::events)
             .map(|shared| {
-                let key = client_key(keyspace, &shared.event.kv.key);
-                (prefix_of(key), shared.event.bytes())
+                let key = &shared.event.kv.key[..];
+                // In a fan-out, many events in a row have the same key.
+                if key != last.0 {
+                    last = (key, prefix_of(client_key(keyspace, key)));
+                }
+                (last.1, shared.event.bytes())
             });
         let mut events = events.peekable();
         while let Some((prefix, mut bytes)) = events.next() {

@@ -42,7 +42,8 @@ type Readings = Result<[LoadResponse; 2], tonic::Status>;
 
 impl Members {
     pub async fn find(client: &Client) -> Result<Self, Failure> {
-        let router = client.router().await?;
+        let hint = "This command needs no quorum, but logging in with a password does";
+        let router = client.router().await.map_err(|failure| failure.and(hint))?;
         let clusters = router.partitions().map(async |(_, api)| {
             let client = Client::of(api);
             let list = match list_members(&client).await {
@@ -77,6 +78,10 @@ impl Members {
         for (url, readings) in all.iter().flatten() {
             match readings {
                 Err(status) if status.code() == Code::Unimplemented => return Ok(None),
+                Err(status) if status.code() == Code::InvalidArgument => {
+                    let failure = Failure::refused(format!("{WHAT}: {}", status.message()));
+                    return Err(failure.and("Check the user name and the password"));
+                }
                 Err(status) => text += &format!("\n{url}: {}", status.message()),
                 Ok(_) => {}
             }

@@ -53,6 +53,7 @@ impl Column {
             Self::User => format!("{user} in {}", subject.keyspace),
             Self::Address if subject.address.is_empty() => "(local)".to_owned(),
             Self::Address => subject.address.clone(),
+            Self::Prefix if subject.prefix[..] == [0] => "(all keys)".to_owned(),
             Self::Prefix => short_name(&subject.prefix),
         }
     }
@@ -87,7 +88,12 @@ pub fn print(printer: &Printer, measurement: &Measurement, order: Order) -> Resu
             table.row(cells);
         }
         printer.table(&table)?;
-        printer.line("")?;
+        let has_more = list.heaviest(order, limit + 1).len() > limit;
+        printer.line(if has_more {
+            "(-o json shows more rows)"
+        } else {
+            ""
+        })?;
     }
     printer.line(format!("Members: {}", measurement.members.join(", ")))?;
     for (member, reason) in &measurement.unreachable {
