@@ -27,6 +27,7 @@
 
 mod account_check;
 mod backup;
+mod client_host;
 mod data_dir;
 mod discovery;
 pub mod embed;

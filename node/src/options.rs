@@ -36,8 +36,8 @@ pub struct NodeOptions {
     pub peer_dial_tls: Option<PortTls>,
     /// Whether a member that is starting, behind or cut off makes its clients use another member.
     pub redirects_clients: bool,
-    /// Whether the node has the process to itself. It then measures the process's memory, and admits
-    /// less when that is close to the limit.
+    /// Whether the node has the process to itself. It then measures the process's memory, and
+    /// admits less when that is close to the limit.
     pub owns_process: bool,
 }
 

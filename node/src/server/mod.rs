@@ -28,6 +28,7 @@ mod pieces;
 #[cfg(test)]
 mod tests;
 
+use crate::client_host::Host;
 use crate::service::{Open, Pressure, Service};
 use conn::connection::{self, Connection, Surface};
 use conn::connection_limit::{ConnectionLimit, Permit};
@@ -323,7 +324,7 @@ async fn accept_one(
     Ok(match listener {
         Either::Left(tcp) => {
             let (stream, from) = tcp.accept().await?;
-            context.service.count_connection(Some(from.ip()));
+            context.service.count_connection(Some(Host::new(from.ip())));
             Either::Left(prepared(stream)?)
         }
         Either::Right(unix) => {

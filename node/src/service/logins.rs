@@ -7,6 +7,7 @@
 use super::budget::{ClientName, Share};
 use super::call::Client;
 use super::errors::{self, Status};
+use crate::client_host::Host;
 use quorate_base::env::threads::offload;
 use quorate_kv::auth::{Credentials, ROOT};
 use sha2::{Digest, Sha256};
@@ -87,7 +88,7 @@ impl Client {
         let salted = Sha256::new_with_prefix(key).chain_update(Sha256::digest(&hash));
         let digest: [u8; 32] = salted.chain_update(&password).finalize().into();
         let admission = &service.admission;
-        let party = admission.accounts.claimant(client, self.caller.address);
+        let party = admission.accounts.claimant(client, Host::of(&self.caller));
         let cost = if &*user == ROOT {
             ROOT_HASH_COST
         } else {

@@ -270,7 +270,7 @@ impl Service {
             (&admission.events, 0),
         ];
         for ((budget, lent), own) in budgets.into_iter().zip(memory_budgets(self.limits())) {
-            // A client that has borrowed much must not leave others with nothing as the state grows.
+            // As the state grows, a client that has borrowed must not leave others with nothing.
             let kept = budget.limit().min(budget.held() + own / 8);
             budget.set_strict(is_short);
             budget.set_limit(match is_short {

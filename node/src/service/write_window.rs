@@ -1,6 +1,6 @@
 //! Limits the writes in flight to about what the cluster commits in one round trip.
 //!
-//! Raft commits in order, so a write cannot pass one that is proposed already. Writes therefore wait
+//! Raft commits in order, so a write cannot pass one that is proposed. Writes therefore wait
 //! in the fair queue instead, and the window keeps just enough of them proposed to use the disks
 //! and the network. It grows while that does not slow down commits, and shrinks when it does.
 

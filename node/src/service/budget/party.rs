@@ -4,13 +4,13 @@
 //! connections hold, so that opening more connections gains nothing.
 
 use super::Resource;
+use crate::client_host::Host;
 use arc_swap::{ArcSwap, Guard};
 use quorate_base::env::locks::Mutex;
 use quorate_kv::keyspace::Keyspace;
 use quorate_kv::{Caller, Identity};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -18,7 +18,7 @@ use std::sync::{Arc, Weak};
 pub(crate) enum ClientName {
     Keyspace(Arc<str>),
     User(Arc<str>),
-    Address(IpAddr),
+    Address(Host),
     /// This process, or an anonymous client on a Unix socket.
     Local,
 }
@@ -29,7 +29,7 @@ impl ClientName {
             (Some(keyspace), _) => Self::Keyspace(Arc::clone(&keyspace.name)),
             (_, Identity::User(name) | Identity::Certificate(name)) => Self::User(Arc::clone(name)),
             (_, Identity::Anonymous | Identity::Node) => {
-                caller.address.map_or(Self::Local, Self::Address)
+                Host::of(caller).map_or(Self::Local, Self::Address)
             }
         }
     }
@@ -93,14 +93,9 @@ impl Accounts {
 
     /// Returns a party for a caller that only claims to be `name`. All such callers at one address
     /// share their turns, and they do not count as the client's connections.
-    pub(crate) fn claimant(&self, name: ClientName, address: Option<IpAddr>) -> Arc<Party> {
-        let bits = match address {
-            Some(IpAddr::V4(address)) => address.to_ipv6_mapped().to_bits(),
-            Some(IpAddr::V6(address)) => address.to_bits(),
-            None => 0,
-        };
+    pub(crate) fn claimant(&self, name: ClientName, address: Option<Host>) -> Arc<Party> {
         Arc::new(Party {
-            number: (bits >> 64) as u64 ^ bits as u64,
+            number: address.map_or(0, Host::number),
             account: ArcSwap::new(self.open(name)),
             is_connection: false,
         })
@@ -184,7 +179,7 @@ mod tests {
     fn accounts_of_departed_clients_are_forgotten() {
         let accounts = Accounts::default();
         for last in 0..=255 {
-            accounts.connect(ClientName::Address([10, 0, 0, last].into()));
+            accounts.connect(ClientName::Address(Host::new([10, 0, 0, last])));
         }
         assert_eq!(accounts.table.lock().by_name.len(), 1);
     }

@@ -3,10 +3,10 @@
 use super::Slots;
 use super::counters::{Activity, Charge};
 use super::names::{Owner, Source, prefix_of};
+use crate::client_host::Host;
 use crate::service::call::{Client, Service};
 use crate::service::permissions::Request;
 use crate::service::watch::types::WatchResponse;
-use core::net::IpAddr;
 use quorate_kv::keyspace::Keyspace;
 use quorate_kv::{CompareTarget, Identity, Interval, Txn, TxnOp, Weight};
 use std::sync::Arc;
@@ -34,10 +34,10 @@ impl Drop for Meter<'_> {
 
 impl Service {
     /// Counts a connection to the client port before its handshake, when it has no user yet.
-    pub(crate) fn count_connection(&self, address: Option<IpAddr>) {
+    pub(crate) fn count_connection(&self, address: Option<Host>) {
         let source = Source {
             owner: Owner::labeled(""),
-            address: address.map(|it| it.to_canonical()),
+            address,
         };
         self.add_load(&source, &[], Charge::new(Activity::Connection, 1, 0));
     }
@@ -177,7 +177,7 @@ impl Client {
             (None, Identity::Node) => Owner::labeled("(node)"),
             (None, Identity::Anonymous) => Owner::labeled(""),
         };
-        let address = self.caller.address;
+        let address = Host::of(&self.caller);
         Source { owner, address }
     }
 }

@@ -17,7 +17,7 @@ mod tests;
 pub(super) use meter::Meter;
 pub(crate) use report::LoadRow;
 
-use core::net::IpAddr;
+use crate::client_host::Host;
 use counters::{Activity, Charge};
 use names::{Name, Owner, Source, mix};
 use quorate_base::env::locks::Mutex;
@@ -34,7 +34,7 @@ pub(super) struct Load {
 }
 
 struct Tables {
-    clients: Table<Option<IpAddr>>,
+    clients: Table<Option<Host>>,
     /// Shows a user whose load is spread over too many addresses for `clients`.
     users: Table<()>,
     /// Each user has separate rows, so that one user never sees the keys of another.

@@ -1,6 +1,6 @@
 //! The names under which load is counted. They have a fixed size, so counting does not allocate.
 
-use core::net::IpAddr;
+use crate::client_host::Host;
 
 const NAME_BYTES_MAX: usize = 64;
 /// Two levels tell the resources of Kubernetes apart, as in `/registry/pods/`.
@@ -62,14 +62,13 @@ impl Owner {
 /// A client, which is a user at an address.
 pub(super) struct Source {
     pub owner: Owner,
-    pub address: Option<IpAddr>,
+    pub address: Option<Host>,
 }
 
 impl Source {
     pub fn hash(&self) -> u64 {
         match self.address {
-            Some(IpAddr::V4(address)) => mix(self.owner.hash, &address.octets()),
-            Some(IpAddr::V6(address)) => mix(self.owner.hash, &address.octets()),
+            Some(host) => mix(self.owner.hash, &host.number().to_le_bytes()),
             None => self.owner.hash,
         }
     }

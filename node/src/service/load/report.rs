@@ -3,12 +3,12 @@
 use super::counters::Counters;
 use super::names::Owner;
 use super::table::{Row, Table};
+use crate::client_host::Host;
 use crate::service::call::Call;
 use crate::service::errors::Status;
 use crate::service::permissions::Request;
 use crate::service::response::reserve;
 use bytes::Bytes;
-use core::net::IpAddr;
 use quorate_kv::Interval;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) struct LoadRow {
     pub id: u64,
     pub user: String,
     pub keyspace: Option<Arc<str>>,
-    pub address: Option<IpAddr>,
+    pub address: Option<Host>,
     pub prefix: Bytes,
     pub counters: Counters,
 }

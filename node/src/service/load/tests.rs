@@ -8,7 +8,7 @@ const MINUTE_NS: u64 = 60_000_000_000;
 fn source(user: &str, address: u32) -> Source {
     Source {
         owner: Owner::user(user, None),
-        address: Some(IpAddr::V4(address.into())),
+        address: Some(Host::new(address.to_be_bytes())),
     }
 }
 
