@@ -19,6 +19,8 @@ use tokio::sync::Notify;
 const STREAM_BYTES: usize = 18 << 10;
 /// Requests, bodies and streams may each borrow the state's unused memory divided by this number.
 const BORROWED_PARTS: u64 = 4;
+/// Borrowing enlarges a budget at most fourfold, and not beyond this size.
+const ENLARGED_BYTES_MAX: usize = 256 << 20;
 /// A connection has plenty of room if its share can grow by the budget divided by this number.
 const PLENTY_PARTS: usize = 4;
 /// While memory is short, the budgets for it are divided by this number.
@@ -272,10 +274,11 @@ impl Service {
         for ((budget, lent), own) in budgets.into_iter().zip(memory_budgets(self.limits())) {
             // As the state grows, a client that has borrowed must not leave others with nothing.
             let kept = budget.limit().min(budget.held() + own / 8);
+            let enlarged = (own + lent.min(3 * own)).min(ENLARGED_BYTES_MAX);
             budget.set_strict(is_short);
             budget.set_limit(match is_short {
                 true => own / SHORT_PARTS,
-                false => kept.max(own + lent.min(3 * own)),
+                false => own.max(enlarged).max(kept),
             });
         }
     }
