@@ -32,7 +32,7 @@ fn sum(rows: &[&Value], kind: &str, counter: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn reads_writes_and_watches_are_charged_to_their_prefix_over_every_protocol() {
+async fn requests_are_charged_to_their_prefix_over_every_protocol() {
     let lone = Lone::new().await;
     let revision = lone.put("app/a", 100_000, 0).await;
     let key = STANDARD.encode("app/a");

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_shared_only_in_a_storm_and_never_across_users_or_auth_changes() {
+    fn token_is_shared_only_in_a_storm_by_one_user_at_one_auth_revision() {
         let mut logins = Logins::default();
         let mut token = |user: &str, revision, now_ms| {
             let credentials = Credentials {
