@@ -288,10 +288,8 @@ async fn read_only_console_rejects_writes_but_other_clients_can_write() {
     let own = format!("http://{}", lone.node.client_addrs()[0]);
     grpc.metadata_mut().insert("origin", own.parse().unwrap());
     assert!(client::kv(lone.channel.clone()).put(grpc).await.is_err());
-    assert!(
-        refused > 50 && applied() == before,
-        "{refused} were refused"
-    );
+    assert!(refused > 50, "{refused} were refused");
+    assert_eq!(applied(), before);
     assert!(
         lone.http("POST /console/v3/kv/range HTTP/1.0", r#"{"key":"YQ=="}"#)
             .contains("kvs")

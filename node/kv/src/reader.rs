@@ -23,6 +23,7 @@ use super::walk::View;
 use bytes::Bytes;
 use quorate_storage::revision_log::Sizes;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// A handle on the state machine for reading. Cheap to clone.
 #[derive(Clone)]
@@ -43,6 +44,12 @@ impl Reader {
     /// Returns the latest revision applied on this member, which may lag behind the leader's.
     pub fn revision(&self) -> Revision {
         Revision(self.shared.state.read().revision)
+    }
+
+    /// Returns the log index at which the last batch ended, or 0 if none has ended since the store
+    /// was opened. It covers every write that this member has responded to since then.
+    pub fn batch_end(&self) -> u64 {
+        self.shared.batch_end.load(Ordering::Acquire)
     }
 
     /// Returns whether the store was restored, and has not raised its revision yet.

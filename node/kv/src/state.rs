@@ -23,6 +23,7 @@ use arc_swap::ArcSwap;
 use quorate_base::env::locks::{Mutex, RwLock};
 use quorate_storage::revision_log::{LogReader, Pin};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
 /// The number of entries processed before the lock is released, which takes tens of microseconds.
@@ -66,6 +67,8 @@ pub(super) struct Shared {
     pub(super) sessions: Mutex<Sessions>,
     pub(super) authors: RwLock<Authors>,
     pub(super) counts: Counts,
+    /// The log index at which the last batch ended, or 0 before the first one.
+    pub(super) batch_end: AtomicU64,
     /// The number of long reads at each revision. Pruning must keep the versions that they see.
     pins: Pins,
     response_pins: Pins,
@@ -121,6 +124,7 @@ impl Shared {
             keyspaces: ArcSwap::new(tables.keyspaces),
             sessions: Mutex::default(),
             counts: Counts::default(),
+            batch_end: AtomicU64::new(0),
             pins: Pins::default(),
             response_pins: Pins::default(),
         }

@@ -44,6 +44,7 @@ use quorate_storage::revision_log::{
     self, AppliedMark, MetaKind, Opened, Options, Record, RevisionLog,
 };
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The state machine's single writer, which applies committed Raft entries in log order.
 pub struct Store {
@@ -314,6 +315,8 @@ impl Store {
     ///
     /// This does not sync the log. After a crash, the store resumes from the last durable batch.
     pub fn end_batch(&mut self) {
+        let index = self.applied.index.0;
+        self.shared.batch_end.store(index, Ordering::Release);
         self.log.mark(AppliedMark {
             applied: self.applied,
             membership_index: self.membership_index,

@@ -122,12 +122,20 @@ impl Service {
         let time = self.handle.time();
         let last_ms = reader.as_ref().map_or(0, |it| it.last_change_ms());
         let lead_ms = last_ms.checked_sub(time.unix_ms);
+        // The member responds to writes before it publishes its status.
+        let applied = reader.as_ref().map_or(0, |reader| reader.batch_end());
+        let mut member = self.handle.status();
+        if member.applied < applied {
+            let member = Arc::make_mut(&mut member);
+            member.applied = applied;
+            member.commit = member.commit.max(applied);
+        }
         Standing {
             clock_skew_ms: time.skew_ms,
             timestamp_lead_ms: lead_ms
                 .filter(|it| *it > quorate_kv::CLOCK_TOLERANCE_MS)
                 .unwrap_or(0),
-            member: self.handle.status(),
+            member,
             stored: reader.map(|reader| {
                 let sizes = reader.sizes();
                 Stored {

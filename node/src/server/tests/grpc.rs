@@ -354,6 +354,21 @@ async fn hasleader_request_is_rejected_without_a_leader() {
 }
 
 #[tokio::test]
+async fn status_covers_writes_that_were_acknowledged_before_it_is_published() {
+    // This member never publishes an index beyond 10.
+    let served = Served::joined();
+    let channel = channel(served.address()).await;
+    let mut kv = client::kv(channel.clone());
+    for _ in 0..12 {
+        kv.put(put(b"k", "v")).await.unwrap();
+    }
+    let mut maintenance = client::maintenance(channel);
+    let status = maintenance.status(pb::StatusRequest {}).await.unwrap();
+    assert_eq!(status.get_ref().raft_applied_index, 12);
+    assert_eq!(status.get_ref().raft_index, 12);
+}
+
+#[tokio::test]
 async fn maintenance_serves_status_alarm_defragment_and_hash() {
     let served = Served::joined();
     let mut maintenance = client::maintenance(channel(served.address()).await);
