@@ -22,8 +22,31 @@ struct Watch {
     owns_process: bool,
     limit_bytes: u64,
     was_unreadable: bool,
+    resident: Resident,
     until_limit: Duration,
     until_warning: Duration,
+}
+
+/// The last known memory of the process. Reading it fails when no file descriptor is left.
+#[derive(Default)]
+struct Resident {
+    bytes: u64,
+    is_stale: bool,
+}
+
+impl Resident {
+    fn update(&mut self, reading: Option<u64>) -> u64 {
+        if reading.is_none() && !self.is_stale && cfg!(target_os = "linux") {
+            tracing::warn!(
+                resident_bytes = self.bytes,
+                "cannot read the memory in use from /proc/self/status; keeping the last value. \
+                 Check the open file limit, and that /proc is mounted"
+            );
+        }
+        self.is_stale = reading.is_none();
+        self.bytes = reading.unwrap_or(self.bytes);
+        self.bytes
+    }
 }
 
 /// Starts the thread, which runs until it is dropped.
@@ -40,6 +63,7 @@ pub fn start(
         owns_process,
         limit_bytes: service.limits().memory_bytes,
         was_unreadable: false,
+        resident: Resident::default(),
         until_limit: Duration::ZERO,
         until_warning: Duration::ZERO,
     };
@@ -55,7 +79,7 @@ impl Watch {
             self.follow_limit();
         }
         let resident_bytes = match self.owns_process {
-            true => resident_memory().unwrap_or(0),
+            true => self.resident.update(resident_memory()),
             false => 0,
         };
         service.follow_memory(resident_bytes);
@@ -94,5 +118,20 @@ impl Watch {
             self.handle.resize_memory(memory_bytes);
             self.limit_bytes = memory_bytes;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_reading_does_not_lift_the_pressure() {
+        let mut resident = Resident::default();
+        let readings = [None, Some(250), None, None, Some(90)];
+        assert_eq!(
+            readings.map(|reading| resident.update(reading)),
+            [0, 250, 250, 250, 90]
+        );
     }
 }
