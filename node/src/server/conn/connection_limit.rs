@@ -11,7 +11,7 @@ use crate::service::{Client, Shares};
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -62,11 +62,42 @@ pub struct ConnectionLimit {
     /// matters only when new connections arrive.
     admissions: AtomicU64,
     taken: Mutex<BTreeMap<u64, Arc<Occupant>>>,
-    /// The time until which the replacements so far have used up their rate.
-    replaced_until: Mutex<Option<Instant>>,
+    replacements: Mutex<Replacements>,
     warned: Mutex<Option<Instant>>,
     evictions: IntCounter,
     shutdown: CancellationToken,
+}
+
+/// Limits the rate at which new connections replace others.
+#[derive(Default)]
+struct Replacements {
+    /// The time until which the replacements so far have used up the rate.
+    used_until: Option<Instant>,
+    /// The addresses that were rejected since the last replacement.
+    rejected: BTreeSet<Option<IpAddr>>,
+}
+
+impl Replacements {
+    fn is_used_up(&self, now: Instant) -> bool {
+        self.used_until
+            .is_some_and(|until| until > now + REPLACE_BURST)
+    }
+
+    fn still_rejects(&self, address: Option<IpAddr>, now: Instant) -> bool {
+        self.is_used_up(now) && self.rejected.contains(&address)
+    }
+
+    /// Returns whether the rate allows a replacement, and records the decision.
+    fn admit(&mut self, address: Option<IpAddr>, now: Instant) -> bool {
+        if self.is_used_up(now) {
+            self.rejected.insert(address);
+            return false;
+        }
+        let start = self.used_until.map_or(now, |until| until.max(now));
+        self.used_until = Some(start + REPLACE_INTERVAL);
+        self.rejected.clear();
+        true
+    }
 }
 
 /// The order of eviction, with the first to go at the top. A number orders connections by time.
@@ -140,7 +171,7 @@ impl ConnectionLimit {
             free: Arc::new(Semaphore::new(permits_max)),
             admissions: AtomicU64::new(0),
             taken: Mutex::default(),
-            replaced_until: Mutex::default(),
+            replacements: Mutex::default(),
             warned: Mutex::default(),
             evictions,
             shutdown,
@@ -192,6 +223,10 @@ impl ConnectionLimit {
     /// Evicts a connection for a new one from `address`, and returns whether it did.
     fn make_room(&self, address: Option<IpAddr>, limit: usize, now: Instant) -> bool {
         self.warn(limit);
+        // Ranking visits every connection, which is too much work for each attempt of a flood.
+        if self.replacements.lock().still_rejects(address, now) {
+            return false;
+        }
         let ranked = self.first_to_go(limit);
         match ranked.first() {
             None => return false,
@@ -223,13 +258,7 @@ impl ConnectionLimit {
         if address.is_none_or(is_local) || 2 * (count(address) + 1) < count(evicted.address) {
             return true;
         }
-        let mut replaced_until = self.replaced_until.lock();
-        let until = replaced_until.map_or(now, |until| until.max(now));
-        let is_within_rate = until <= now + REPLACE_BURST;
-        if is_within_rate {
-            *replaced_until = Some(until + REPLACE_INTERVAL);
-        }
-        is_within_rate
+        self.replacements.lock().admit(address, now)
     }
 
     /// Returns one batch of connections in the order of eviction.
@@ -400,6 +429,7 @@ mod tests {
             std::mem::swap(&mut leaker, &mut next);
         }
         assert_eq!(permits.evictions.get(), 51);
+        assert!(permits.replacements.lock().still_rejects(leaker, now));
         assert_eq!(open[0].number, 1, "the oldest connections stay");
         assert!(permits.make_room(Some([10, 0, 0, 2].into()), 8, now));
         assert!(permits.make_room(leaker, 8, now + REPLACE_INTERVAL));
