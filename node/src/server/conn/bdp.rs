@@ -9,6 +9,7 @@
 //! May assume: the written bytes are the frames of our own HTTP/2 driver, which flushes between
 //! them.
 
+use super::socket::poll_write_all;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -77,13 +78,7 @@ impl<S: AsyncWrite + Unpin> LazyPongs<S> {
     }
 
     fn poll_unwritten(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.unwritten.is_empty() {
-            match ready!(Pin::new(&mut self.inner).poll_write(task, self.unwritten))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                len => self.unwritten = &self.unwritten[len..],
-            }
-        }
-        Poll::Ready(Ok(()))
+        poll_write_all(&mut self.inner, task, &mut self.unwritten)
     }
 }
 

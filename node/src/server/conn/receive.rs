@@ -123,9 +123,10 @@ async fn reserve(
         whole_max
     };
     let open_bytes = open.bytes();
+    let memory_bytes = Blocks::memory_for(size, size);
     let held = tokio::select! {
         biased;
-        held = connection.client.received.wait(Blocks::memory_for(size, size)) => held.ok_or(Unreceived::NoRoom)?,
+        held = connection.client.received.wait(memory_bytes) => held.ok_or(Unreceived::NoRoom)?,
         failure = hold_back(body, whole, open) => return Err(failure),
     };
     open.shrink_to(open_bytes);

@@ -7,7 +7,7 @@
 //!
 //! May assume: the first write is our SETTINGS frame, and the driver flushes only between frames.
 
-use bytes::Buf;
+use super::socket::poll_write_all;
 use h2::RecvStream;
 use parking_lot::Mutex;
 use quorate_member::Limits;
@@ -88,13 +88,7 @@ impl<S: AsyncWrite + Unpin> Announcing<S> {
     }
 
     fn poll_unwritten(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.unwritten.is_empty() {
-            match ready!(Pin::new(&mut self.inner).poll_write(task, self.unwritten.chunk()))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                len => self.unwritten.advance(len),
-            }
-        }
-        Poll::Ready(Ok(()))
+        poll_write_all(&mut self.inner, task, &mut self.unwritten)
     }
 }
 
