@@ -22,7 +22,7 @@ use crate::settings::Settings;
 use crate::snapshot::Format;
 use prometheus::IntCounter;
 use quorate_base::env::locks::Mutex;
-use quorate_base::env::threads::offload;
+use quorate_base::env::threads::offload_bulk;
 use quorate_base::env::{Clock, Rng, within};
 use quorate_kv::auth::Credentials;
 use quorate_kv::{Caller, Identity, Reader};
@@ -421,7 +421,7 @@ impl Client {
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
         let turn = self.shares.threads.turn(bytes).await;
-        let done = offload(move || {
+        let done = offload_bulk(move || {
             // Hold the permit until the work ends, even if the client has stopped waiting.
             let _turn = turn;
             work()

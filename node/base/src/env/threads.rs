@@ -56,23 +56,51 @@ impl Thread {
     }
 }
 
-/// The process has one pool of blocking threads, so that it has no more than it uses at one time.
-static POOL: LazyLock<Runtime> = LazyLock::new(|| {
+/// The pools of blocking threads belong to the process, so that it has no more threads than it uses
+/// at one time. There is one for each priority, because a thread cannot raise its priority again.
+static POOL: LazyLock<Runtime> = LazyLock::new(|| pool("offloaded", || ()));
+static BULK_POOL: LazyLock<Runtime> = LazyLock::new(|| pool("bulk", lower_priority));
+
+fn pool(name: &str, prepare: fn()) -> Runtime {
     let pool = Builder::new_current_thread()
-        .thread_name("offloaded")
+        .thread_name(name)
+        .on_thread_start(prepare)
         .build();
     pool.expect("a runtime without drivers opens nothing")
-});
+}
+
+/// Gives this thread a third of the usual share of a busy CPU. With much less, it would hold locks
+/// for too long. Only Linux has a niceness for each thread.
+fn lower_priority() {
+    if cfg!(target_os = "linux") {
+        // If a sandbox forbids this, the work runs at the usual priority.
+        let _ = rustix::process::nice(5);
+    }
+}
 
 /// Runs blocking `work` on another thread. Returns `None` if that thread does not complete it.
 pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    offload_to(&POOL, work).await
+}
+
+/// Like [`offload`], at a lower priority than that of Raft and of small requests.
+pub async fn offload_bulk<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    offload_to(&BULK_POOL, work).await
+}
+
+async fn offload_to<T: Send + 'static>(
+    pool: &LazyLock<Runtime>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
     #[cfg(feature = "sim")]
     if simulated::scheduler().is_some() {
         let (result, done) = oneshot::channel();
         spawn("offloaded", move || drop(result.send(work()))).ok()?;
         return done.await.ok();
     }
-    POOL.spawn_blocking(work).await.ok()
+    pool.spawn_blocking(work).await.ok()
 }
 
 /// Blocks the current thread for `duration`, which is simulated time in a simulation.
@@ -139,6 +167,15 @@ mod tests {
         let work = Arc::clone(&held);
         spawn("test", move || drop(work)).unwrap().join();
         assert_eq!(Arc::strong_count(&held), 1);
+    }
+
+    #[test]
+    fn only_bulk_work_runs_at_a_lower_priority() {
+        let niceness = || rustix::process::getpriority_process(None).unwrap();
+        let usual = niceness();
+        let step = if cfg!(target_os = "linux") { 5 } else { 0 };
+        assert_eq!(wait(offload_bulk(niceness)), Some((usual + step).min(19)));
+        assert_eq!(wait(offload(niceness)), Some(usual));
     }
 
     #[test]
