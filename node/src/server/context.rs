@@ -2,7 +2,6 @@
 
 use crate::config::{NodeConfig, Tracing};
 use crate::server::conn::connection_limit::connections_max;
-use crate::server::conn::secure::HANDSHAKES_MAX;
 use crate::server::grpc::methods::Methods;
 use crate::server::grpc::refusal::Refused;
 use crate::server::grpc::spans::Spans;
@@ -18,7 +17,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of concurrent streams per HTTP/2 connection. It caps the configured limit.
@@ -86,8 +84,6 @@ pub struct Context {
     pub methods: Methods,
     pub tls: tls::Ports,
     pub settings: Arc<Settings>,
-    /// The permits that limit concurrent TLS handshakes.
-    pub handshakes: Arc<Semaphore>,
     pub spans: Option<Spans>,
     pub shutdown: CancellationToken,
     pub refused: Refused,
@@ -110,7 +106,6 @@ impl Context {
             metrics,
             tls,
             settings: Arc::clone(service.settings()),
-            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             shutdown,
             refused: Refused::new(),
             connections: AtomicU64::new(0),

@@ -354,7 +354,7 @@ async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSock
     let plaintext = context.settings.client_plaintext();
     let allowed = || !grant.needs_tls || *plaintext.borrow();
     let stream = tokio::select! {
-        stream = secure::handshake(&port, &context.handshakes, stream, allowed) => stream,
+        stream = secure::handshake(&port, &context.service, stream, allowed) => stream,
         () = grant.permit.closing().cancelled() => None,
     };
     match stream {

@@ -6,6 +6,7 @@ use super::budget::{Accounts, Budget, ClientName, Held, Party, Resource, Share};
 use super::call::{Client, Config, Service};
 use super::errors::{self, Status};
 use super::{copies, write_window};
+use crate::client_host::Host;
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
 use quorate_kv::keyspace::Keyspace;
@@ -17,6 +18,8 @@ use tokio::sync::Notify;
 
 /// The memory of an open stream or a waiting lock call, without its watchers.
 const STREAM_BYTES: usize = 18 << 10;
+/// The most concurrent TLS handshakes on all ports. Each uses some tens of kilobytes.
+const HANDSHAKES_MAX: usize = 1024;
 /// Requests, bodies and streams may each borrow the state's unused memory divided by this number.
 const BORROWED_PARTS: u64 = 4;
 /// Borrowing enlarges a budget at most fourfold, and not beyond this size.
@@ -37,6 +40,7 @@ pub(super) struct Admission {
     copies: Arc<Budget>,
     threads: Arc<Budget>,
     pub(super) hashing: Arc<Budget>,
+    handshakes: Arc<Budget>,
     pub(super) unlimited: Arc<Budget>,
     calls: AtomicUsize,
     /// The total size of the requests in flight whose body arrived in a single chunk.
@@ -133,6 +137,7 @@ impl Admission {
             copies: budget(Resource::Copies, copies::IN_FLIGHT_MAX),
             threads: budget(Resource::Threads, config.limits.threads + 3),
             hashing: budget(Resource::Hashing, config.limits.threads / 2 + 2),
+            handshakes: budget(Resource::Handshakes, HANDSHAKES_MAX),
             unlimited: budget(Resource::Unlimited, usize::MAX),
             calls: AtomicUsize::new(0),
             call_bytes: AtomicUsize::new(0),
@@ -233,6 +238,13 @@ impl Drop for Admitted<'_> {
 impl Service {
     pub(crate) fn limits(&self) -> &Limits {
         &self.config.limits
+    }
+
+    /// Waits until `host` may start a TLS handshake. Only its address is known before that.
+    pub(crate) async fn admit_handshake(&self, host: Option<Host>) -> Held {
+        let name = host.map_or(ClientName::Local, ClientName::Address);
+        let party = self.admission.accounts.claimant(name, host);
+        Share::new(&self.admission.handshakes, &party).turn(1).await
     }
 
     pub(super) fn resident_bytes(&self) -> u64 {

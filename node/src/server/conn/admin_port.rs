@@ -85,7 +85,7 @@ async fn accept(
 async fn greet(context: &Context, stream: TcpStream, permit: Permit) -> Option<AdminStream> {
     let io = match &context.tls.admin {
         None => Accepted::Left(stream),
-        Some(port) => secure::handshake(port, &context.handshakes, stream, || false).await?,
+        Some(port) => secure::handshake(port, &context.service, stream, || false).await?,
     };
     let closing = Box::pin(permit.closing().clone().cancelled_owned());
     Some(AdminStream {

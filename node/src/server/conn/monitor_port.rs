@@ -61,7 +61,7 @@ pub async fn serve(
 
 async fn serve_one(context: Arc<Context>, stream: TcpStream, has_tls: bool) {
     let stream = match context.tls.client.as_ref().filter(|_| has_tls) {
-        Some(port) => secure::handshake(port, &context.handshakes, stream, || false).await,
+        Some(port) => secure::handshake(port, &context.service, stream, || false).await,
         None => Some(Accepted::Left(stream)),
     };
     let Some(stream) = stream else { return };

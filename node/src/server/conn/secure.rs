@@ -2,12 +2,14 @@
 //! through or told why it is rejected.
 //!
 //! The handshake runs in the connection's task, never in the listener's. A client that sends
-//! nothing holds a socket for a few seconds. A client that has started to send also holds one of a
-//! limited number of handshake permits.
+//! nothing holds a socket for a few seconds. A client that has started to send also holds a part of
+//! the budget for handshakes.
 //!
 //! Must not know: what is served on the connection.
 
 use super::socket::Socket;
+use crate::client_host::Host;
+use crate::service::Service;
 use quorate_api::tls::reason::explain_io;
 use quorate_api::tls::{Certificate, HandshakeFailure, Reason};
 use quorate_kv::{Caller, Identity};
@@ -15,7 +17,6 @@ use quorate_member::tls::{Port, Side};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -23,9 +24,6 @@ use tokio_util::either::Either;
 
 /// The timeout of a handshake, including the wait for the client's first byte.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The maximum number of concurrent handshakes on all ports. Each uses some tens of kilobytes.
-pub const HANDSHAKES_MAX: usize = 1024;
 
 /// How long a rejected connection stays open, so that the client can read the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(200);
@@ -59,12 +57,12 @@ pub fn caller(stream: &Accepted<impl Socket>) -> Caller {
 /// If the client starts without TLS, `plaintext` decides whether it may continue.
 pub async fn handshake<S: Socket>(
     port: &Port,
-    permits: &Semaphore,
+    service: &Service,
     stream: S,
     plaintext: impl Fn() -> bool,
 ) -> Option<Accepted<S>> {
     let other = stream.address();
-    let shaking = shake(port, permits, stream, plaintext);
+    let shaking = shake(port, service, stream, plaintext);
     let shaken = match timeout(HANDSHAKE_TIMEOUT, shaking).await {
         Ok(shaken) => shaken,
         Err(_) => Err(Some(HandshakeFailure::new(
@@ -91,7 +89,7 @@ pub async fn handshake<S: Socket>(
 /// Runs the handshake. Returns `Err(None)` if the client closes without sending, like a port probe.
 async fn shake<S: Socket>(
     port: &Port,
-    permits: &Semaphore,
+    service: &Service,
     mut stream: S,
     plaintext: impl Fn() -> bool,
 ) -> Result<Accepted<S>, Option<HandshakeFailure>> {
@@ -101,7 +99,8 @@ async fn shake<S: Socket>(
     if is_plain && plaintext() {
         return Ok(Either::Left(stream));
     }
-    let _permit = permits.acquire().await.map_err(|_| None)?;
+    let host = stream.address().map(|address| Host::new(address.ip()));
+    let _turn = service.admit_handshake(host).await;
     if is_plain {
         let _ = stream.write_all(PLAIN_ANSWER).await;
         close_gracefully(stream).await;

@@ -3,8 +3,9 @@
 use super::grpc::{channel, put};
 use super::limits::{metric, wait_for};
 use super::{Served, http, service};
+use crate::client_host::Host;
 use crate::service::{Client, Headroom, Password, Service, Terms, errors};
-use futures_util::poll;
+use futures_util::{FutureExt, poll};
 use quorate_kv::auth::AuthOp;
 use quorate_kv::{Caller, Identity, Interval, Put, RangeRequest};
 use quorate_member::testing::solo::Solo;
@@ -201,4 +202,21 @@ async fn remembered_password_is_void_after_a_change() {
     };
     call.change_auth(change).await.unwrap();
     assert!(!accepts("old").await && accepts("new").await);
+}
+
+#[test]
+fn stalled_handshakes_of_one_address_leave_turns_for_others() {
+    let solo = Solo::joined();
+    let service = small(&solo);
+    let start = |last| {
+        let host = Host::new([10, 0, 0, last]);
+        service.admit_handshake(Some(host))
+    };
+    let stalled = Vec::from_iter(std::iter::from_fn(|| start(1).now_or_never()));
+    assert_eq!(stalled.len(), 924);
+    let mut waiting = Box::pin(start(1));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    assert!(start(2).now_or_never().is_some());
+    drop(stalled);
+    assert!(waiting.now_or_never().is_some());
 }

@@ -59,6 +59,8 @@ pub(crate) enum Resource {
     Threads,
     /// The threads that hash passwords and sign tokens.
     Hashing,
+    /// The TLS handshakes in progress.
+    Handshakes,
     /// The memory of small responses that must never wait, such as a lock's own reads.
     Unlimited,
 }
@@ -69,7 +71,7 @@ impl Resource {
     const fn has_allowance(self) -> bool {
         !matches!(
             self,
-            Self::Writes | Self::Copies | Self::Threads | Self::Hashing
+            Self::Writes | Self::Copies | Self::Threads | Self::Hashing | Self::Handshakes
         )
     }
 }
