@@ -146,7 +146,7 @@ families! {
         pub memory_state_bytes: gauge "quorate_memory_state_bytes"
             "Estimated memory of the key index, leases, users and roles.";
         pub memory_state_limit_bytes: gauge "quorate_memory_state_limit_bytes"
-            "Memory for the key index and the leases on the smallest member. Writes are rejected above it.";
+            "Memory for the key index, leases, users and roles on the smallest member. Writes are rejected above it.";
         pub volume_reserve_bytes: gauge "quorate_volume_reserve_bytes"
             "Reserved bytes on the volume. Writes are rejected when less than this is free.";
         pub settings_reloads: counter_vec "quorate_settings_reloads_total" ["result"]

@@ -382,10 +382,11 @@ impl Core {
     }
 
     fn is_overloaded(&self) -> bool {
-        self.proposals.len() >= PROPOSALS_MAX
-            || self.to_apply.is_long()
-            // A short wait for a flush only delays writes, which the write window bounds.
-            || self.flush_wait.1 >= self.config.election_ms && self.store().log().is_over_memory_limit()
+        // A short wait for a flush only delays writes, which the write window bounds.
+        let (_, waited_ms) = self.flush_wait;
+        let is_flush_late =
+            waited_ms >= self.config.election_ms && self.store().log().is_over_memory_limit();
+        self.proposals.len() >= PROPOSALS_MAX || self.to_apply.is_long() || is_flush_late
     }
 
     fn time_flush_wait(&mut self) {
