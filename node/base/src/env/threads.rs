@@ -79,15 +79,17 @@ fn lower_priority() {
 }
 
 /// Runs blocking `work` on another thread. Returns `None` if that thread does not complete it.
-pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    offload_to(&POOL, work).await
+pub fn offload<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Option<T>> {
+    offload_to(&POOL, work)
 }
 
 /// Like [`offload`], at a lower priority than that of Raft and of small requests.
-pub async fn offload_bulk<T: Send + 'static>(
+pub fn offload_bulk<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> Option<T> {
-    offload_to(&BULK_POOL, work).await
+) -> impl Future<Output = Option<T>> {
+    offload_to(&BULK_POOL, work)
 }
 
 async fn offload_to<T: Send + 'static>(
