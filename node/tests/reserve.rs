@@ -1,6 +1,7 @@
 //! Tests which requests a member still accepts when its quota or its memory is full.
 
 use crate::lone::until;
+use futures_util::FutureExt;
 use quorate_kv::auth::{AuthOp, Permission};
 use quorate_kv::keyspace::{KeyspaceOp, Limits, Settings};
 use quorate_kv::{
@@ -367,4 +368,19 @@ async fn roles_fill_the_memory_but_spare_elections_logins_and_recovery() {
             .await
     );
     assert!(put(root, "a", 1).await);
+}
+
+#[tokio::test]
+async fn canceled_writes_still_count_toward_a_keyspaces_quota() {
+    let member = Member::start(5, 100 * QUOTA_BYTES).await;
+    member.enable_auth().await;
+    let shop = member.tenant("shop", 65_536).await;
+    for number in 0..200 {
+        put(&shop, &number.to_string(), 10_000).now_or_never();
+    }
+    // This put is applied after those that were proposed.
+    assert!(put(&member.root, "last", 1).await);
+    let status = shop.call(Terms::default()).status().await.unwrap();
+    let keys = status.stored.unwrap().keys;
+    assert!((1..=6).contains(&keys), "{keys}");
 }

@@ -11,7 +11,7 @@ use super::budget::Held;
 use super::call::{Client, Service};
 use super::errors::{self, Code, Status};
 use super::keyspace::{Pending, Scope};
-use super::kv::propose;
+use super::kv::propose_charged;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::{Op, Reader, Response, Revision, copies, quota};
 use quorate_storage::space::is_short;
@@ -69,9 +69,10 @@ pub(super) async fn propose_copies(
     client: &Client,
     scope: &Scope,
     op: Op,
+    on_proposal: impl FnOnce() -> Option<Pending>,
 ) -> Result<(Revision, Response), Status> {
     let mut copying = client.service.reserve_copies(client, scope, &op).await?;
-    let applied = propose(client, op).await?;
+    let applied = propose_charged(client, op, on_proposal).await?;
     copying.abandoned = None;
     Ok(applied)
 }

@@ -7,7 +7,7 @@
 use super::call::{Call, Client, Service};
 use super::copies::propose_copies;
 use super::errors::{self, Code, Status};
-use super::keyspace::{Cost, Prepaid, Puts, Scope};
+use super::keyspace::{Cost, Pending, Prepaid, Puts, Scope};
 use super::permissions::Request;
 use super::response::{Room, SHORT};
 use super::timers::{Phase, Stopwatch, Timed};
@@ -173,7 +173,7 @@ async fn write_put(
         // If the key belongs to another partition, report that instead of the quota or rate error.
         scope.check_owned(&Interval::Key(put.key.clone()))?;
     }
-    let _pending = admitted?;
+    let pending = admitted?;
     service.check_quota(quota_bytes).await?;
     validate::put(&put)?;
     scope.inbound(&mut put);
@@ -182,7 +182,7 @@ async fn write_put(
         stopwatch.enter(Phase::Room);
         room = call.room_for_write(scope, &put).await?;
     }
-    let applied = propose_write(call, scope, stopwatch, Op::Put(put)).await?;
+    let applied = propose_write(call, scope, stopwatch, Op::Put(put), || pending).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::Put(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -211,7 +211,7 @@ async fn write_delete(
         stopwatch.enter(Phase::Room);
         room = call.room_for_write(scope, &delete).await?;
     }
-    let applied = propose_write(call, scope, stopwatch, Op::DeleteRange(delete)).await?;
+    let applied = propose_write(call, scope, stopwatch, Op::DeleteRange(delete), || None).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::DeleteRange(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -256,10 +256,14 @@ async fn write_txn(
     scope.admit_response(scanned.compared_bytes).await?;
     stopwatch.enter(Phase::Room);
     let room = call.room_for_write(scope, &txn).await?;
-    if let Some(reservation) = &mut reservation {
-        reservation.note_proposal();
-    }
-    let applied = propose_write(call, scope, stopwatch, Op::Txn(txn)).await?;
+    let pending = admitted.unwrap_or_default();
+    let on_proposal = || {
+        if let Some(reservation) = &mut reservation {
+            reservation.note_proposal();
+        }
+        pending
+    };
+    let applied = propose_write(call, scope, stopwatch, Op::Txn(txn), on_proposal).await?;
     match read_response(call, scope, stopwatch, applied, room).await? {
         (revision, Response::Txn(result)) => {
             if let Some(reservation) = &mut reservation {
@@ -272,18 +276,24 @@ async fn write_txn(
 }
 
 /// Proposes a write after charging for the values that it copies, and times the quorum wait.
-fn propose_write<'a>(
+fn propose_write<'a, F: FnOnce() -> Option<Pending>>(
     call: Call<'a>,
     scope: &'a Scope,
     stopwatch: &mut Stopwatch<'_>,
     op: Op,
-) -> impl Future<Output = Result<(Revision, Response), Status>> + use<'a> {
+    on_proposal: F,
+) -> impl Future<Output = Result<(Revision, Response), Status>> + use<'a, F> {
     stopwatch.enter(Phase::Quorum);
     call.client.service.report_authors();
     match quorate_kv::copies::count(&op) {
-        0 => Either::Left(propose(call.client, op)),
+        0 => Either::Left(propose_charged(call.client, op, on_proposal)),
         // Copies are rare, so they must not enlarge the future of every request.
-        _ => Either::Right(Box::pin(propose_copies(call.client, scope, op))),
+        _ => Either::Right(Box::pin(propose_copies(
+            call.client,
+            scope,
+            op,
+            on_proposal,
+        ))),
     }
 }
 
@@ -336,14 +346,28 @@ async fn read_txn(
     }
 }
 
-pub(super) async fn propose(client: &Client, op: Op) -> Result<(Revision, Response), Status> {
+pub(super) fn propose(
+    client: &Client,
+    op: Op,
+) -> impl Future<Output = Result<(Revision, Response), Status>> {
+    propose_charged(client, op, || None)
+}
+
+/// Proposes a change. `on_proposal` runs once a cancellation can no longer prevent that change. It
+/// returns the charge to the keyspace's quota, which the member keeps for as long as the proposal.
+pub(super) async fn propose_charged(
+    client: &Client,
+    op: Op,
+    on_proposal: impl FnOnce() -> Option<Pending>,
+) -> Result<(Revision, Response), Status> {
     let service = &client.service;
     let (held, proposed) = client.enter_window(&op).await?;
     service.check_growth(&op)?;
     let credentials = client.credentials.clone();
+    let kept = Box::new((held, on_proposal()));
     let applied = service
         .handle
-        .propose_as(client.author(), credentials, op, Some(Box::new(held)))
+        .propose_as(client.author(), credentials, op, Some(kept))
         .await?;
     service.adjust_window(proposed);
     Ok((applied.revision, applied.result?))

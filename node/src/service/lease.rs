@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::errors::{self, Status};
 use super::keyspace::Cost;
-use super::kv::{mismatch, propose};
+use super::kv::{mismatch, propose, propose_charged};
 use super::permissions::Request;
 use super::response::reserve;
 use super::timers::{Phase, Stopwatch, Timed};
@@ -41,7 +41,7 @@ impl Call<'_> {
             leases: 1,
             ..Cost::default()
         };
-        let _pending = entered.scope.admit_write(service, cost).await?;
+        let pending = entered.scope.admit_write(service, cost).await?;
         service.check_quota(quota::LEASE_BYTES).await?;
         if ttl > TTL_MAX {
             return Err(errors::LEASE_TTL_TOO_LARGE);
@@ -51,7 +51,10 @@ impl Call<'_> {
             .cast_unsigned()
             .max((3 * service.config.election_ms).div_ceil(2000));
         let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
-        let answer = propose(self.client, Op::Lease(LeaseOp::Grant { id, ttl })).await;
+        let answer = propose_charged(self.client, Op::Lease(LeaseOp::Grant { id, ttl }), || {
+            pending
+        })
+        .await;
         watch.stop(Timed::LeaseGrant, &answer);
         match answer? {
             (revision, Response::Lease { id, ttl }) => Ok((revision, id, ttl)),
