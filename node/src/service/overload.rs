@@ -54,6 +54,8 @@ pub(super) struct Admission {
 pub(crate) struct Shares {
     pub(crate) party: Arc<Party>,
     pub(crate) requests: Arc<Share>,
+    /// The data of waiting bodies has a separate share, so that it leaves room for small requests.
+    pub(crate) held_back: Arc<Share>,
     pub(crate) writes: Arc<Share>,
     pub(super) copies: Arc<Share>,
     pub(super) threads: Arc<Share>,
@@ -150,6 +152,7 @@ impl Admission {
         let party = self.accounts.connect(ClientName::of(caller, None));
         Arc::new(Shares {
             requests: Share::new(&self.requests, &party),
+            held_back: Share::new(&self.requests, &party),
             writes: Share::new(&self.writes, &party),
             copies: Share::new(&self.copies, &party),
             urgent: Share::new(&self.requests, &party),

@@ -73,7 +73,7 @@ pub async fn receive<E: From<Unreceived>>(
         .shares
         .requests
         .hold(Limits::REQUEST_BYTES + head_bytes.sum::<usize>());
-    let mut open = open.ok_or(Unreceived::NoRoom)?;
+    let open = open.ok_or(Unreceived::NoRoom)?;
     let stated = headers.get(header::CONTENT_LENGTH);
     let stated = stated.and_then(|length| length.to_str().ok()?.parse().ok());
     let mut transfer = Transfer::new(&client.received);
@@ -101,7 +101,7 @@ pub async fn receive<E: From<Unreceived>>(
         drop(piece);
         whole_max = whole_max.min(bytes_max(whole.start(), whole.len)?);
         if reserved.is_none() && whole.len > START_BYTES {
-            let held = reserve(connection, body, &mut whole, whole_max, &mut open);
+            let held = reserve(connection, body, &mut whole, whole_max);
             reserved = Some(held.await?);
             bytes_max(whole.start(), whole.len)?;
             began = Instant::now();
@@ -115,21 +115,19 @@ async fn reserve(
     body: &mut Pieces,
     whole: &mut Blocks,
     whole_max: usize,
-    open: &mut Held,
 ) -> Result<Held, Unreceived> {
     let size = if body.is_end_stream() {
         whole.len
     } else {
         whole_max
     };
-    let open_bytes = open.bytes();
+    let arrived = connection.client.shares.held_back.nothing();
     let memory_bytes = Blocks::memory_for(size, size);
     let held = tokio::select! {
         biased;
         held = connection.client.received.wait(memory_bytes) => held.ok_or(Unreceived::NoRoom)?,
-        failure = hold_back(body, whole, open) => return Err(failure),
+        failure = hold_back(body, whole, arrived) => return Err(failure),
     };
-    open.shrink_to(open_bytes);
     if let Either::Right(body) = body {
         connection.windows.open(&body.stream, size);
     }
@@ -144,13 +142,13 @@ async fn next_piece(body: &mut Pieces) -> Result<Option<Bytes>, Unreceived> {
 }
 
 /// Receives the first window of a waiting body, which would otherwise use up the connection's
-/// window, and charges `open` for it. It returns only if the request fails. HTTP/1 is not read.
-async fn hold_back(body: &mut Pieces, whole: &mut Blocks, open: &mut Held) -> Unreceived {
+/// window, and charges `held` for it. It returns only if the request fails. HTTP/1 is not read.
+async fn hold_back(body: &mut Pieces, whole: &mut Blocks, mut held: Held) -> Unreceived {
     if let Either::Left(_) = body {
         return std::future::pending().await;
     }
     let mut arrived_bytes = whole.len;
-    while open.grow(arrived_bytes) {
+    while held.grow(arrived_bytes) {
         match next_piece(body).await {
             Ok(Some(piece)) => {
                 arrived_bytes = piece.len();

@@ -5,7 +5,8 @@ use super::limits::{metric, wait_for};
 use super::{Served, http, service};
 use crate::client_host::Host;
 use crate::service::{Client, Headroom, Password, Service, Terms, errors};
-use futures_util::{FutureExt, poll};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt, poll};
 use quorate_kv::auth::AuthOp;
 use quorate_kv::{Caller, Identity, Interval, Put, RangeRequest};
 use quorate_member::testing::solo::Solo;
@@ -205,18 +206,39 @@ async fn remembered_password_is_void_after_a_change() {
 }
 
 #[test]
-fn stalled_handshakes_of_one_address_leave_turns_for_others() {
+fn stalled_handshakes_of_two_addresses_leave_turns_for_others() {
     let solo = Solo::joined();
     let service = small(&solo);
     let start = |last| {
         let host = Host::new([10, 0, 0, last]);
         service.admit_handshake(Some(host))
     };
-    let stalled = Vec::from_iter(std::iter::from_fn(|| start(1).now_or_never()));
-    assert_eq!(stalled.len(), 924);
+    let stall = |last| Vec::from_iter(std::iter::from_fn(|| start(last).now_or_never()));
+    let stalled = [1, 2].map(stall);
+    assert_eq!(stalled.each_ref().map(Vec::len), [896, 112]);
     let mut waiting = Box::pin(start(1));
     assert!(waiting.as_mut().now_or_never().is_none());
-    assert!(start(2).now_or_never().is_some());
+    assert!(start(3).now_or_never().is_some());
     drop(stalled);
     assert!(waiting.now_or_never().is_some());
+}
+
+#[tokio::test]
+async fn small_request_fits_while_large_ones_on_its_connection_are_rejected() {
+    let solo = Solo::joined();
+    let service = small(&solo);
+    let other = connect(&service, "other");
+    let _bodies = other
+        .received
+        .hold(service.limits().received_bytes)
+        .unwrap();
+    let served = Served::with_service(solo, service, |_| {});
+    let kv = quorate_api::client::kv(channel(served.address()).await);
+    let write = async |bytes| kv.clone().put(put(b"k", vec![0; bytes])).await;
+    write(1).await.unwrap();
+    let mut large = FuturesUnordered::from_iter((0..400).map(|_| write(50_000)));
+    assert!(large.next().await.unwrap().is_err());
+    futures_util::future::try_join_all((0..100).map(|_| write(1)))
+        .await
+        .unwrap();
 }

@@ -68,11 +68,12 @@ pub(crate) enum Resource {
 impl Resource {
     const COUNT: usize = Self::Unlimited as usize + 1;
 
+    const fn has_sizes(self) -> bool {
+        !matches!(self, Self::Threads | Self::Hashing | Self::Handshakes)
+    }
+
     const fn has_allowance(self) -> bool {
-        !matches!(
-            self,
-            Self::Writes | Self::Copies | Self::Threads | Self::Hashing | Self::Handshakes
-        )
+        self.has_sizes() && !matches!(self, Self::Writes | Self::Copies)
     }
 }
 
@@ -181,6 +182,7 @@ impl Share {
             client: account.held(self.budget.resource).load(Ordering::SeqCst),
             connection: self.held(),
             is_keyspace: matches!(account.name, ClientName::Keyspace(_)),
+            has_sizes: self.budget.resource.has_sizes(),
         }
     }
 

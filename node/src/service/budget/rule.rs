@@ -24,6 +24,8 @@ pub(super) struct Usage {
     pub client: usize,
     pub connection: usize,
     pub is_keyspace: bool,
+    /// Whether some requests need more than others.
+    pub has_sizes: bool,
 }
 
 impl Usage {
@@ -35,7 +37,7 @@ impl Usage {
     /// Like [`Usage::allows`], for a request whose turn has come. A small one need not wait until a
     /// large one of the same client has finished.
     pub(super) fn allows_in_turn(self, amount: usize) -> bool {
-        let is_small = amount <= self.limit / SMALL_PARTS;
+        let is_small = self.has_sizes && amount <= self.limit / SMALL_PARTS;
         let slack = usize::from(is_small) * (self.limit / SLACK_PARTS);
         self.allows_with(amount, slack)
     }
