@@ -14,7 +14,7 @@ use crate::types::{HardState, MemberId, Term};
 use alloc::collections::BTreeMap;
 
 /// The votes collected in an election or a pre-vote.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Campaign {
     /// The first response of each voter. Duplicates are ignored (A6).
     votes: BTreeMap<MemberId, bool>,

@@ -14,7 +14,7 @@ use crate::types::{EntryId, HardState, LogIndex, MemberId, ReadId, Term};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Common {
     pub config: Config,
     /// Term and vote in memory; may be ahead of the disk.
@@ -36,7 +36,7 @@ pub(crate) struct Common {
     pub sends_receipts: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Repairing {
     /// The latest estimate of the last entry at which our log matches the leader's.
     pub hint: EntryId,

@@ -8,7 +8,7 @@ use crate::types::{HardState, LogIndex, MemberId};
 use alloc::vec::Vec;
 
 /// The identity and limits of one member. They are fixed for the lifetime of a [`crate::Node`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
     /// This member's ID. It need not be in the membership: it may be joining or already removed.
     pub id: MemberId,

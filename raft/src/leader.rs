@@ -22,7 +22,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The state that only a leader has.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     /// The replication progress of every other member.
     pub peers: BTreeMap<MemberId, Progress>,

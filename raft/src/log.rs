@@ -24,6 +24,7 @@ use crate::types::{EntryId, HardState, LogIndex, PersistId, Term};
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::hash::{Hash, Hasher};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
@@ -47,7 +48,33 @@ pub(crate) struct Log {
     last_hard_state_write: Option<PersistId>,
 }
 
-#[derive(Clone, Debug)]
+/// The exhaustive search merges states with equal hashes. The IDs of writes are hashed relative to
+/// the next one, because the number of completed writes decides nothing.
+impl Hash for Log {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self {
+            base,
+            unloaded,
+            entries,
+            memberships,
+            unsaved,
+            durable,
+            in_flight,
+            next_write,
+            last_hard_state_write: _,
+        } = self;
+        let relative = |id: PersistId| PersistId(next_write.0 - id.0);
+        (base, unloaded, entries, memberships, unsaved, durable).hash(state);
+        self.hard_state_write(false).map(relative).hash(state);
+        in_flight.len().hash(state);
+        for write in in_flight {
+            let id = relative(write.id);
+            InFlight { id, ..*write }.hash(state);
+        }
+    }
+}
+
+#[derive(Clone, Debug, Hash)]
 struct InFlight {
     id: PersistId,
     complete: bool,

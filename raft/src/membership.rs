@@ -10,7 +10,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 /// The voters and learners of a cluster. The thesis calls this a configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
     /// Members that vote and count for quorum (the incoming set while joint).
     pub voters: BTreeSet<MemberId>,

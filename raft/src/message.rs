@@ -9,7 +9,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// One entry of the replicated log (thesis §3.5).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     /// The term and index, which together identify the entry across all members.
     pub id: EntryId,
@@ -18,7 +18,7 @@ pub struct Entry {
 }
 
 /// The content of a log entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Payload {
     /// The entry that a leader appends right after its election, to enable commits and reads.
     Empty,
@@ -35,7 +35,7 @@ pub enum Payload {
 }
 
 /// The log position and membership of a snapshot, which contains all entries up to `last`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SnapshotMeta {
     /// The term and index of the last entry that the snapshot includes.
     pub last: EntryId,
@@ -47,7 +47,7 @@ pub struct SnapshotMeta {
 
 /// A message with its sender and recipient. `term` is the sender's term at the time of sending. In
 /// pre-vote requests and grants, it is the term that the campaign *would* have.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Envelope {
     /// The member that sent the message.
     pub from: MemberId,
@@ -60,7 +60,7 @@ pub struct Envelope {
 }
 
 /// A request or response between Raft members.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     /// Asks whether the recipient would vote for the sender. Changes no state (thesis §9.6).
     PreVote {
@@ -147,7 +147,7 @@ pub enum Message {
 }
 
 /// A follower's result for an append, which the leader uses to track replication progress.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AppendOutcome {
     /// The follower's log matches the leader's, and is durable, up to `last`.
     Matched {

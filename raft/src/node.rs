@@ -20,14 +20,14 @@ use alloc::vec::Vec;
 
 /// The Raft state machine of one member. Each step is a function of the state and the input, and
 /// adds the work that it requests to an [`Output`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub struct Node {
     pub(crate) common: Common,
     pub(crate) role: Role,
 }
 
 /// The member's current role, with the state that only this role needs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) enum Role {
     Follower,
     PreCandidate(Campaign),

@@ -63,7 +63,7 @@ pub enum ReadOutcome {
 }
 
 /// A request to send a snapshot to a peer that needs entries that the log has discarded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SnapshotWanted {
     /// The peer that the driver must send a snapshot to.
     pub to: MemberId,
@@ -75,7 +75,7 @@ pub struct SnapshotWanted {
 }
 
 /// A request to read committed entries that [`crate::Node::unload`] has dropped from memory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LoadWanted {
     /// The peer that needs the entries.
     pub to: MemberId,

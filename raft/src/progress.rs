@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::types::LogIndex;
 use alloc::collections::VecDeque;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
     /// The highest index that is known to match our log and to be durable on the peer.
     pub matched: LogIndex,
@@ -48,7 +48,7 @@ pub(crate) struct Progress {
     pub repairing: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Flow {
     /// The point where the peer's log matches ours is unknown, so one append is sent at a time.
     Probe {

@@ -24,7 +24,7 @@ use crate::quorum;
 use crate::types::{LogIndex, MemberId, ReadId};
 use alloc::collections::VecDeque;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Reads {
     /// Reads that are not assigned to a heartbeat round yet.
     waiting: VecDeque<Read>,
@@ -32,14 +32,14 @@ pub(crate) struct Reads {
     confirming: VecDeque<Confirming>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 struct Read {
     /// The follower that forwarded the read, or `None` for a local read.
     origin: Option<MemberId>,
     read: ReadId,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 struct Confirming {
     read: Read,
     round: u64,

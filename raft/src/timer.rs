@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::types::{MemberId, Term};
 
 /// The election timer, which counts the ticks until a member without a leader campaigns.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Timer {
     elapsed: u32,
     /// The current randomized timeout in ticks, within `election_ticks..2 * election_ticks`.

@@ -11,7 +11,7 @@ use crate::message::Message;
 use crate::output::{Notice, Output};
 use crate::types::MemberId;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Transfer {
     pub to: MemberId,
     ticks: u32,

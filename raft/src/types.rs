@@ -33,7 +33,7 @@ pub struct EntryId {
 }
 
 /// The state that a member must persist: its term and its vote in that term (thesis, figure 3.1).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HardState {
     /// The latest term that the member has seen (`currentTerm` in the Raft paper).
     pub term: Term,

@@ -2,30 +2,33 @@
 //!
 //! The checker inspects memory, disks and messages, and shares no code with the implementation.
 
-use crate::cluster::{Disk, Member};
+use crate::member::{Disk, Member};
+use crate::shared::Shared;
 use quorate_raft::{
     AppendOutcome, Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Membership, Message,
     Node, Payload, Persist, ReadFloor, ReadId, ReadOutcome, RoleKind, Term,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-type Members = BTreeMap<MemberId, Member>;
+type Members = BTreeMap<MemberId, Shared<Member>>;
 
 /// The recorded history that later steps must stay consistent with.
-#[derive(Default)]
+#[derive(Clone, Default, Hash)]
 pub struct Checker {
     /// The leader of each term.
-    leaders: BTreeMap<Term, MemberId>,
+    leaders: Shared<BTreeMap<Term, MemberId>>,
     /// The votes that were sent, by voter and term.
-    votes: BTreeMap<(MemberId, Term), MemberId>,
+    votes: Shared<BTreeMap<(MemberId, Term), MemberId>>,
     /// Every entry that was ever written: its predecessor and its payload (log matching).
-    entries: BTreeMap<EntryId, (EntryId, Payload)>,
-    /// Every committed entry.
-    pub committed: BTreeMap<LogIndex, Entry>,
+    entries: Shared<BTreeMap<EntryId, (EntryId, Payload)>>,
+    /// Every committed entry, with the term in which it was committed.
+    pub committed: Shared<BTreeMap<LogIndex, (Entry, Term)>>,
     /// The applied index of each running member.
-    applied: BTreeMap<MemberId, LogIndex>,
+    applied: Shared<BTreeMap<MemberId, LogIndex>>,
     /// For each open read, the member that registered it and the commit index at that time.
-    reads: BTreeMap<ReadId, (MemberId, LogIndex)>,
+    reads: Shared<BTreeMap<ReadId, (MemberId, LogIndex)>>,
+    /// Whether a test has forged a message, so that no sender accounts for it.
+    pub has_forgery: bool,
 }
 
 impl Checker {
@@ -179,6 +182,17 @@ impl Checker {
         }
     }
 
+    /// Checks that the receiver does not take a real message for a false one.
+    pub fn delivered(&self, envelope: &Envelope, receiver: &Node) {
+        if let Some(reason) = receiver.impossible(envelope) {
+            assert!(self.has_forgery, "real-message: {envelope:?}: {reason}");
+        }
+    }
+
+    pub fn entries_written(&self) -> BTreeSet<EntryId> {
+        self.entries.keys().copied().collect()
+    }
+
     /// Checks the committed entries that a member outputs for applying.
     pub fn applied(&mut self, id: MemberId, before: &Node, apply: &[Entry], members: &Members) {
         let node = members[&id].node.as_ref().expect("it runs");
@@ -186,7 +200,7 @@ impl Checker {
             let index = entry.id.index;
             let applied = self.applied.insert(id, index).expect("it was started");
             assert_eq!(index, applied.next(), "apply-once: {id}");
-            if let Some(known) = self.committed.get(&index) {
+            if let Some((known, _)) = self.committed.get(&index) {
                 assert_eq!(
                     known, entry,
                     "committed-immutable: {id} applies another {index}"
@@ -198,7 +212,7 @@ impl Checker {
                     "{id} commits {index}"
                 );
                 self.check_quorum(id, entry, before, node, members);
-                self.committed.insert(index, entry.clone());
+                self.committed.insert(index, (entry.clone(), node.term()));
             }
         }
     }
@@ -226,7 +240,7 @@ impl Checker {
                 .get(voter)
                 // Count a member under repair as having the entry. This is safe, because it does
                 // not vote until it has the entry again.
-                .is_some_and(|member| member.damaged || member.disk.holds(entry.id))
+                .is_some_and(|member| member.damaged.is_some() || member.disk.holds(entry.id))
         };
         for voters in [&counted.voters, &counted.outgoing] {
             let copies = voters.iter().filter(|voter| holds(voter)).count();
@@ -305,6 +319,39 @@ impl Checker {
         }
     }
 
+    /// Checks that a new leader has the votes of a quorum, and the entries of all earlier terms.
+    fn check_elected(&self, node: &Node, disk: &Disk) {
+        let id = node.id();
+        let term = node.term();
+        let has_voted = |voter: &&MemberId| match **voter == id {
+            true => {
+                disk.hard_state
+                    == HardState {
+                        term,
+                        vote: Some(id),
+                    }
+            }
+            false => self.has_forgery || self.votes.get(&(**voter, term)) == Some(&id),
+        };
+        for voters in [&node.membership().voters, &node.membership().outgoing] {
+            let votes = voters.iter().filter(has_voted).count();
+            assert!(
+                voters.is_empty() || votes > voters.len() / 2,
+                "elected-by-quorum: {id} leads {term} with {votes} votes in {voters:?}"
+            );
+        }
+        let first = node.status().first;
+        // Late votes can elect a leader after a later term has already committed entries.
+        for (entry, _) in self.committed.values().filter(|(_, then)| *then < term) {
+            let index = entry.id.index;
+            assert!(
+                index < first || node.term_at(index) == Some(entry.id.term),
+                "leader-completeness: {id} leads {term} without {}",
+                entry.id
+            );
+        }
+    }
+
     fn check_leader(&mut self, id: MemberId, before: &Node, members: &Members) {
         let node = members[&id].node.as_ref().expect("it runs");
         let first = *self.leaders.entry(node.term()).or_insert(id);
@@ -316,15 +363,7 @@ impl Checker {
         );
         let status = node.status();
         if before.role() != RoleKind::Leader || before.term() != node.term() {
-            for (index, entry) in &self.committed {
-                let has = *index < status.first || node.term_at(*index) == Some(entry.id.term);
-                assert!(
-                    has,
-                    "leader-completeness: {id} leads {} without {}",
-                    node.term(),
-                    entry.id
-                );
-            }
+            self.check_elected(node, &members[&id].disk);
         }
         for peer in &status.peers {
             assert!(peer.next > peer.matched, "match-is-durable: next {peer:?}");
@@ -332,7 +371,7 @@ impl Checker {
                 continue;
             };
             // Skip a peer that lost entries: the leader's match index may still count them (N5).
-            if member.damaged {
+            if member.damaged.is_some() {
                 continue;
             }
             // A peer in a later term may have overwritten the entries that it acknowledged.

@@ -1,111 +1,20 @@
 //! An in-memory cluster of real nodes, with a network and disks that the test controls.
 //!
-//! Scripts and random runs drive it, and `checker.rs` checks every step.
-//!
-//! A disk keeps synced and unsynced writes apart. A crash loses the unsynced writes, except for as
-//! many of the oldest as the caller chooses to keep.
+//! Scripts, random runs and the search drive it, and `checker.rs` checks every step.
 
 use crate::checker::Checker;
+use crate::member::{Disk, Member, Write};
+use crate::shared::{Shared, fingerprint};
 use quorate_raft::{
-    Change, ChangeError, Config, Entry, EntryId, Envelope, HardState, InstallOutcome, LoadWanted,
-    LogIndex, MemberId, Membership, Node, Notice, Output, Payload, Persist, PersistId,
-    ProposeError, ReadError, ReadFloor, ReadId, Repair, Restored, SnapshotMeta, SnapshotWanted,
-    Term, TransferError,
+    Change, ChangeError, Config, Entry, EntryId, Envelope, InstallOutcome, LoadWanted, LogIndex,
+    MemberId, Node, Notice, Output, Persist, PersistId, ProposeError, ReadError, ReadFloor, ReadId,
+    Repair, Restored, SnapshotMeta, SnapshotWanted, Term, TransferError,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The disk contents that a member would find after a power loss.
-#[derive(Clone, Debug, Default)]
-pub struct Disk {
-    pub hard_state: HardState,
-    pub base: SnapshotMeta,
-    pub entries: Vec<Entry>,
-}
-
-impl Disk {
-    pub fn last(&self) -> EntryId {
-        self.entries.last().map_or(self.base.last, |entry| entry.id)
-    }
-
-    pub fn term_at(&self, index: LogIndex) -> Option<Term> {
-        if index == self.base.last.index {
-            return Some(self.base.last.term);
-        }
-        let at = index.0.checked_sub(self.base.last.index.0 + 1)?;
-        self.entries
-            .get(usize::try_from(at).unwrap())
-            .map(|entry| entry.id.term)
-    }
-
-    /// Returns whether the disk has this entry, in its log or within its snapshot.
-    pub fn holds(&self, id: EntryId) -> bool {
-        id.index < self.base.last.index || self.term_at(id.index) == Some(id.term)
-    }
-
-    pub fn write(&mut self, persist: &Persist) {
-        if let Some(hard_state) = persist.hard_state {
-            self.hard_state = hard_state;
-        }
-        if let Some(first) = persist.entries.first() {
-            self.entries.retain(|entry| entry.id.index < first.id.index);
-            // Skip entries that a snapshot installed after this write already covers.
-            let after_base = self.last().index;
-            let new = persist
-                .entries
-                .iter()
-                .filter(|entry| entry.id.index > after_base);
-            self.entries.extend(new.cloned());
-        }
-    }
-
-    /// Makes the log start after `meta`, following the rule of `Node::install_snapshot`.
-    pub fn install(&mut self, meta: &SnapshotMeta) {
-        let agrees = self.term_at(meta.last.index) == Some(meta.last.term);
-        self.entries
-            .retain(|entry| agrees && entry.id.index > meta.last.index);
-        self.base = meta.clone();
-    }
-
-    pub fn membership(&self) -> &Membership {
-        let newest = self
-            .entries
-            .iter()
-            .rev()
-            .find_map(|entry| match &entry.payload {
-                Payload::Membership { membership, .. } => Some(&**membership),
-                Payload::Empty | Payload::Command(_) => None,
-            });
-        newest.unwrap_or(&self.base.membership)
-    }
-}
-
-/// One member: its node (while it is running), its disk and its applied entries.
-pub struct Member {
-    pub config: Config,
-    pub node: Option<Node>,
-    /// The synced disk contents.
-    pub disk: Disk,
-    /// The disk contents including unsynced writes.
-    pub written: Disk,
-    /// Writes not reported as durable yet, oldest first.
-    pub writes: VecDeque<Write>,
-    /// Messages that wait for a write.
-    pub deferred: Vec<(PersistId, Envelope)>,
-    pub disk_held: bool,
-    /// Whether the disk has lost data that is not repaired yet.
-    pub damaged: bool,
-    /// Applied entries, by index; contiguous.
-    pub applied: BTreeMap<LogIndex, Entry>,
-}
-
-pub struct Write {
-    pub persist: Persist,
-    pub reported: bool,
-}
-
 /// An event that a script prints.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Event {
     Notice(MemberId, Notice),
     Read(MemberId, ReadFloor),
@@ -115,9 +24,9 @@ pub enum Event {
     Written(MemberId, Persist),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Cluster {
-    pub members: BTreeMap<MemberId, Member>,
+    pub members: BTreeMap<MemberId, Shared<Member>>,
     /// Messages in flight, oldest first.
     pub network: VecDeque<Envelope>,
     /// Directed links that drop all messages.
@@ -135,6 +44,31 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Returns a hash of everything that can affect later steps and checks, except for the network.
+    pub fn fingerprint(&self) -> u128 {
+        let Self {
+            members,
+            network: _,
+            cut,
+            wanted,
+            loads,
+            events: _,
+            checker,
+            snapshots_held,
+            trace: _,
+            next_read,
+        } = self;
+        fingerprint(&(
+            members,
+            cut,
+            wanted,
+            loads,
+            checker,
+            snapshots_held,
+            next_read,
+        ))
+    }
+
     pub fn add(&mut self, config: Config, base: SnapshotMeta) {
         let disk = Disk {
             base,
@@ -149,11 +83,11 @@ impl Cluster {
             writes: VecDeque::new(),
             deferred: Vec::new(),
             disk_held: false,
-            damaged: false,
+            damaged: None,
             applied: BTreeMap::new(),
         };
         assert!(
-            self.members.insert(id, member).is_none(),
+            self.members.insert(id, Shared::new(member)).is_none(),
             "member {id} exists"
         );
         self.restart(id);
@@ -197,8 +131,9 @@ impl Cluster {
     /// Starts a stopped member under repair, after it has lost its state machine or the entries
     /// from `from` on.
     pub fn start_damaged(&mut self, id: MemberId, from: LogIndex, lost: Repair) {
+        let earlier = self.checker.entries_written();
         let member = self.member_mut(id);
-        member.damaged = true;
+        member.damaged = Some(earlier);
         let disk = &mut member.disk;
         if lost == Repair::Log {
             disk.entries.retain(|entry| entry.id.index < from);
@@ -209,7 +144,7 @@ impl Cluster {
     }
 
     pub fn repaired(&mut self, id: MemberId) {
-        self.member_mut(id).damaged = false;
+        self.member_mut(id).damaged = None;
         self.with(id, |node, out| node.repaired(out));
     }
 
@@ -401,6 +336,7 @@ impl Cluster {
                 .get(&envelope.to)
                 .is_none_or(|member| member.node.is_none());
         if !lost {
+            self.checker.delivered(&envelope, self.node(envelope.to));
             self.with(envelope.to, |node, out| node.step(envelope, out));
         }
         !lost
@@ -565,16 +501,21 @@ impl Cluster {
         true
     }
 
+    /// Completes the writes on disks that are not held, and then all reads from disk.
+    pub fn run_disks(&mut self) {
+        for id in self.up() {
+            while !self.member(id).disk_held && self.unreported(id) > 0 {
+                self.complete(id, 0);
+            }
+        }
+        while self.load() {}
+    }
+
     /// Runs all pending work that needs no ticks: writes on disks that are not held, then reads
     /// from disk, then messages, then snapshots.
     pub fn settle(&mut self) {
         loop {
-            for id in self.up() {
-                while !self.member(id).disk_held && self.unreported(id) > 0 {
-                    self.complete(id, 0);
-                }
-            }
-            while self.load() {}
+            self.run_disks();
             if let Some(envelope) = self.network.pop_front() {
                 self.deliver(envelope);
             } else if let Some((leader, wanted)) = self.wanted.first().copied()

@@ -6,7 +6,7 @@
 
 use crate::cluster::Cluster;
 use quorate_raft::{
-    Change, Config, Entry, EntryId, Envelope, LogIndex, MemberId, Membership, Repair, RoleKind,
+    Change, Config, Entry, Envelope, LogIndex, MemberId, Membership, Repair, RoleKind,
     SnapshotMeta, Term,
 };
 use std::collections::BTreeMap;
@@ -65,10 +65,6 @@ struct Mix {
 struct Damaged {
     id: MemberId,
     lost: Repair,
-    /// The member's term when it was started.
-    term: Term,
-    /// An entry proposed after the member restarted. The repair ends once the member applies it.
-    proof: Option<EntryId>,
 }
 
 struct Run {
@@ -237,12 +233,7 @@ impl Run {
             let command = format!("c{}", self.commands);
             let batch = ["first", &command];
             let from = self.rng.below(2);
-            let proposed = self.cluster.propose(leader, &batch[from..]);
-            if let (Ok(first), Some(damaged)) = (proposed, &mut self.damaged)
-                && first.term >= damaged.term
-            {
-                damaged.proof.get_or_insert(first);
-            }
+            _ = self.cluster.propose(leader, &batch[from..]);
         }
     }
 
@@ -258,34 +249,13 @@ impl Run {
         let kept = self.rng.below(usize::try_from(last - base).unwrap() + 1);
         let from = LogIndex(base + 1 + u64::try_from(kept).unwrap());
         self.cluster.start_damaged(id, from, lost);
-        self.begin_repair(id, lost);
+        self.damaged = Some(Damaged { id, lost });
     }
 
-    fn begin_repair(&mut self, id: MemberId, lost: Repair) {
-        let term = self.cluster.member(id).disk.hard_state.term;
-        self.damaged = Some(Damaged {
-            id,
-            lost,
-            term,
-            proof: None,
-        });
-    }
-
-    /// Ends a repair once the member has synced and applied an entry proposed after its restart.
     fn maybe_end_repair(&mut self) {
-        let Some(Damaged {
-            id,
-            proof: Some(proof),
-            ..
-        }) = self.damaged
-        else {
-            return;
-        };
-        if !self.cluster.is_up(id) {
-            return;
-        }
-        let durable = self.cluster.member(id).disk.holds(proof);
-        if durable && self.cluster.node(id).status().applied >= proof.index {
+        if let Some(Damaged { id, .. }) = self.damaged
+            && self.cluster.member(id).can_end_repair()
+        {
             self.cluster.repaired(id);
             self.damaged = None;
             self.repaired += 1;
@@ -335,7 +305,6 @@ impl Run {
             Some(damaged) if damaged.id == id => {
                 let lost = damaged.lost;
                 self.cluster.start_damaged(id, LogIndex(u64::MAX), lost);
-                self.begin_repair(id, lost);
             }
             Some(_) | None => self.cluster.restart(id),
         }
@@ -396,86 +365,20 @@ impl Run {
     }
 
     /// Removes all faults, and checks that the members soon converge and complete all reads.
-    fn heal(&mut self, seed: u64) {
-        self.cluster.cut.clear();
-        self.snapshots.clear();
+    fn heal(&mut self) {
+        // Nothing else would report the result of the transfers that are still running.
+        for id in self.cluster.up() {
+            let status = self.cluster.node(id).status();
+            for peer in status.peers.iter().filter(|peer| peer.snapshotting) {
+                self.cluster.snapshot_sent(id, peer.id, Err(()));
+            }
+        }
         for id in (1..=6).map(MemberId) {
             if !self.cluster.is_up(id) {
                 self.restart(id);
             }
         }
-        for _ in 0..200 {
-            self.cluster.settle();
-            self.maybe_end_repair();
-            if let Some(damaged) = &mut self.damaged {
-                // Propose a new entry to end the repair: the last one may have been lost.
-                damaged.proof = None;
-                let up = self.cluster.up();
-                self.propose(&up);
-            }
-            if self.agrees() {
-                return self.end_reads(seed);
-            }
-            for id in self.cluster.up() {
-                self.cluster.tick(id);
-            }
-            // Fail the pending snapshot transfers. If the sender or receiver crashed, nothing else
-            // would report their result.
-            for id in self.cluster.up() {
-                let status = self.cluster.node(id).status();
-                for peer in status.peers.iter().filter(|peer| peer.snapshotting) {
-                    self.cluster.snapshot_sent(id, peer.id, Err(()));
-                }
-            }
-        }
-        for event in self.cluster.events.iter().rev().take(25).rev() {
-            println!("{event:?}");
-        }
-        for id in self.cluster.up() {
-            println!("{id}: {:?}", self.cluster.node(id).membership());
-        }
-        let rows: Vec<_> = self
-            .cluster
-            .up()
-            .iter()
-            .map(|id| self.cluster.node(*id).status())
-            .collect();
-        panic!("converges: seed {seed} does not: {rows:#?}");
-    }
-
-    /// Checks that every read eventually completes (the `requests-end` invariant).
-    fn end_reads(&mut self, seed: u64) {
-        for _ in 0..20 {
-            for id in self.cluster.up() {
-                self.cluster.tick(id);
-            }
-            self.cluster.settle();
-        }
-        assert_eq!(
-            self.cluster.checker.open_reads(),
-            0,
-            "requests-end: seed {seed}"
-        );
-    }
-
-    fn agrees(&mut self) -> bool {
-        let up = self.cluster.up();
-        let leaders: Vec<_> = up
-            .iter()
-            .filter(|id| self.cluster.node(**id).role() == RoleKind::Leader)
-            .collect();
-        let [leader] = leaders[..] else { return false };
-        let status = self.cluster.node(*leader).status();
-        let membership = self.cluster.node(*leader).membership().clone();
-        let settled = status.membership_settled
-            && status.commit == status.last.index
-            && self.damaged.is_none();
-        settled
-            && membership.members().all(|id| {
-                let other = self.cluster.node(id).status();
-                (other.last, other.commit, other.applied, other.leader)
-                    == (status.last, status.commit, status.commit, Some(*leader))
-            })
+        self.cluster.recover();
     }
 }
 
@@ -487,8 +390,9 @@ fn run(seed: u64) -> (usize, usize) {
         run.step();
         run.maybe_end_repair();
     }
-    run.heal(seed);
-    (run.cluster.checker.committed.len(), run.repaired)
+    let committed = run.cluster.checker.committed.len();
+    run.heal();
+    (committed, run.repaired)
 }
 
 #[test]

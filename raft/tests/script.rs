@@ -7,7 +7,8 @@
 //! cluster voters=3 [learners=1] [blank=1] [election-ticks=10] [append-bytes=..] ...
 //! campaign 1 · tick 10 [on=1/2] [alone=yes] · settle · status [1] · log [1] · membership 1
 //! forget-leader 2 · withdraw 2
-//! deliver / drop / delay / repeat [from=1] [to=2] [kind=append] [count=1]    release    messages
+//! deliver / drop / delay / repeat [from=1] [to=2] [kind=append] [skip=1] [count=1] [keep=yes]
+//! release · messages · receipts 2 · run-disks · recover
 //! send vote-granted from=9 to=1 term=2 ...
 //! partition 1 from 2 3 · cut from=1 to=2 · heal · crash 1 [keep=2] · restart 1 [applied=3]
 //! propose 1 a b · read 1 as=r · transfer 1 to=2 · abandon 1
@@ -22,105 +23,26 @@
 //! needs no time to pass.
 
 use crate::cluster::{Cluster, Event};
+use crate::script_args::{Args, Result};
 use crate::show;
-use goldenscript::{Argument, Command, Context};
+use goldenscript::{Command, Context};
 use quorate_raft::{
     AppendOutcome, Change, Config, Entry, EntryId, Envelope, LogIndex, MemberId, Membership,
     Message, Notice, Payload, ReadId, Repair, SnapshotMeta, Term,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::error::Error;
 
-type Result<T> = std::result::Result<T, Box<dyn Error>>;
 type Taken = (Term, SnapshotMeta, BTreeMap<LogIndex, Entry>);
 
 #[derive(Default)]
 pub struct Runner {
-    cluster: Cluster,
+    pub cluster: Cluster,
     /// Messages that `delay` or `repeat` has put aside.
     aside: VecDeque<Envelope>,
     /// The name that the script gave each read with `as=`.
     names: BTreeMap<ReadId, String>,
     /// The snapshots that `take-snapshot` saved, by member.
     taken: BTreeMap<MemberId, Taken>,
-}
-
-/// The positional and `key=value` arguments of a script command.
-struct Args {
-    words: VecDeque<String>,
-    keys: BTreeMap<String, String>,
-    /// The `voter=`, `learner=` and `remove=` arguments of a `change` command, in order.
-    changes: Vec<(String, String)>,
-}
-
-impl Args {
-    fn of(command: &Command) -> Self {
-        let mut args = Self {
-            words: VecDeque::new(),
-            keys: BTreeMap::new(),
-            changes: Vec::new(),
-        };
-        for arg in &command.args {
-            match arg {
-                Argument::Positional(word) => args.words.push_back(word.clone()),
-                Argument::KeyValue(key, value)
-                    if matches!(key.as_str(), "voter" | "learner" | "remove") =>
-                {
-                    args.changes.push((key.clone(), value.clone()));
-                }
-                Argument::KeyValue(key, value) => {
-                    args.keys.insert(key.clone(), value.clone());
-                }
-                other => panic!("an argument of a new kind: {other}"),
-            }
-        }
-        args
-    }
-
-    fn word(&mut self) -> Result<String> {
-        self.words
-            .pop_front()
-            .ok_or_else(|| "an argument is missing".into())
-    }
-
-    fn id(&mut self) -> Result<MemberId> {
-        Ok(MemberId(self.word()?.parse()?))
-    }
-
-    fn key(&mut self, key: &str) -> Option<String> {
-        self.keys.remove(key)
-    }
-
-    fn number(&mut self, key: &str) -> Result<Option<u64>> {
-        Ok(self.key(key).map(|text| text.parse()).transpose()?)
-    }
-
-    fn ids(&mut self, key: &str) -> Result<Option<Vec<MemberId>>> {
-        self.key(key).map(|text| ids(&text)).transpose()
-    }
-
-    fn member(&mut self, key: &str) -> Result<MemberId> {
-        let number = self
-            .number(key)?
-            .ok_or_else(|| format!("{key}= is missing"))?;
-        Ok(MemberId(number))
-    }
-
-    fn end(self) -> Result<()> {
-        if let Some(word) = self.words.front() {
-            return Err(format!("what does {word} mean?").into());
-        }
-        match self.keys.first_key_value() {
-            Some((key, _)) => Err(format!("what does {key}= mean?").into()),
-            None => Ok(()),
-        }
-    }
-}
-
-fn ids(text: &str) -> Result<Vec<MemberId>> {
-    text.split('/')
-        .map(|id| Ok(MemberId(id.parse()?)))
-        .collect()
 }
 
 impl goldenscript::Runner for Runner {
@@ -136,6 +58,9 @@ impl goldenscript::Runner for Runner {
             "withdraw" => self.cluster.withdraw(args.id()?),
             "tick" => self.tick(&mut args)?,
             "settle" => self.cluster.settle(),
+            "run-disks" => self.cluster.run_disks(),
+            "recover" => self.cluster.recover(),
+            "receipts" => self.cluster.set_receipts(args.id()?, true),
             "status" => said = self.status(&mut args),
             "log" => said = self.log(&mut args),
             "membership" => said = vec![self.membership(args.id()?)],
@@ -262,6 +187,9 @@ impl Runner {
         let to = args.number("to")?.map(MemberId);
         let kind = args.key("kind");
         let count = args.number("count")?.unwrap_or(u64::MAX);
+        let skip = args.number("skip")?.unwrap_or(0);
+        let keeps = args.key("keep").is_some();
+        let mut matches = 0;
         let mut said = Vec::new();
         let mut kept = VecDeque::new();
         let mut chosen = VecDeque::new();
@@ -272,7 +200,9 @@ impl Runner {
                     .as_deref()
                     .is_none_or(|kind| show::kind(&envelope.message) == kind)
                 && (chosen.len() as u64) < count;
-            if fits {
+            matches += u64::from(fits);
+            if fits && matches > skip {
+                kept.extend(keeps.then(|| envelope.clone()));
                 chosen.push_back(envelope)
             } else {
                 kept.push_back(envelope)
@@ -362,6 +292,7 @@ impl Runner {
             "timeout-now" => Message::TimeoutNow,
             other => return Err(format!("unknown message {other}").into()),
         };
+        self.cluster.checker.has_forgery = true;
         self.cluster.network.push_back(Envelope {
             from,
             to,

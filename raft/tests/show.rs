@@ -1,6 +1,7 @@
 //! Formats the output of scripts as short sentences.
 
-use crate::cluster::{Event, Member, Write};
+use crate::cluster::Event;
+use crate::member::{Member, Write};
 use quorate_raft::{
     AppendOutcome, Entry, Envelope, MemberId, Membership, Message, Notice, Payload, Persist,
     ReadId, ReadOutcome, Refusal, RoleChange, RoleKind, Status,

@@ -1,0 +1,162 @@
+//! The starting points of the search. Deep cases are out of reach from an empty log.
+
+use super::Scenario;
+use super::action::Event::{
+    Campaign, Crash, Damage, Duplicate, ForgetLeader, LeaderTick, Propose, Read, Replace,
+    TransferTo, Trim,
+};
+
+const ALL: &[u64] = &[1, 2, 3, 4];
+
+/// Member 1 has the longest log, 2 has the latest term, and 3 has the shortest log.
+#[test]
+fn elections() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; propose 1 a b; run-disks; drop; step-down 1; forget-leader 3;
+            campaign 2; deliver; deliver; run-disks; deliver; run-disks; deliver; run-disks; drop;
+            step-down 2; hold-disk 3",
+        budgets: &[(Campaign, ALL, 1), (Crash, &[3], 1)],
+    }
+    .search("elections");
+}
+
+/// The only voter needs no message to lead or to commit, so only its disk holds it back.
+#[test]
+fn single_voter() {
+    Scenario {
+        cluster: "voters=1 learners=1",
+        start: "hold-disk 1; hold-disk 2",
+        budgets: &[(Campaign, &[1], 2), (Propose, ALL, 1), (Crash, ALL, 1)],
+    }
+    .search("single_voter");
+}
+
+/// Member 1 is still writing two entries, which the new leader 2 is about to replace.
+#[test]
+fn crashes() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; hold-disk 1; propose 1 a b; drop; forget-leader 3; campaign 2;
+            deliver to=3; deliver to=2; run-disks; deliver to=3; run-disks; drop to=1; deliver",
+        budgets: &[(Propose, &[2], 1), (Crash, ALL, 1)],
+    }
+    .search("crashes");
+}
+
+/// A new leader has uncommitted entries of an older term, as in figure 8 of the Raft paper.
+#[test]
+fn inherited_entries() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; propose 1 a b; run-disks; drop; step-down 1; campaign 1;
+            deliver; deliver; run-disks; deliver; run-disks; deliver",
+        budgets: &[(Duplicate, ALL, 1)],
+    }
+    .search("inherited_entries");
+}
+
+/// Learner 4 replaces member 3, which is down.
+#[test]
+fn joint_change() {
+    Scenario {
+        cluster: "voters=3 learners=1",
+        start: "campaign 1; settle; crash 3",
+        budgets: &[(Replace { old: 3, new: 4 }, ALL, 1), (Crash, &[1], 1)],
+    }
+    .search("joint_change");
+}
+
+/// Member 2 is elected without the leader's membership change, and then stays down. The search must
+/// report this known dead end, which `docs/internals/raft-search.md` explains.
+#[test]
+#[should_panic(expected = "crash 2\nrecover")]
+fn interrupted_promotion() {
+    Scenario {
+        cluster: "voters=3 learners=1",
+        start: "campaign 1; settle; partition 1 from 2 3 4; change 1 voter=4; settle;
+            forget-leader 3; campaign 2; deliver; deliver; run-disks; deliver; run-disks;
+            cut from=2 to=3",
+        budgets: &[],
+    }
+    .search("interrupted_promotion");
+}
+
+/// The followers report entries that they have not synced.
+#[test]
+fn receipts() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; hold-disk 2; hold-disk 3; receipts 2; receipts 3",
+        budgets: &[(Propose, ALL, 1), (Crash, ALL, 1)],
+    }
+    .search("receipts");
+}
+
+/// Only the leader knows that the last entry is committed, and the others can depose it.
+#[test]
+fn reads() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; propose 1 a; deliver; run-disks; deliver; drop",
+        budgets: &[(ForgetLeader, &[3], 1), (Read, ALL, 1), (Campaign, &[2], 1)],
+    }
+    .search("reads");
+}
+
+/// A follower and the leader are not a quorum.
+#[test]
+fn reads_of_four() {
+    Scenario {
+        cluster: "voters=4",
+        start: "campaign 1; settle",
+        budgets: &[(Read, &[1, 2], 1), (LeaderTick, ALL, 1)],
+    }
+    .search("reads_of_four");
+}
+
+/// Members 1 and 4 are a majority of the incoming voters, but 2 already leads the outgoing ones.
+#[test]
+fn joint_reads() {
+    Scenario {
+        cluster: "voters=3 learners=1",
+        start: "campaign 1; settle; change 1 voter=4 remove=3; deliver to=4; run-disks; drop;
+            partition 1 4 from 2 3; forget-leader 3; campaign 2; settle; heal",
+        budgets: &[(Read, &[1, 4], 2)],
+    }
+    .search("joint_reads");
+}
+
+/// The target of the transfer lacks the last entry.
+#[test]
+fn transfer() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; propose 1 a; delay to=2; settle; release",
+        budgets: &[(TransferTo(2), ALL, 1), (Read, ALL, 1)],
+    }
+    .search("transfer");
+}
+
+/// Member 1 has conflicting entries, and the leader can trim the entries that it needs.
+#[test]
+fn catching_up() {
+    Scenario {
+        cluster: "voters=3 window=1",
+        start: "campaign 1; settle; partition 1 from 2 3; propose 1 a b c; forget-leader 3;
+            campaign 2; settle; heal",
+        budgets: &[(Trim, &[2], 1), (Propose, &[2], 1), (LeaderTick, &[2], 1)],
+    }
+    .search("catching_up");
+}
+
+/// An entry is synced on members 1 and 2 only, and any member can lose data.
+#[test]
+fn repair() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; propose 1 a; deliver to=2; run-disks",
+        budgets: &[(Damage, ALL, 1)],
+    }
+    .search("repair");
+}
