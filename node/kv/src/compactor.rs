@@ -203,7 +203,12 @@ impl Compactor {
             }
             left -= 1;
             self.spared_bytes += entry.spared_bytes(target);
-            if !entry.is_alive() && entry.latest().main == target {
+            // Later versions must not matter, because a restart repeats this scan.
+            let has_changed = entry
+                .since(target)
+                .next()
+                .is_some_and(|next| next.main == target);
+            if has_changed && entry.at(target).is_none() {
                 self.spared_memory_bytes += KEY_BYTES + entry.key().len() as u64 + VERSION_BYTES;
             }
             if entry.is_prunable(target) {

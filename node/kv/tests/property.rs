@@ -480,6 +480,22 @@ fn run(steps: &[Step]) {
     compare_history(&mut subject, &model);
 }
 
+#[test]
+fn restart_keeps_the_memory_estimate_of_a_recreated_key() {
+    let put = || Step::Apply(Op::Put(Put::new("k", "v")));
+    let delete = Op::DeleteRange(DeleteRange {
+        interval: Interval::Key("k".into()),
+        prev_kv: false,
+    });
+    run(&[
+        put(),
+        Step::Apply(delete),
+        Step::Compact(0),
+        Step::Prune,
+        put(),
+    ]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(12, 96), ..ProptestConfig::default() })]
 
