@@ -21,11 +21,16 @@ impl Cluster {
         for _ in 0..ELECTION_TIMEOUTS_MAX * self.member(up[0]).config.election_ticks {
             self.settle();
             if let Some(leader) = self.only_leader() {
-                if write.is_none_or(|write: EntryId| write.term != self.node(leader).term()) {
+                let term = self.node(leader).term();
+                write.take_if(|write: &mut EntryId| write.term != term);
+                // Members must catch up without a new write. Only a repair needs one.
+                let is_repairing = up.iter().any(|id| self.node(*id).is_repairing());
+                if write.is_none() && (is_repairing || self.agrees_with(leader)) {
                     write = self.propose(leader, &["recovered"]).ok();
                     self.settle();
                 }
-                if write.is_some_and(|write| self.has_recovered(leader, write)) {
+                // A leader accepts no write during a transfer, so none is running.
+                if write.is_some() && self.node(leader).term() == term && self.agrees_with(leader) {
                     return;
                 }
             }
@@ -51,13 +56,12 @@ impl Cluster {
         leaders.pop().filter(|_| leaders.is_empty())
     }
 
-    /// A leader accepts no write during a transfer, so `write` also shows that none is running.
-    fn has_recovered(&self, leader: MemberId, write: EntryId) -> bool {
+    fn agrees_with(&self, leader: MemberId) -> bool {
         let node = self.node(leader);
         let agrees = |id| {
             let other = self.node(id);
             other.leader() == Some(leader)
-                && other.term() == write.term
+                && other.term() == node.term()
                 && other.last() == node.last()
                 && other.status().applied == node.last().index
                 && !other.is_repairing()

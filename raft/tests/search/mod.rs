@@ -72,7 +72,7 @@ impl Scenario {
         let script = self.script_of(&shortest.expect("both orders visit the same states"));
         assert!(
             panics(|| drop(play(&script))),
-            "this script does not fail:\n{script}"
+            "this script does not fail: {script:?}"
         );
         panic!("{name} has a violation. Save this script in raft/tests/scripts:\n\n{script}");
     }
