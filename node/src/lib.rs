@@ -343,7 +343,9 @@ pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>
     let disk = RealDisk::new(data_dir);
     match format::detect(&disk) {
         Some(other) if !format::SUPPORTED.contains(&other) => Err(format::mismatch(&disk, other)),
-        Some(_) | None => quorate_storage::inspect::inspect(&disk, WAL_DIR),
+        Some(_) | None => {
+            quorate_storage::inspect::verify(&disk, WAL_DIR, quorate_member::HISTORY_DIR)
+        }
     }
 }
 

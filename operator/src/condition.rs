@@ -151,6 +151,7 @@ named! {
         BackupPending,
         Complete,
         Consistent,
+        DataDamaged,
         Denied,
         Disabled,
         DiskStalled,
@@ -242,6 +243,7 @@ impl Reason {
                 | Reason::CertificatesRefused
                 | Reason::UpdateStalled
                 | Reason::UpdateRolledBack
+                | Reason::DataDamaged
                 | Reason::DataDoesNotFit
                 | Reason::ResizeFailed
                 | Reason::NotExpandable

@@ -355,6 +355,8 @@ pub struct NodeView {
     pub storage: Option<StorageView>,
     /// Whether writes to the node's disk have stopped completing.
     pub is_disk_stalled: bool,
+    /// The damage to its stored data that the member is repairing.
+    pub damage: Option<String>,
     /// The state of the archive. Only a leader that has read the archive reports it.
     pub backup: Option<BackupStatus>,
     /// `None` unless this process has received a restore request.

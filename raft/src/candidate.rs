@@ -106,6 +106,8 @@ impl Campaign {
             // Ignore the response: we dropped the forwarded read when we lost the leader.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: campaigning already", out),
+            // `Node::step` handles these in every role.
+            Message::Fetch { .. } | Message::Fetched { .. } | Message::Offer { .. } => {}
         }
         self.decide(common)
     }
@@ -136,6 +138,8 @@ impl Campaign {
             // Ignore the response: we dropped the forwarded read when we lost the leader.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: campaigning already", out),
+            // `Node::step` handles these in every role.
+            Message::Fetch { .. } | Message::Fetched { .. } | Message::Offer { .. } => {}
         }
         self.decide_candidate(common)
     }

@@ -4,11 +4,12 @@
 //! The roles make the decisions. This file maintains the state, and queues each message according
 //! to what must be durable before it is sent. [`Need`] defines these persist-before-send rules.
 
-use crate::config::{Config, Repair, Restored};
+use crate::config::{Config, Restored};
 use crate::error::StartError;
 use crate::log::Log;
 use crate::message::{Envelope, Message, Payload};
 use crate::output::{Notice, Output, Persist, ReadFloor, ReadOutcome};
+use crate::repair::Fetching;
 use crate::timer::Timer;
 use crate::types::{EntryId, HardState, LogIndex, MemberId, ReadId, Term};
 use alloc::collections::BTreeMap;
@@ -30,8 +31,9 @@ pub(crate) struct Common {
     pub timer: Timer,
     /// Reads that were forwarded to the leader, each with the number of ticks it has waited.
     forwarded: BTreeMap<ReadId, u32>,
-    /// The progress of a repair, during which lost entries or state are refetched from the leader.
+    /// The progress of a repair, during which lost entries or state are fetched again.
     pub repair: Option<Repairing>,
+    pub fetching: Fetching,
     /// Whether to send `Message::Received` to the leader for entries that are not durable yet.
     pub sends_receipts: bool,
 }
@@ -42,6 +44,10 @@ pub(crate) struct Repairing {
     pub hint: EntryId,
     /// Whether the state machine is lost, so that a snapshot must arrive before any entries.
     pub state_is_lost: bool,
+    /// The last entry of the log before the damage, if it is known.
+    pub end: Option<EntryId>,
+    /// Set once the log up to this index has every lost entry that can be committed.
+    pub restored: Option<LogIndex>,
 }
 
 /// The local state that must be durable before a message can be sent.
@@ -72,9 +78,15 @@ impl Common {
         // Clamp the stored commit index, which can be past the log's end or below `applied`.
         let commit = commit.min(log.last().index).max(applied);
         let timer = Timer::new(&config, hard_state.term);
-        let repair = repair.map(|lost| Repairing {
-            hint: log.last(),
-            state_is_lost: lost == Repair::State,
+        let mut fetching = Fetching::default();
+        let repair = repair.map(|lost| {
+            fetching.salvage.extend(lost.remnants);
+            Repairing {
+                hint: log.last(),
+                state_is_lost: lost.state_is_lost,
+                end: lost.end,
+                restored: None,
+            }
         });
         // No entries can be applied while the state machine is lost.
         let commit = match &repair {
@@ -93,6 +105,7 @@ impl Common {
             timer,
             forwarded: BTreeMap::new(),
             repair,
+            fetching,
             sends_receipts: false,
         })
     }
@@ -394,7 +407,7 @@ fn check_restored(restored: &Restored) -> Result<(), StartError> {
         entries,
         commit: _,
         applied,
-        repair: _,
+        repair,
     } = restored;
     if !snapshot.membership.is_consistent() || snapshot.membership_index > snapshot.last.index {
         return Err(StartError::Membership(snapshot.membership_index));
@@ -421,10 +434,12 @@ fn check_restored(restored: &Restored) -> Result<(), StartError> {
         }
         last = entry.id;
     }
-    if last.term > hard_state.term {
+    let end = repair.as_ref().and_then(|repair| repair.end);
+    let newest = last.max(end.unwrap_or_default());
+    if newest.term > hard_state.term {
         return Err(StartError::TermOrder {
-            index: last.index,
-            found: last.term,
+            index: newest.index,
+            found: newest.term,
         });
     }
     if *applied > last.index {

@@ -4,7 +4,8 @@
 //! the data was stored.
 
 use crate::message::{Entry, SnapshotMeta};
-use crate::types::{HardState, LogIndex, MemberId};
+use crate::salvage::Remnant;
+use crate::types::{EntryId, HardState, LogIndex, MemberId};
 use alloc::vec::Vec;
 
 /// The identity and limits of one member. They are fixed for the lifetime of a [`crate::Node`].
@@ -53,19 +54,22 @@ pub struct Restored {
     pub repair: Option<Repair>,
 }
 
-/// The kind of data that a member has lost. Until [`crate::Node::repaired`] is called, the member
-/// neither votes nor campaigns, and its responses count toward no quorum.
+/// What is left of a member that has lost data. Until [`crate::Node::repaired`] is called, the
+/// member does not campaign, and its responses count toward no commit or read.
 ///
-/// An entry that the member acknowledged and then lost may have been committed because of that
-/// acknowledgment. A leader elected without this member's vote still has the entry, because its
-/// majority shares another member with the majority that committed it. The repair is therefore
+/// If it knows where its log ended, it votes as it would have without the damage. Its repair is
+/// complete when [`crate::Node::is_restored`] says so.
+///
+/// Otherwise it does not vote. A leader elected without its vote has every committed entry, because
+/// that majority shares another member with the majority that committed it. The repair is then
 /// complete when the log durably matches a leader's, up to an entry that this leader appended after
-/// the member started. By then, each entry acknowledged earlier is either restored or was never
-/// committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repair {
-    /// Log entries were lost, but the state machine is intact.
-    Log,
-    /// The state machine was lost. A snapshot must be installed first, whatever the log contains.
-    State,
+/// the member started. The driver must find such an entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Repair {
+    /// Whether the state machine was lost, so that a snapshot must be installed first.
+    pub state_is_lost: bool,
+    /// The last entry of the log before the damage, if it is known.
+    pub end: Option<EntryId>,
+    /// What the disk still has of any entries.
+    pub remnants: Vec<Remnant>,
 }

@@ -44,6 +44,8 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
         }
         Message::ReadIndexResponse { read, floor } => common.end_forwarded(read, floor, out),
         Message::TimeoutNow => return timeout_now(common, from, out),
+        // `Node::step` handles these in every role.
+        Message::Fetch { .. } | Message::Fetched { .. } | Message::Offer { .. } => {}
     }
     Turn::Stay
 }
@@ -126,6 +128,10 @@ fn answer(
         AppendOutcome::Matched { last: index } => {
             let term = common.log.term_at(index);
             repair.hint = term.map_or(common.log.base(), |term| EntryId { term, index });
+            // A log that is as up to date as the lost one has all of its committed entries.
+            if repair.end.is_some_and(|end| repair.hint >= end) {
+                repair.restored.get_or_insert(index);
+            }
         }
         AppendOutcome::Conflict { refused: _, hint } => repair.hint = hint,
         AppendOutcome::Repairing { .. } => {}
@@ -161,6 +167,11 @@ fn answer_repairing(
     need: Need,
     out: &mut Output,
 ) {
+    if repair.end.is_some() {
+        // Round 0 confirms no read, but keeps the leader from stepping down during the repair.
+        let support = Message::HeartbeatResponse { round: 0 };
+        common.send(from, support, Need::HardState, out);
+    }
     let outcome = AppendOutcome::Repairing {
         hint: repair.hint,
         commit: common.commit(),
@@ -171,7 +182,7 @@ fn answer_repairing(
 
 /// Appends the entries that we do not have yet. The log is truncated only at a conflicting entry,
 /// so a late or duplicate append that ends before the end of our log removes nothing (B5).
-fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) {
+pub(crate) fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) {
     let before = common.log.membership_index();
     let mut cut = None;
     for entry in entries {
@@ -206,7 +217,7 @@ fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) {
     }
 }
 
-fn is_well_formed(prev: EntryId, entries: &[Entry], term: Term) -> bool {
+pub(crate) fn is_well_formed(prev: EntryId, entries: &[Entry], term: Term) -> bool {
     let mut last = prev;
     let in_order = entries.iter().all(|entry| {
         let follows =
@@ -266,6 +277,7 @@ fn timeout_now(common: &Common, from: MemberId, out: &mut Output) -> Turn {
 
 pub(crate) fn tick(common: &mut Common, out: &mut Output) -> Turn {
     common.age_forwarded(out);
+    common.tick_repair(out);
     if !common.timer.tick() {
         return Turn::Stay;
     }
@@ -309,9 +321,10 @@ pub(crate) fn install(
             out.notices.push(Notice::LogCut { from: first_cut });
         }
         common.restart_after(meta.last.index);
-        common.repair = common.repair.map(|_| Repairing {
+        common.repair = common.repair.map(|repair| Repairing {
             hint: meta.last,
             state_is_lost: false,
+            ..repair
         });
         out.notices
             .push(Notice::SnapshotInstalled { last: meta.last });

@@ -96,6 +96,8 @@ impl Leader {
             // Ignore the response to a read that we forwarded before we became the leader.
             Message::ReadIndexResponse { read: _, floor: _ } => {}
             Message::TimeoutNow => common.ignore(from, "timeout-now: leading already", out),
+            // `Node::step` handles these in every role.
+            Message::Fetch { .. } | Message::Fetched { .. } | Message::Offer { .. } => {}
         }
         Turn::Stay
     }
@@ -228,7 +230,8 @@ impl Leader {
     /// Returns whether a quorum is in contact. A peer that has had no time to respond counts too.
     fn hears_a_quorum(&self, common: &Common) -> bool {
         quorum::agrees(common.log.membership(), |id| {
-            self.contact(common, id) != Contact::Silent
+            let supports = self.peers.get(&id).is_some_and(|it| it.support_ticks > 0);
+            supports || self.contact(common, id) != Contact::Silent
         })
     }
 
@@ -256,6 +259,9 @@ impl Leader {
         peer.answers();
         peer.round = peer.round.max(round);
         peer.is_prompt |= is_prompt;
+        if round == 0 {
+            peer.support_ticks = common.config.election_ticks;
+        }
         if peer.has_lost_append(round) {
             self.replicate_or_ask(common, from, out);
         }

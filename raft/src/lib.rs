@@ -59,7 +59,8 @@
 //! 2. `node` has the entry points, and `roles` handles terms and role changes.
 //! 3. `follower`, `candidate` (with `vote`) and `leader` implement the roles.
 //! 4. `replicate` (with `progress`), `change`, `read` and `transfer` are parts of the leader.
-//! 5. `common`, `log`, `quorum` and `timer` support all roles.
+//! 5. `repair` (with `salvage`) and `offer` move entries while there is no leader.
+//! 6. `common`, `log`, `quorum` and `timer` support all roles.
 //!
 //! # Caveats
 //!
@@ -89,12 +90,15 @@ mod log;
 mod membership;
 mod message;
 mod node;
+mod offer;
 mod output;
 mod progress;
 pub mod quorum;
 mod read;
+mod repair;
 mod replicate;
 mod roles;
+mod salvage;
 mod timer;
 mod transfer;
 mod types;
@@ -112,4 +116,6 @@ pub use output::{
     LoadWanted, Notice, Output, PeerStatus, Persist, ReadFloor, ReadOutcome, Refusal, RoleChange,
     RoleKind, SnapshotWanted, Status,
 };
+pub use repair::Missing;
+pub use salvage::{Remnant, entries_between};
 pub use types::{EntryId, HardState, LogIndex, MemberId, PersistId, ReadId, Term};

@@ -4,6 +4,7 @@
 //! zero.
 
 use crate::membership::Membership;
+use crate::salvage::Remnant;
 use crate::types::{EntryId, LogIndex, MemberId, ReadId, Term};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -121,7 +122,7 @@ pub enum Message {
     /// The response to `Heartbeat`, which counts toward check-quorum and read confirmation.
     HeartbeatResponse {
         /// The heartbeat's round. It is 0 in response to a heartbeat of an older term, where the
-        /// response only reports the newer term.
+        /// response only reports the newer term, and from a voter that is under repair.
         round: u64,
     },
     /// A follower asks the leader for the index that it must apply before serving a read.
@@ -144,6 +145,29 @@ pub enum Message {
     },
     /// Tells the recipient to campaign immediately, for a leadership transfer (thesis §3.10).
     TimeoutNow,
+    /// A member under repair asks for the entries at these indexes, of any term.
+    Fetch {
+        /// The lowest index that is wanted.
+        first: LogIndex,
+        /// The highest index that is wanted. The response starts there.
+        last: LogIndex,
+    },
+    /// The response to `Fetch`. It never means that an entry was not committed.
+    Fetched {
+        /// The index from the request, returned unchanged.
+        last: LogIndex,
+        /// What the sender knows about the entries.
+        remnants: Vec<Remnant>,
+    },
+    /// Entries that a pre-candidate lacks, from a member that cannot campaign. It has no response.
+    Offer {
+        /// The entry before the first of `entries`.
+        prev: EntryId,
+        /// Consecutive entries that start immediately after `prev`.
+        entries: Vec<Entry>,
+        /// The last entry of the log that they are from.
+        end: EntryId,
+    },
 }
 
 /// A follower's result for an append, which the leader uses to track replication progress.
@@ -174,6 +198,14 @@ pub enum AppendOutcome {
 }
 
 impl Message {
+    /// Returns whether this message only copies entries, so that it is valid in any term.
+    pub const fn is_leaderless(&self) -> bool {
+        matches!(
+            self,
+            Self::Fetch { .. } | Self::Fetched { .. } | Self::Offer { .. }
+        )
+    }
+
     /// Returns whether only the leader of a term sends this kind of message.
     pub(crate) const fn is_a_leaders(&self) -> bool {
         matches!(

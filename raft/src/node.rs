@@ -12,7 +12,7 @@ use crate::error::{
 use crate::follower;
 use crate::leader::Leader;
 use crate::membership::Change;
-use crate::message::{Entry, Envelope, SnapshotMeta};
+use crate::message::{Entry, Envelope, Message, SnapshotMeta};
 use crate::output::{Output, RoleChange};
 use crate::types::{EntryId, LogIndex, MemberId, PersistId, ReadId, Term};
 use alloc::sync::Arc;
@@ -91,7 +91,19 @@ impl Node {
             );
             return;
         }
-        let turn = if self.accept_term(&envelope, out) {
+        let from = envelope.from;
+        if envelope.message.is_leaderless() && envelope.term > self.common.term() {
+            self.adopt_term(envelope.term, out);
+        }
+        let turn = if let Message::Fetch { first, last } = envelope.message {
+            self.common.answer_fetch(from, first, last, out);
+            Turn::Stay
+        } else if let Message::Fetched { last, remnants } = envelope.message {
+            self.common.fetched(from, last, remnants, out);
+            Turn::Stay
+        } else if let Message::Offer { prev, entries, end } = envelope.message {
+            self.take_offer(prev, entries, end, out)
+        } else if self.accept_term(&envelope, out) {
             let common = &mut self.common;
             match &mut self.role {
                 Role::Follower => follower::step(common, envelope, out),
@@ -334,30 +346,6 @@ impl Node {
         if !core::mem::replace(&mut self.common.sends_receipts, is_on) {
             follower::send_receipt(&self.common, out);
         }
-    }
-
-    /// Completes a repair ([`crate::Repair`]). Before the call, the log must durably match a
-    /// leader's, up to an entry which that leader appended after this member started. The
-    /// completion of the repair must be durable too.
-    pub fn repaired(&mut self, out: &mut Output) {
-        if self.common.repair.is_none() {
-            return;
-        }
-        assert!(
-            !self.common.lacks_state(),
-            "member {} has no state machine yet",
-            self.common.id()
-        );
-        self.common.repair = None;
-        if let Some(leader) = self.common.leader() {
-            follower::acknowledge_commit(&self.common, leader, out);
-        }
-        self.finish(Turn::Stay, out);
-    }
-
-    /// Returns whether this member is under repair, and so cannot vote ([`crate::Repair`]).
-    pub fn is_repairing(&self) -> bool {
-        self.common.repair.is_some()
     }
 
     /// Returns the reason why [`Node::install_snapshot`] would ignore a snapshot, or `None` if it

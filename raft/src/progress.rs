@@ -46,6 +46,8 @@ pub(crate) struct Progress {
     pub is_loading: bool,
     /// Whether the peer is under repair. If so, its entries and responses count toward no quorum.
     pub repairing: bool,
+    /// For this many ticks, the peer counts as a voter in contact although it is under repair.
+    pub support_ticks: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -67,7 +69,7 @@ pub(crate) enum Contact {
     Answers,
     /// The peer has not responded yet, but has been tracked for less than an election timeout.
     Unknown,
-    /// The peer is not responding, or it is under repair and cannot vote.
+    /// The peer is not responding, or it is under repair and acknowledges nothing.
     Silent,
 }
 
@@ -93,11 +95,13 @@ impl Progress {
             probe_repeats: 0,
             is_loading: false,
             repairing: false,
+            support_ticks: 0,
         }
     }
 
     pub fn tick(&mut self, round: u64) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
+        self.support_ticks = self.support_ticks.saturating_sub(1);
         match self.patience_ticks.checked_sub(1) {
             Some(left) => self.patience_ticks = left,
             None => _ = self.round_after_append.get_or_insert(round),

@@ -47,6 +47,9 @@ impl Node {
             | Message::ReadIndex { .. }
             | Message::UnsyncedReadIndex { .. }
             | Message::ReadIndexResponse { .. }
+            | Message::Fetch { .. }
+            | Message::Fetched { .. }
+            | Message::Offer { .. }
             | Message::TimeoutNow => {}
         }
         if *term < ours {
@@ -120,6 +123,9 @@ impl Node {
             | Message::HeartbeatResponse { .. }
             | Message::Received { .. }
             | Message::ReadIndexResponse { .. }
+            | Message::Fetch { .. }
+            | Message::Fetched { .. }
+            | Message::Offer { .. }
             | Message::TimeoutNow => {
                 common.ignore(from, "message: of an older term", out);
                 return;
@@ -129,7 +135,7 @@ impl Node {
     }
 
     /// Adopts a higher term and becomes a follower, whatever the previous role was (A15).
-    fn adopt_term(&mut self, term: Term, out: &mut Output) {
+    pub(crate) fn adopt_term(&mut self, term: Term, out: &mut Output) {
         self.common.adopt_term(term);
         self.become_follower(RoleChange::HigherTerm, out);
     }

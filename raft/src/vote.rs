@@ -31,7 +31,7 @@ impl Common {
     ) {
         let refusal = if term < self.term() {
             Some(Refusal::OldTerm)
-        } else if self.repair.is_some() {
+        } else if self.log_end().is_none() {
             Some(Refusal::Repairing)
         } else if let Some(leader) = self.leader_in_contact(candidate) {
             Some(Refusal::LeaderAlive(leader))
@@ -57,17 +57,16 @@ impl Common {
         if let Some(why) = refusal {
             out.notices.push(Notice::VoteRefused { candidate, why });
         }
+        if matches!(refusal, Some(Refusal::LogBehind { .. })) && !self.may_campaign() {
+            self.offer(candidate, last, out);
+        }
     }
 
     /// Grants or rejects a vote for `candidate` in our term. Adopting the candidate's term does not
     /// imply voting for it (A5).
     pub fn answer_vote(&mut self, candidate: MemberId, last: EntryId, out: &mut Output) {
-        // A vote asserts that the candidate's log has all committed entries. A member that has lost
-        // entries cannot judge that.
         let refusal = self
-            .repair
-            .map(|_| Refusal::Repairing)
-            .or_else(|| self.vote_is_taken(candidate))
+            .vote_is_taken(candidate)
             .or_else(|| self.log_is_ahead(last));
         match refusal {
             None => {
@@ -104,7 +103,11 @@ impl Common {
     /// Returns a refusal if our log is more up to date than one that ends at `theirs`. The last
     /// terms are compared first, and the lengths only if the terms are equal (A8).
     fn log_is_ahead(&self, theirs: EntryId) -> Option<Refusal> {
-        let ours = self.log.last();
+        // A vote asserts that the candidate's log has all committed entries. A member cannot judge
+        // that without knowing where its own log ended.
+        let Some(ours) = self.log_end() else {
+            return Some(Refusal::Repairing);
+        };
         mark!(
             "election: the longer log loses",
             ours > theirs && ours.index < theirs.index

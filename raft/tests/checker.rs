@@ -146,7 +146,7 @@ impl Checker {
                 | Message::Received { .. }
                 | Message::UnsyncedReadIndex { .. }
         );
-        if promises_term && durable_term < *term {
+        if promises_term && !message.is_leaderless() && durable_term < *term {
             says("the term");
         }
         match message {
@@ -178,6 +178,9 @@ impl Checker {
             | Message::ReadIndex { .. }
             | Message::UnsyncedReadIndex { .. }
             | Message::ReadIndexResponse { .. }
+            | Message::Fetch { .. }
+            | Message::Fetched { .. }
+            | Message::Offer { .. }
             | Message::TimeoutNow => {}
         }
     }
@@ -238,8 +241,8 @@ impl Checker {
         let holds = |voter: &MemberId| {
             members
                 .get(voter)
-                // Count a member under repair as having the entry. This is safe, because it does
-                // not vote until it has the entry again.
+                // Count a member under repair as having the entry. This is safe, because it
+                // votes only for a candidate that has the entry.
                 .is_some_and(|member| member.damaged.is_some() || member.disk.holds(entry.id))
         };
         for voters in [&counted.voters, &counted.outgoing] {

@@ -8,7 +8,7 @@ use crate::shared::{Shared, fingerprint};
 use quorate_raft::{
     Change, ChangeError, Config, Entry, EntryId, Envelope, InstallOutcome, LoadWanted, LogIndex,
     MemberId, Node, Notice, Output, Persist, PersistId, ProposeError, ReadError, ReadFloor, ReadId,
-    Repair, Restored, SnapshotMeta, SnapshotWanted, Term, TransferError,
+    Restored, SnapshotMeta, SnapshotWanted, Term, TransferError,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -84,6 +84,7 @@ impl Cluster {
             deferred: Vec::new(),
             disk_held: false,
             damaged: None,
+            repair: None,
             applied: BTreeMap::new(),
         };
         assert!(
@@ -124,36 +125,13 @@ impl Cluster {
             .collect()
     }
 
-    pub fn start(&mut self, id: MemberId, applied: LogIndex) -> Result<(), String> {
-        self.start_with(id, applied, None)
-    }
-
-    /// Starts a stopped member under repair, after it has lost its state machine or the entries
-    /// from `from` on.
-    pub fn start_damaged(&mut self, id: MemberId, from: LogIndex, lost: Repair) {
-        let earlier = self.checker.entries_written();
-        let member = self.member_mut(id);
-        member.damaged = Some(earlier);
-        let disk = &mut member.disk;
-        if lost == Repair::Log {
-            disk.entries.retain(|entry| entry.id.index < from);
-        }
-        let base = disk.base.last.index;
-        self.start_with(id, base, Some(lost))
-            .unwrap_or_else(|error| panic!("member {id} cannot start: {error}"));
-    }
-
     pub fn repaired(&mut self, id: MemberId) {
         self.member_mut(id).damaged = None;
+        self.member_mut(id).repair = None;
         self.with(id, |node, out| node.repaired(out));
     }
 
-    fn start_with(
-        &mut self,
-        id: MemberId,
-        applied: LogIndex,
-        repair: Option<Repair>,
-    ) -> Result<(), String> {
+    pub fn start(&mut self, id: MemberId, applied: LogIndex) -> Result<(), String> {
         let member = self.member_mut(id);
         let restored = Restored {
             hard_state: member.disk.hard_state,
@@ -161,7 +139,7 @@ impl Cluster {
             entries: member.disk.entries.clone(),
             commit: applied,
             applied,
-            repair,
+            repair: member.repair.clone(),
         };
         let node = Node::new(member.config.clone(), restored).map_err(|e| e.to_string())?;
         member.written = member.disk.clone();
@@ -441,6 +419,9 @@ impl Cluster {
             disk.install(meta);
             written.install(meta);
             member.applied = data.clone();
+            if let Some(repair) = &mut member.repair {
+                repair.state_is_lost = false;
+            }
             self.checker.installed(to, meta.last.index);
         }
         let meta = meta.clone();

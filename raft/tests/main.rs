@@ -5,6 +5,7 @@
 
 mod checker;
 mod cluster;
+mod damage;
 mod member;
 mod quorum;
 mod random;

@@ -5,7 +5,7 @@
 
 use quorate_raft::{
     Config, Entry, EntryId, Envelope, HardState, LogIndex, Membership, Node, Payload, Persist,
-    PersistId, SnapshotMeta, Term,
+    PersistId, Repair, SnapshotMeta, Term,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -91,6 +91,8 @@ pub struct Member {
     pub disk_held: bool,
     /// While lost data is not repaired, all entries that any member had written at the restart.
     pub damaged: Option<BTreeSet<EntryId>>,
+    /// What a restart finds during a repair.
+    pub repair: Option<Repair>,
     /// Applied entries, by index; contiguous.
     pub applied: BTreeMap<LogIndex, Entry>,
 }
@@ -102,14 +104,14 @@ pub struct Write {
 }
 
 impl Member {
-    /// Returns whether a repair is complete, which needs a synced and applied entry that was
-    /// appended after the restart.
+    /// Returns whether a repair is complete. If the end of the log was lost, that needs a synced
+    /// and applied entry that was appended after the restart.
     pub fn can_end_repair(&self) -> bool {
-        let (Some(earlier), Some(_)) = (&self.damaged, &self.node) else {
+        let (Some(earlier), Some(node)) = (&self.damaged, &self.node) else {
             return false;
         };
         let is_proof = |entry: &Entry| !earlier.contains(&entry.id) && self.disk.holds(entry.id);
-        self.applied.values().any(is_proof)
+        node.is_restored() || !node.knows_log_end() && self.applied.values().any(is_proof)
     }
 }
 
@@ -125,10 +127,11 @@ impl Hash for Member {
             deferred,
             disk_held,
             damaged,
+            repair,
             applied,
         } = self;
         (config, node, disk, written, disk_held, damaged, applied).hash(state);
-        (writes.len(), deferred.len()).hash(state);
+        (repair, writes.len(), deferred.len()).hash(state);
         let oldest = writes.front().map_or(0, |write| write.persist.id.0);
         for Write { persist, reported } in writes {
             let Persist {

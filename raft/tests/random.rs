@@ -5,9 +5,9 @@
 //! `checker.rs` checks every step. At the end, all faults stop and the cluster must converge.
 
 use crate::cluster::Cluster;
+use crate::damage::Loss;
 use quorate_raft::{
-    Change, Config, Entry, Envelope, LogIndex, MemberId, Membership, Repair, RoleKind,
-    SnapshotMeta, Term,
+    Change, Config, Entry, Envelope, LogIndex, MemberId, Membership, RoleKind, SnapshotMeta, Term,
 };
 use std::collections::BTreeMap;
 
@@ -61,19 +61,13 @@ struct Mix {
     damage: bool,
 }
 
-/// A member that has lost something it had acknowledged.
-struct Damaged {
-    id: MemberId,
-    lost: Repair,
-}
-
 struct Run {
     rng: Lcg,
     mix: Mix,
     cluster: Cluster,
     snapshots: Vec<Snapshot>,
     commands: u64,
-    damaged: Option<Damaged>,
+    damaged: Option<MemberId>,
     repaired: usize,
 }
 
@@ -241,19 +235,22 @@ impl Run {
     fn damage(&mut self, id: MemberId) {
         let disk = &self.cluster.member(id).disk;
         let (base, last) = (disk.base.last.index.0, disk.last().index.0);
-        let lost = if self.rng.chance(25) {
-            Repair::State
-        } else {
-            Repair::Log
-        };
+        let kind = self.rng.below(4);
         let kept = self.rng.below(usize::try_from(last - base).unwrap() + 1);
         let from = LogIndex(base + 1 + u64::try_from(kept).unwrap());
-        self.cluster.start_damaged(id, from, lost);
-        self.damaged = Some(Damaged { id, lost });
+        let set = 1 << from.0.min(63);
+        let losses = [
+            Loss::State,
+            Loss::From(from),
+            Loss::Payloads(set),
+            Loss::Records(set),
+        ];
+        self.cluster.start_damaged(id, losses[kind]);
+        self.damaged = Some(id);
     }
 
     fn maybe_end_repair(&mut self) {
-        if let Some(Damaged { id, .. }) = self.damaged
+        if let Some(id) = self.damaged
             && self.cluster.member(id).can_end_repair()
         {
             self.cluster.repaired(id);
@@ -295,18 +292,7 @@ impl Run {
             let keep = self.rng.below(4);
             self.cluster.crash(id, keep);
         } else {
-            self.restart(id);
-        }
-    }
-
-    /// Restarts a member. A repair in progress continues, and only a newer entry can complete it.
-    fn restart(&mut self, id: MemberId) {
-        match &self.damaged {
-            Some(damaged) if damaged.id == id => {
-                let lost = damaged.lost;
-                self.cluster.start_damaged(id, LogIndex(u64::MAX), lost);
-            }
-            Some(_) | None => self.cluster.restart(id),
+            self.cluster.restart(id);
         }
     }
 
@@ -375,7 +361,7 @@ impl Run {
         }
         for id in (1..=6).map(MemberId) {
             if !self.cluster.is_up(id) {
-                self.restart(id);
+                self.cluster.restart(id);
             }
         }
         self.cluster.recover();

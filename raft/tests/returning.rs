@@ -4,9 +4,8 @@
 //! before its disk completes a write.
 
 use crate::cluster::Cluster;
-use quorate_raft::{
-    Config, Envelope, LogIndex, MemberId, Membership, Message, Repair, SnapshotMeta,
-};
+use crate::damage::Loss;
+use quorate_raft::{Config, Envelope, LogIndex, MemberId, Membership, Message, SnapshotMeta};
 
 const LEADER: MemberId = MemberId(1);
 const AWAY: MemberId = MemberId(3);
@@ -128,7 +127,7 @@ fn repairing_member_receives_at_most_twice_the_missing_bytes() {
     run.cluster.propose(LEADER, &LACKING).unwrap();
     run.settle(true);
     run.cluster.crash(AWAY, 0);
-    run.cluster.start_damaged(AWAY, LogIndex(2), Repair::Log);
+    run.cluster.start_damaged(AWAY, Loss::From(LogIndex(2)));
     run.sent_bytes = 0;
     run.read(150, false);
     run.catch_up();

@@ -23,16 +23,24 @@
 //! needs no time to pass.
 
 use crate::cluster::{Cluster, Event};
+use crate::damage::Loss;
 use crate::script_args::{Args, Result};
 use crate::show;
 use goldenscript::{Command, Context};
 use quorate_raft::{
     AppendOutcome, Change, Config, Entry, EntryId, Envelope, LogIndex, MemberId, Membership,
-    Message, Notice, Payload, ReadId, Repair, SnapshotMeta, Term,
+    Message, Notice, Payload, ReadId, SnapshotMeta, Term,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 type Taken = (Term, SnapshotMeta, BTreeMap<LogIndex, Entry>);
+
+/// Runs a script without comparing its output, and returns the resulting cluster.
+pub fn play(script: &str) -> Cluster {
+    let mut runner = Runner::default();
+    goldenscript::generate(&mut runner, script).unwrap();
+    runner.cluster
+}
 
 #[derive(Default)]
 pub struct Runner {
@@ -335,18 +343,20 @@ impl Runner {
         Ok(self.cluster.start(id, LogIndex(applied))?)
     }
 
-    /// Restarts a member with lost data. `damage 2 from=5` loses the entries from index 5 on, and
-    /// `damage 2 state` loses the state machine.
+    /// Restarts a member with lost data, as [`Loss::arguments`] describes it.
     fn damage(&mut self, args: &mut Args) -> Result<()> {
         let id = args.id()?;
-        match args.number("from")? {
-            Some(from) => self.cluster.start_damaged(id, LogIndex(from), Repair::Log),
-            None => {
-                let what = args.word()?;
-                assert_eq!(what, "state", "damage of what?");
-                self.cluster.start_damaged(id, LogIndex(0), Repair::State);
-            }
-        }
+        let loss = if let Some(from) = args.number("from")? {
+            Loss::From(LogIndex(from))
+        } else if let Some(index) = args.number("payload")? {
+            Loss::Payloads(1 << index)
+        } else if let Some(index) = args.number("record")? {
+            Loss::Records(1 << index)
+        } else {
+            assert_eq!(args.word()?, "state", "damage of what?");
+            Loss::State
+        };
+        self.cluster.start_damaged(id, loss);
         Ok(())
     }
 

@@ -126,6 +126,9 @@ pub fn kind(message: &Message) -> &'static str {
         Message::UnsyncedReadIndex { .. } => "unsynced-read-index",
         Message::ReadIndexResponse { .. } => "read-index-response",
         Message::TimeoutNow => "timeout-now",
+        Message::Fetch { .. } => "fetch",
+        Message::Fetched { .. } => "fetched",
+        Message::Offer { .. } => "offer",
     }
 }
 
@@ -194,6 +197,9 @@ pub fn envelope(envelope: &Envelope) -> String {
             floor: None,
         } => "no floor".into(),
         Message::TimeoutNow => "campaign".into(),
+        Message::Fetch { first, last } => format!("{first} to {last}"),
+        Message::Fetched { remnants, .. } => format!("{} remnants", remnants.len()),
+        Message::Offer { prev, end, .. } => format!("entries after {prev}, toward {end}"),
     };
     format!("{from} -> {to} {} at term {term}: {details}", kind(message))
 }

@@ -38,8 +38,10 @@ impl Edition {
     pub const AVAILABILITY: Self = Self(10);
     /// Adds the drill with the `NOSPACE` alarm.
     pub const NO_SPACE: Self = Self(11);
+    /// Adds the drill that damages every voter.
+    pub const ROT: Self = Self(12);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::NO_SPACE;
+    pub const LATEST: Self = Self::ROT;
 }
 
 /// The input that determines every choice of a run.

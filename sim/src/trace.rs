@@ -90,6 +90,9 @@ pub(crate) fn message(envelope: &Envelope) -> String {
         Message::ReadIndexResponse { read, floor: None } => {
             format!("read index request {} rejected", read.0)
         }
+        Message::Fetch { first, last } => format!("fetch {first} to {last}"),
+        Message::Fetched { remnants, .. } => format!("{} remnants", remnants.len()),
+        Message::Offer { prev, entries, .. } => format!("offer of {} after {prev}", entries.len()),
         Message::TimeoutNow => "campaign now".to_owned(),
     };
     format!(

@@ -2,8 +2,8 @@
 //!
 //! One member's disk corrupts entries that it had acknowledged, the leader is down, and a member
 //! that never had those entries campaigns. No acknowledged entry may be lost, whatever is
-//! corrupted. The damaged member must not vote until it has recovered its entries, and a completed
-//! repair must survive a power loss.
+//! corrupted. The damaged member must not vote for that member, and a completed repair
+//! must survive a power loss.
 
 use quorate_base::env::sim::{SimDisk, Tape};
 use quorate_base::env::{Disk, OpenMode, Rng};
@@ -117,6 +117,7 @@ impl Cluster {
             entries,
             commit,
             verdict,
+            remains,
             ..
         } = recovered;
         let corrupt = verdict == Verdict::Corrupt;
@@ -127,7 +128,11 @@ impl Cluster {
             entries,
             commit: commit.index,
             applied: LogIndex(0),
-            repair: corrupt.then_some(Repair::Log),
+            repair: corrupt.then_some(Repair {
+                state_is_lost: false,
+                end: remains.end,
+                remnants: remains.remnants,
+            }),
         };
         let config = Config {
             id,
@@ -200,8 +205,19 @@ impl Cluster {
         for _ in 0..ticks {
             for id in MEMBERS {
                 self.with(MemberId(id), Node::tick);
+                self.end_restored(MemberId(id));
             }
             self.settle();
+        }
+    }
+
+    /// Ends a repair that needs no proof, and loses power right afterward.
+    fn end_restored(&mut self, id: MemberId) {
+        let member = self.member(id);
+        if member.node.as_ref().is_some_and(Node::is_restored) {
+            member.wal.as_mut().unwrap().repaired().unwrap();
+            self.crash(id);
+            assert_ne!(self.start(id), Verdict::Corrupt, "the repair is forgotten");
         }
     }
 
@@ -274,8 +290,9 @@ fn history(seed: u64) -> bool {
     // From here on, only the leader and member 3 store the acknowledged entries.
     cluster.crash(two);
     let writes = 1 + rng.next_u64() % 60;
+    let mut last = EntryId::default();
     for write in 0..writes {
-        cluster.propose(one, &format!("write {write}"));
+        last = cluster.propose(one, &format!("write {write}"));
     }
     let acknowledged = cluster.applied(one);
     assert_eq!(acknowledged.len() as u64, writes + 1);
@@ -287,7 +304,11 @@ fn history(seed: u64) -> bool {
     let damaged = cluster.start(three) == Verdict::Corrupt;
     cluster.tick(60);
     if let Some(leader) = cluster.leader() {
+        let node = cluster.member(leader).node.as_ref().unwrap();
+        assert_eq!(node.term_at(last.index), Some(last.term), "seed {seed}");
         cluster.propose(leader, "later");
+        // The damaged member may have voted, but counts toward a commit only after its repair.
+        cluster.tick(10);
         let missing: Vec<_> = acknowledged
             .difference(&cluster.applied(leader))
             .cloned()
@@ -309,7 +330,7 @@ fn history(seed: u64) -> bool {
         .unwrap_or_else(|| panic!("seed {seed}: there is no leader"));
     let proof = cluster.propose(leader, "proof");
     cluster.tick(10);
-    if damaged {
+    if cluster.member(three).node.as_ref().unwrap().is_repairing() {
         repaired(&mut cluster, three, proof, seed);
     }
     // With member 1 down, the quorum depends on the previously damaged member again.

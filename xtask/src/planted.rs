@@ -3,7 +3,7 @@
 //! The bugs are patches in `operator/injected-bugs.txt` and `sim/injected-bugs.txt`. A tidy rule
 //! checks that every patch still applies.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use quorate_support::shell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,6 +13,9 @@ use std::time::SystemTime;
 
 /// The patch files: bugs for the operator, and bugs for Raft and the log.
 const CHANGES: [&str; 2] = ["operator/injected-bugs.txt", "sim/injected-bugs.txt"];
+
+/// Selects the tests of the Raft search.
+const SEARCH: &str = "search::scenarios::";
 
 /// One patch: the old lines of a file, and their replacement.
 #[derive(PartialEq, Eq, Debug)]
@@ -160,7 +163,19 @@ pub fn prove_scenarios() -> Result<()> {
         Ok(String::from_utf8_lossy(&output.context("cannot start cargo")?.stdout).into_owned())
     };
     let mut missed = Vec::new();
+    let passes = result_of(SEARCH, "0")?;
+    ensure!(
+        passes.contains("ok.") && !passes.contains("FAILED"),
+        "the Raft search fails without a bug"
+    );
     for line in shell::read(&copy.join(CHANGES[1]))?.lines() {
+        let searched = line.strip_prefix("# The Raft search finds: ");
+        for row in searched.unwrap_or_default().split_whitespace() {
+            match result_of(SEARCH, row)?.contains("has a violation") {
+                true => println!("row {row}: found by the Raft search"),
+                false => missed.push(format!("row {row}: {SEARCH}")),
+            }
+        }
         let named = line
             .strip_prefix("# ")
             .and_then(|line| line.strip_suffix('.'));

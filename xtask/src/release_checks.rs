@@ -43,6 +43,11 @@ const PARTS: &[Part] = &[
         ],
     },
     Part {
+        name: "search",
+        about: "Searches every state of small Raft clusters, with the large budgets",
+        commands: &["QUORATE_SEARCH=large cargo test --release --locked -p quorate-raft search::"],
+    },
+    Part {
         name: "nodes",
         about: "Simulates full nodes with 15,000 new seeds",
         commands: &[

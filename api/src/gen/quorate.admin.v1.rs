@@ -73,6 +73,9 @@ pub struct IdentityResponse {
     /// Whether the member serves no client until it receives AdmitClients.
     #[prost(bool, tag = "25")]
     pub quarantined: bool,
+    /// Describes the damage that the member is repairing. Empty if it knows of none.
+    #[prost(string, tag = "26")]
+    pub damage: ::prost::alloc::string::String,
 }
 /// The storage usage and limits of a node. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -189,6 +189,12 @@
       remedies:
         - text: Raise the field that the message names. Only a change of spec.resources restarts the members. Alternatively, delete keys and compact.
           commands: ["kubectl quorate du -k {name} {-n}"]
+    - reasons: [DataDamaged]
+      kind: Problem
+      meaning: A member is [repairing damaged data](runbook.md#quoratehistorydamaged), which normally takes seconds. Until then, the operator removes no other member and deletes no other volume, because any of them may have the only intact copy of a record.
+      remedies:
+        - text: If this lasts, the message names what is missing, and the member's log names the keys. Delete no volume.
+          commands: ["kubectl logs {pod} {-n}"]
     - reasons: [DiskStalled]
       kind: Problem
       meaning: Writes to a member's volume do not complete. The member [keeps serving](internals/slow-disks.md) for a while, but it counts as down, so the operator stops no other member.

@@ -386,6 +386,11 @@ fn damaged_data_directory_is_served_intact_or_rejected_with_the_cause() {
         replace(&good, &member.data());
         harm(&member.data());
         let before = tree(&member.data());
+        let mut inspect = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let inspected = inspect.args(["wal", "inspect"]).arg(member.data()).output();
+        if inspected.expect("our binary").status.success() && matches!(fate, Refused(_)) {
+            wrong.push(format!("{case}: `wal inspect` approves it"));
+        }
         member.spawn();
         let code = member.wait_settled();
         let log = member.log();

@@ -108,7 +108,8 @@ fn member_with_a_damaged_log_or_history_is_repaired_under_load() {
     let harms: [fn(&std::path::Path); 4] = [
         |data| flip(&data.join("wal/00000001.wal"), 4096 + 300),
         |data| {
-            fs::remove_file(data.join("wal/00000001.wal")).expect("the member's log");
+            fs::remove_file(last_file(&data.join("wal"), "wal")).expect("the member's log");
+            flip(&data.join("history/MANIFEST.copy"), 20);
             flip(&data.join("history/MANIFEST"), 20);
         },
         |data| fs::remove_dir_all(data.join("history")).expect("the member's history"),
@@ -138,10 +139,14 @@ fn member_with_a_damaged_log_or_history_is_repaired_under_load() {
 
 /// Returns the last segment of the revision log. Its number changes when a snapshot is installed.
 fn active_segment(data: &std::path::Path) -> std::path::PathBuf {
-    let entries = fs::read_dir(data.join("history")).expect("the member's history");
+    last_file(&data.join("history"), "rev")
+}
+
+fn last_file(dir: &std::path::Path, extension: &str) -> std::path::PathBuf {
+    let entries = fs::read_dir(dir).expect("the member's log");
     let paths = entries.map(|entry| entry.expect("an entry").path());
-    let segments = paths.filter(|path| path.extension().is_some_and(|kind| kind == "rev"));
-    segments.max().expect("a revision log has a segment")
+    let segments = paths.filter(|path| path.extension().is_some_and(|kind| kind == extension));
+    segments.max().expect("a log has a segment")
 }
 
 fn flip(path: &std::path::Path, at: usize) {

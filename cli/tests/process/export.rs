@@ -129,6 +129,16 @@ fn restore_from_a_data_directory_replays_the_wal_or_warns_if_missing() {
     (0..3).for_each(|slot| cluster.kill(slot));
     let restore = "rm -rf new; quorate snapshot restore m0 --data-dir new 2>&1";
 
+    // The write-ahead log replaces a damaged active segment.
+    let damage =
+        "cp -a m0 bad; printf X | dd of=bad/history/00000001.rev bs=1 seek=78 conv=notrunc";
+    let repaired = run(
+        &cluster,
+        &format!("{damage}; {}", restore.replace("m0", "bad")),
+    );
+    assert!(repaired.contains("last revision in bad is 3"), "{repaired}");
+    assert!(!repaired.contains("may be lost"), "{repaired}");
+
     // Simulate copying a running member: the revision log's segments are older than its metadata.
     let replayed = run(&cluster, &format!("cp early/*.rev m0/history; {restore}"));
     assert!(replayed.contains("last revision in m0 is 3"), "{replayed}");

@@ -584,6 +584,21 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="QuorateHistoryDamaged", cluster="orders"}', value: 1}
+  - name: no scrub completes
+    interval: 4m
+    input_series:
+      - series: 'quorate_history_scrub_last_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '-200000x400'
+      - series: 'quorate_history_damaged{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x400'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 23h
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples:
+          - {labels: '{alertname="QuorateScrubOverdue", cluster="orders"}', value: 1}
   - name: file descriptors run out
     interval: 1m
     input_series:

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest a299a7561f101db0. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest c082dffe00a617ac. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -482,8 +482,8 @@ spec:
           severity: warning
       - alert: QuorateHistoryDamaged
         annotations:
-          description: The member has been unable to repair its history from the leader
-            for 30 minutes. Requests that need the damaged data fail. Check its log.
+          description: The member has been unable to repair it for 30 minutes. Requests
+            that need the damaged data fail. Its status shows what is missing.
           runbook_url: docs/runbook.md#quoratehistorydamaged
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
             }} has damaged data on disk.
@@ -492,6 +492,19 @@ spec:
         for: 30m
         labels:
           severity: critical
+      - alert: QuorateScrubOverdue
+        annotations:
+          description: Its daily scan for damage has not completed. Check its log and
+            its disk.
+          runbook_url: docs/runbook.md#quoratescruboverdue
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} does not verify its data.
+        expr: |
+          time() - quorate_history_scrub_last_timestamp_seconds{job="quorate-member"} > 2 * 86400
+            and quorate_history_damaged{job="quorate-member"} == 0
+        for: 1d
+        labels:
+          severity: warning
       - alert: QuorateFilesRunOut
         annotations:
           description: Each client connection uses a file descriptor. Check for a client

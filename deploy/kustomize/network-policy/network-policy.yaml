@@ -1,5 +1,5 @@
 # The NetworkPolicy for traffic to and from the operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest a299a7561f101db0. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest c082dffe00a617ac. Do not edit.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

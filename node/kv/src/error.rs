@@ -170,6 +170,10 @@ pub enum Fatal {
          wrote it"
     )]
     UnreadableRow(DecodeError),
+    /// A command needs a stored value that cannot be read. The store is unchanged, so the entry can
+    /// be applied again after a repair.
+    #[error(transparent)]
+    UnreadableValue(revision_log::Error),
     /// The revision log cannot be opened, read or written.
     #[error(transparent)]
     Log(#[from] revision_log::Error),

@@ -81,6 +81,7 @@ mod txn;
 pub mod types;
 mod unread;
 pub mod validate;
+mod values;
 mod walk;
 mod weigh;
 
@@ -113,4 +114,5 @@ pub use scans::Scanned;
 pub use store::{PendingLeap, Raise, Store};
 pub use types::*;
 pub use unread::{PLACEHOLDER, Unread};
+pub use values::{reads_values, supply_from_wal};
 pub use weigh::{Reads, Weight};

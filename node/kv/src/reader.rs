@@ -103,7 +103,7 @@ impl Reader {
     /// Describes the damage that a read has found in the revision log, if any. Damaged data is
     /// never served, and other members have an intact copy.
     pub fn damage(&self) -> Option<String> {
-        self.shared.log.damage().map(str::to_owned)
+        self.shared.log.damage()
     }
 
     /// Returns a snapshot of the membership data that this member has applied.

@@ -179,6 +179,11 @@ impl Store {
         &self.log
     }
 
+    /// Returns whether a command needs a stored value that cannot be read now.
+    pub fn would_wait(&self, command: &Arc<[u8]>) -> bool {
+        super::values::would_wait(&self.shared, command)
+    }
+
     /// Advances the applied position past an entry that has no command.
     pub fn apply_empty(&mut self, entry: EntryId) {
         self.advance(entry);
@@ -211,6 +216,7 @@ impl Store {
             Err(DecodeError::TooMany { .. }) => return self.reject_oversized(entry, command),
             Err(reason) => return Err(unreadable(entry, reason)),
         };
+        let before = self.applied;
         self.advance(entry);
         let request = command.request;
         let answer = self.answers(&command);
@@ -223,6 +229,10 @@ impl Store {
         let (revision, result) = match self.execute(&command, answer) {
             Ok((revision, response)) => (revision, Ok(response)),
             Err(Stop::Refused(error)) => (self.revision(), Err(error)),
+            Err(Stop::Unreadable(error)) => {
+                self.applied = before;
+                return Err(Fatal::UnreadableValue(error));
+            }
             Err(Stop::Fatal(fatal)) => return Err(fatal),
         };
         self.reset_digest_if_converted(request);
@@ -397,18 +407,12 @@ impl Store {
                 let was_raised = self.set_alarm(*alarm, *raised);
                 Ok((self.revision(), Response::Alarm { was_raised }))
             }
-            Op::Put(put) => {
-                let made = self.made(command);
-                self.put(put, made, answer, keyspace)
-            }
+            Op::Put(put) => self.put(put, command, answer, keyspace),
             Op::DeleteRange(delete) => {
                 let made = self.made(command);
                 self.delete(delete, made, answer)
             }
-            Op::Txn(txn) => {
-                let made = self.made(command);
-                self.txn(txn, made, answer, keyspace)
-            }
+            Op::Txn(txn) => self.txn(txn, command, answer, keyspace),
             Op::Compact(compact) => {
                 let made = self.made(command);
                 self.compact(*compact, made)
@@ -533,6 +537,8 @@ fn unreadable(entry: EntryId, reason: DecodeError) -> Fatal {
 enum Stop {
     /// The command was rejected, identically on every member.
     Refused(Error),
+    /// A value could not be read, before the command had changed anything.
+    Unreadable(revision_log::Error),
     Fatal(Fatal),
 }
 
@@ -545,11 +551,5 @@ impl From<Error> for Stop {
 impl From<Fatal> for Stop {
     fn from(fatal: Fatal) -> Self {
         Self::Fatal(fatal)
-    }
-}
-
-impl From<revision_log::Error> for Stop {
-    fn from(error: revision_log::Error) -> Self {
-        Self::Fatal(error.into())
     }
 }

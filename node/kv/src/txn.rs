@@ -42,6 +42,34 @@ impl Path {
             &txn.failure
         }
     }
+
+    /// Calls [`read_kept`] for each put on this path.
+    pub(super) fn read_kept(&self, shared: &Shared, txn: &Txn) -> Result<(), revision_log::Error> {
+        let mut nested = self.nested.iter();
+        self.branch(txn).iter().try_for_each(|op| match op {
+            TxnOp::Put(put) => read_kept(shared, put),
+            TxnOp::Txn(txn) => nested
+                .next()
+                .map_or(Ok(()), |path| path.read_kept(shared, txn)),
+            TxnOp::Range(_) | TxnOp::DeleteRange(_) | TxnOp::Empty => Ok(()),
+        })
+    }
+}
+
+/// Reads the record whose value or lease a put keeps, so that damage is found before any write.
+pub(super) fn read_kept(shared: &Shared, put: &Put) -> Result<(), revision_log::Error> {
+    if !put.ignore_value && !put.ignore_lease {
+        return Ok(());
+    }
+    let pin = shared.log.pin();
+    let state = shared.state.read();
+    let version = state
+        .index
+        .get(&put.key)
+        .and_then(|it| View::Own.of(it))
+        .copied();
+    drop(state);
+    version.map_or(Ok(()), |it| range::read(&pin, &it).map(drop))
 }
 
 /// Chooses the branches by evaluating the compares in `view`, including nested ones on that path.

@@ -32,6 +32,19 @@ pub struct Handle {
 }
 
 impl Handle {
+    /// Returns the known damage to this member's stored data.
+    pub fn damage(&self) -> Option<Arc<crate::Damage>> {
+        // The member publishes its report at its next tick.
+        self.shared.damage.load_full().or_else(|| {
+            let damage = self.shared.reader.load().as_ref()?.damage()?;
+            let report = format!("{damage}. If no member has an intact copy, restore a backup");
+            Some(Arc::new(crate::Damage {
+                report,
+                fails_probes: true,
+            }))
+        })
+    }
+
     /// The value of [`Handle::ticks`] after the disk timeout has stopped the member.
     pub const DISK_HAS_HUNG: u64 = u64::MAX;
 

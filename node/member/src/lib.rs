@@ -61,6 +61,6 @@ pub use quorate_base::feature_level::FeatureLevel;
 pub use quorate_kv::Member;
 pub use serving::{Clients, Serving};
 pub use types::{
-    AdminError, Bootstrap, CatchUp, Handover, Join, MemberStatus, MembershipView, Origin, Phase,
-    Recover, RequestError, Resources, Role, Versions,
+    AdminError, Bootstrap, CatchUp, Damage, Handover, Join, MemberStatus, MembershipView, Origin,
+    Phase, Recover, RequestError, Resources, Role, Versions,
 };

@@ -57,9 +57,9 @@ pub enum RequestError {
     /// The member was removed from the cluster. A write may still have been applied.
     #[error("this member was removed from its cluster")]
     Removed,
-    /// The member is recovering lost data from the leader; see [`Phase::Repairing`].
+    /// The member is recovering lost data; see [`Phase::Repairing`].
     #[error(
-        "this member has lost data and is being repaired from the leader. Use another endpoint, or \
+        "this member has lost data and is being repaired. Use another endpoint, or \
          try again later"
     )]
     Repairing,
@@ -458,4 +458,13 @@ pub struct CanStop {
     pub allowed: bool,
     /// A human-readable reason why the member must not stop. It is empty if `allowed` is true.
     pub reason: String,
+}
+
+/// The known damage to a member's stored data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// What is missing, what each peer has answered, and the remedy.
+    pub report: String,
+    /// Whether the member should be reported as unhealthy, so that clients use another one.
+    pub fails_probes: bool,
 }

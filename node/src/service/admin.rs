@@ -174,6 +174,14 @@ impl Service {
         member.cluster_uuid == Some(cluster_uuid) && member.member_id == member_id
     }
 
+    /// Describes the damage to this member's stored data. It is empty if none is known.
+    pub fn damage_report(&self) -> String {
+        self.handle
+            .damage()
+            .map(|it| it.report.clone())
+            .unwrap_or_default()
+    }
+
     /// Returns a readable reason why this member is not serving normally. It is empty if the member
     /// is healthy, or if the node is not a member.
     pub fn trouble(&self) -> String {

@@ -308,6 +308,14 @@ impl Service {
     pub(super) fn phase_error(&self, member: &MemberStatus) -> Status {
         match member.phase {
             Phase::Unjoined if self.config.starts_from_flags => errors::STILL_JOINING,
+            Phase::Repairing => {
+                let mut status = Status::from(RequestError::Repairing);
+                if let Some(damage) = self.handle.damage() {
+                    status.message =
+                        format!("{}. The cause: {}", status.message, damage.report).into();
+                }
+                status
+            }
             _ => self.phase_reason(member).into(),
         }
     }

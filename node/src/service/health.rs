@@ -149,6 +149,8 @@ impl Service {
         } else if serializable {
             // This is used as a liveness probe, and a restart would not help a member to catch up.
             succeeds(self.reader_for_status()).map_err(range_error)
+        } else if let Some(damage) = self.handle.damage().filter(|it| it.fails_probes) {
+            Err(damage.report.clone())
         } else if member.role == Role::Learner {
             self.check_serving().map_err(range_error)
         } else if member.leader == 0 {
@@ -167,18 +169,19 @@ impl Service {
     /// Fails if this member knows of corruption in its WAL, found at startup, or in its revision
     /// log, found by any read since. Unlike in etcd, that does not depend on the `CORRUPT` alarm.
     fn is_intact(&self) -> Result<(), String> {
-        if self.handle.status().phase == Phase::Repairing {
-            return Err(RequestError::Repairing.to_string());
-        }
+        self.is_undamaged()?;
         if self.alarms().iter().any(|it| it.kind == AlarmKind::Corrupt) {
             return Err("alarm activated: CORRUPT".to_owned());
         }
-        match self
-            .handle
-            .reader_for_status()
-            .and_then(|reader| reader.damage())
-        {
-            Some(damage) => Err(damage),
+        Ok(())
+    }
+
+    fn is_undamaged(&self) -> Result<(), String> {
+        match self.handle.damage().filter(|it| it.fails_probes) {
+            Some(damage) => Err(damage.report.clone()),
+            None if self.handle.status().phase == Phase::Repairing => {
+                Err(RequestError::Repairing.to_string())
+            }
             None => Ok(()),
         }
     }

@@ -23,6 +23,7 @@ pub struct Standing {
     pub shortage: Option<Shortage>,
     pub memory: MemoryUse,
     pub alarms: Vec<Alarm>,
+    pub damage: Option<Arc<quorate_member::Damage>>,
     pub inflight_requests: usize,
     /// How far this machine's clock is ahead of the time that the member uses.
     pub clock_skew_ms: i64,
@@ -97,6 +98,11 @@ impl Standing {
         for Alarm { kind, member } in &self.alarms {
             errors.push(format!("memberID:{member} alarm:{}", kind.name()));
         }
+        errors.extend(
+            self.damage
+                .iter()
+                .map(|it| format!("quorate: {}", it.report)),
+        );
         errors.extend(self.shortage.map(|shortage| shortage.to_string()));
         errors
     }
@@ -151,6 +157,7 @@ impl Service {
             shortage: self.shortage(),
             memory: self.memory_use(),
             alarms: self.alarms(),
+            damage: self.handle.damage(),
             inflight_requests: self.admission.inflight().0,
         }
     }

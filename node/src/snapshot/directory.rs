@@ -3,13 +3,15 @@
 use super::error::Error;
 use quorate_backup::restore::Destination;
 use quorate_base::env::real::RealDisk;
-use quorate_kv::{Fatal, Store};
+use quorate_kv::{Fatal, Pruned, Store};
 use quorate_member::{HISTORY_DIR, WAL_DIR};
-use quorate_storage::revision_log::{Error as StorageError, forget_watermark};
+use quorate_storage::revision_log::{Options, Replayable, Scrubbed, forget_watermark};
 use quorate_storage::salvage::Stopped;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+
+const STEP_BYTES: u64 = 1 << 20;
 
 /// The state that was found in a data directory.
 pub struct Salvaged {
@@ -69,18 +71,14 @@ pub fn salvage(
         return Err(lacks_data("it is missing"));
     }
     stopped.copy(HISTORY_DIR, &*to.disk, progress)?;
-    let open = || Store::open(Arc::clone(&to.disk), to.dir, to.options);
-    let (mut store, is_cut_short) = match open() {
-        Err(Fatal::Log(error)) if error.is_damage() => {
-            forget_watermark(&*to.disk, to.dir)?;
-            (
-                open().map_err(|error| unusable(&without_remedy(&error)))?.0,
-                true,
-            )
-        }
-        opened => (opened?.0, false),
-    };
     let wal = RealDisk::new(wal_dir.unwrap_or(dir));
+    let (mut store, is_cut_short) = open_copy(to, |log| {
+        stopped
+            .entries_after(&wal, WAL_DIR, log.sealed)
+            .loss
+            .is_none()
+    })?;
+    verify(&store, &stopped, &wal)?;
     let remainder = stopped.entries_after(&wal, WAL_DIR, store.applied());
     for entry in &remainder.entries {
         store.replay(entry)?;
@@ -90,6 +88,7 @@ pub fn salvage(
     }
     store.end_batch();
     store.log().flush_all()?;
+    rewrite_damaged(&mut store)?;
     let loss = remainder.loss.map(|why| match is_cut_short {
         true => format!("the end of its revision log is lost, and its write-ahead log {why}"),
         false => format!("its write-ahead log {why}"),
@@ -102,12 +101,69 @@ pub fn salvage(
     })
 }
 
+/// Opens the copy as a start would. Also returns whether it lacks data that was synced.
+fn open_copy(
+    to: &Destination,
+    can_replay: impl Fn(&Replayable) -> bool,
+) -> Result<(Store, bool), Error> {
+    let options = Options {
+        repairs: true,
+        ..to.options
+    };
+    let open = || Store::open(Arc::clone(&to.disk), to.dir, options);
+    let error = match open() {
+        Err(Fatal::Log(error)) if error.is_damage() => error,
+        opened => return Ok((opened?.0, false)),
+    };
+    forget_watermark(&*to.disk, to.dir)?;
+    if let Some(log) = Replayable::find(&*to.disk, to.dir).filter(|it| it.repairs(&error)) {
+        // If the WAL is incomplete too, prefer what is left of the active segment.
+        if can_replay(&log) || open().is_err() {
+            log.discard_active(&*to.disk, options.identity, None)?;
+        }
+    }
+    let (store, _) = open().map_err(|error| unusable(&without_remedy(&error)))?;
+    Ok((store, true))
+}
+
+/// Reads every record of the copy, and takes damaged values from the WAL.
+fn verify(store: &Store, stopped: &Stopped<'_>, wal: &RealDisk) -> Result<(), Error> {
+    let mut scrubber = store.log().scrubber();
+    loop {
+        match scrubber.step(STEP_BYTES) {
+            Ok(Scrubbed::Finished) => break,
+            Err(error) if !error.is_corrupt() => return Err(error.into()),
+            Ok(Scrubbed::Read(_)) | Err(_) => {}
+        }
+    }
+    let log = store.log().reader();
+    let values = log.survey_damage().values;
+    if !values.is_empty() {
+        quorate_kv::supply_from_wal(&log, &values, stopped.remnants(wal, WAL_DIR));
+    }
+    Ok(())
+}
+
+/// Rewrites the damaged segments of the copy. Fails if one has lost a value that is still needed.
+fn rewrite_damaged(store: &mut Store) -> Result<(), Error> {
+    let log = store.log().reader();
+    let mut compactor = store.compactor();
+    while let Some(damage) = log.damage() {
+        let has_worked = matches!(compactor.step(STEP_BYTES), Ok(Pruned::Worked));
+        if store.log().awaits_seal() {
+            store.end_batch();
+            store.log().flush_all()?;
+        } else if !has_worked {
+            return Err(unusable(&damage));
+        }
+    }
+    Ok(())
+}
+
 /// Formats an error without the storage engine's remedy, which applies only to a starting member.
 fn without_remedy(error: &Fatal) -> String {
     match error {
-        Fatal::Log(StorageError::Corrupt {
-            path, offset, what, ..
-        }) => format!("{path} is damaged at byte {offset}: {what}"),
+        Fatal::Log(error) => error.without_remedy(),
         other => other.to_string(),
     }
 }

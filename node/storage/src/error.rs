@@ -88,11 +88,10 @@ pub enum Error {
         /// A description of the missing or damaged state.
         why: String,
     },
-    /// Stored data is corrupt. The member rebuilds from a peer's snapshot. A single voter has no
-    /// peer, and must be restored from a backup.
+    /// Stored data is corrupt. A member repairs it if any member has an intact copy.
     #[error(
         "{path} is damaged at byte {offset}: {what}; \
-         rebuild this member from a peer's snapshot or restore a backup"
+         unless a member can repair it from an intact copy, restore a backup"
     )]
     Corrupt {
         /// The file in which the damage was found.
@@ -193,6 +192,16 @@ impl Error {
         move |source| Self::Read {
             path: path.to_owned(),
             source,
+        }
+    }
+
+    /// Returns the message without the remedy for damage, which depends on who has found it.
+    pub fn without_remedy(&self) -> String {
+        match self {
+            Self::Corrupt {
+                path, offset, what, ..
+            } => format!("{path} is damaged at byte {offset}: {what}"),
+            other => other.to_string(),
         }
     }
 

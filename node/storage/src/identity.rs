@@ -143,6 +143,11 @@ pub struct FeatureLevelWriter {
 }
 
 impl FeatureLevelWriter {
+    /// Rewrites a damaged copy of the identity file.
+    pub fn scrub(&self) -> Result<(), Error> {
+        self.file.lock().scrub()
+    }
+
     /// Durably records `level`, unless the recorded feature level is already at least as high.
     pub fn raise(&self, level: FeatureLevel) -> Result<(), Error> {
         let mut file = self.file.lock();

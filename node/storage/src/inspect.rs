@@ -6,7 +6,9 @@
 use super::error::{Error, IoContext};
 use super::identity::{self, Copies, Identity};
 use super::lock;
-use super::recovery::{Place, SlotsFound, SlotsVerdict, Verdict};
+use super::peers::PeersSeen;
+use super::recovery::{Flaw, Place, SlotsFound, SlotsVerdict, Verdict};
+use super::revision_log;
 use super::wal::record::Item;
 use super::wal::segment::{SegmentHeader, Start, file_name, parse_file_name};
 use super::wal::survey::Judged;
@@ -47,7 +49,9 @@ pub struct Report {
     pub salvaged: u64,
     /// The condition of the WAL as a whole, which determines how a start recovers it.
     pub verdict: Verdict,
-    /// The reason why a start would reject the WAL, or `None` if it would open it.
+    /// A description of each file of either log that must be repaired from another copy.
+    pub damaged_files: Vec<String>,
+    /// The reason why a start would reject the directory, whatever other members have.
     pub refused: Option<String>,
 }
 
@@ -118,6 +122,10 @@ pub struct SegmentReport {
 /// [`Error::Io`] if the directory cannot be listed or read. Damage goes into the report instead.
 pub fn inspect(disk: &dyn Disk, dir: &str) -> Result<Report, Error> {
     let _lock = lock::for_reading(disk)?;
+    examine(disk, dir).map(|(report, ..)| report)
+}
+
+fn examine(disk: &dyn Disk, dir: &str) -> Result<(Report, Copies, Found), Error> {
     let copies = Copies::of(&identity::read(disk, OpenMode::ReadOnly)?);
     let member = match &copies {
         Copies::Good(record, _) => identity::member_identity(record),
@@ -130,7 +138,35 @@ pub fn inspect(disk: &dyn Disk, dir: &str) -> Result<Report, Error> {
         }
     };
     let found = load(disk, dir, log_id, member.is_some(), OpenMode::ReadOnly)?;
-    Ok(report(disk.display(""), &copies, member, &found))
+    let mut report = report(disk.display(""), &copies, member, &found);
+    if report.verdict == Verdict::Corrupt {
+        report.damaged_files = found.damage(disk, dir);
+    }
+    Ok((report, copies, found))
+}
+
+/// Like [`inspect`], and also checks the identity, the peer list and every synced byte of the
+/// revision log in `history`.
+pub fn verify(disk: &dyn Disk, dir: &str, history: &str) -> Result<Report, Error> {
+    let _lock = lock::for_reading(disk)?;
+    let (mut report, copies, found) = examine(disk, dir)?;
+    let refused = match &copies {
+        Copies::Good(record, _) => {
+            let is_member = identity::member_identity(record).is_some();
+            let peers = PeersSeen::verify(disk, record.owner, is_member);
+            peers.err().map(|error| error.to_string())
+        }
+        Copies::None | Copies::Bad | Copies::Mixed | Copies::Newer(_) => Some(format!(
+            "its identity is unusable ({})",
+            report.identity.state
+        )),
+    };
+    report.refused = report.refused.or(refused);
+    let base = found.folded.base.unwrap_or_default().last.index;
+    report
+        .damaged_files
+        .extend(revision_log::verify(disk, history, base));
+    Ok(report)
 }
 
 /// Reads the log ID from the segment headers, for a directory without a valid identity.
@@ -188,7 +224,13 @@ fn report(directory: String, copies: &Copies, member: Option<Identity>, found: &
         commit: folded.commit.index.0,
         damaged: folded.damaged.clone(),
         salvaged: folded.salvaged.len() as u64,
-        verdict: found.verdict(),
+        verdict: match found.verdict() {
+            Verdict::Torn if found.survey.segments.last().is_some_and(ends_idle) => {
+                Verdict::CleanEnd
+            }
+            verdict => verdict,
+        },
+        damaged_files: Vec::new(),
         refused,
     }
 }
@@ -234,6 +276,15 @@ fn vote_report(found: &Found) -> VoteReport {
     }
 }
 
+/// Returns whether only the old content of a recycled file follows the mark of an idle log.
+fn ends_idle(judged: &Judged) -> bool {
+    let scan = &judged.scan;
+    judged.verdict() == Verdict::Torn
+        && scan.flaw == Some(Flaw::Unreadable)
+        && scan.later.is_empty()
+        && matches!(scan.items.last(), Some(Item::Mark { .. }))
+}
+
 fn segment_report(judged: &Judged) -> SegmentReport {
     let scan = &judged.scan;
     let entries = || {
@@ -257,7 +308,10 @@ fn segment_report(judged: &Judged) -> SegmentReport {
         last: entries().next_back().map(|index: LogIndex| index.0),
         end: scan.end,
         place: judged.place,
-        judged: judged.row.map_or("sealed", |row| row.label),
+        judged: match ends_idle(judged) {
+            true => "clean end",
+            false => judged.row.map_or("sealed", |row| row.label),
+        },
     }
 }
 
@@ -292,7 +346,11 @@ impl fmt::Display for Report {
             "vote         term {}, vote {} ({})",
             or_dash(self.vote.term),
             or_dash(self.vote.vote.as_ref()),
-            self.vote.judged,
+            match self.vote.slots {
+                SlotsFound::OneBad if self.refused.is_none() =>
+                    "one copy is damaged, and a start rewrites it",
+                _ => self.vote.judged,
+            },
         )?;
         let copy = or_dash(self.watermark_copy.as_ref());
         writeln!(
@@ -330,12 +388,24 @@ impl fmt::Display for Report {
             writeln!(f, "{leftover:<14} released; the file will be reused")?;
         }
         writeln!(f)?;
+        self.write_verdict(f)
+    }
+}
+
+impl Report {
+    fn write_verdict(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for range in &self.damaged {
             let to = or_dash(range.to);
             writeln!(f, "in doubt     indexes {} to {to}", range.from)?;
         }
+        for damage in &self.damaged_files {
+            writeln!(f, "damaged      {damage}")?;
+        }
         if let Some(why) = &self.refused {
             return writeln!(f, "verdict      the member cannot start: {why}");
+        }
+        if self.verdict != Verdict::Corrupt && !self.damaged_files.is_empty() {
+            return writeln!(f, "verdict      the revision log is damaged");
         }
         writeln!(f, "verdict      {}", self.verdict)
     }
@@ -393,7 +463,7 @@ synced to    00000001+0x10a8 (watermark file: 00000001+0x10a8)
 log          3 entries from 0/0 to 2/3, commit 0 seen
 
 SEGMENT             BYTES START       RECORDS  LATER      FIRST       LAST        END  RESULT
-00000001.wal        16384 continues         5      0          1          3     0x2030  clean end
+00000001.wal        16384 continues         5      0          1          3     0x2040  clean end
 
 verdict      clean end
 ";

@@ -20,7 +20,7 @@
 //! that in three ways:
 //!
 //! - [`recovery`] distinguishes a torn write, which was never acknowledged and is truncated, from
-//!   damage to synced data, which must be repaired from the leader.
+//!   damage to synced data, which must be repaired from another copy.
 //! - [`peers`] detects a peer whose disk was wiped, swapped or rolled back (W7).
 //! - A failed write or sync stops the process, because the state of the disk is then unknown (W6).
 //!

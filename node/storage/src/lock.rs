@@ -42,6 +42,12 @@ fn taken(disk: &dyn Disk, is_reader: bool) -> Result<Box<dyn File>, Error> {
     if !is_reader && file.try_lock().context("lock", shown)? {
         return Ok(file);
     }
+    // A directory can be opened for reading, but no member can lock it.
+    file.read_at(&mut [0], 0)
+        .or_else(|error| match error.kind() {
+            std::io::ErrorKind::IsADirectory => Err(Error::io("read", shown(), error)),
+            _ => Ok(0),
+        })?;
     let has_no_writer = file.try_lock_shared().context("lock", shown)?;
     if is_reader && has_no_writer {
         return Ok(file);

@@ -132,15 +132,8 @@ impl PeersSeen {
         directory_id: [u8; 16],
         must_exist: bool,
     ) -> Result<Self, Error> {
-        let refused = |what: &str| Error::Foreign {
-            path: disk.display(""),
-            found: format!("has {what} list of known peers ({PEERS_FILE:?})"),
-            remedy: "Replace this member with a new one that has an empty directory. \
-                     Alternatively, if you are sure that no peer's disk has been wiped, swapped or \
-                     restored from a copy, write the word \"none\" to that file to reset the list.",
-        };
         let mode = OpenMode::Existing;
-        let found = Found::read(&*disk, PEERS_FILE, Some(directory_id), mode).map_err(misplaced)?;
+        let found = Self::read(&*disk, directory_id, must_exist, mode)?;
         if let Some(mut file) = Twin::adopt(Arc::clone(&disk), PEERS_FILE, &found) {
             return match file.mend() {
                 // If the disk is too full to repair one copy of the list, rely on the other copy.
@@ -148,7 +141,32 @@ impl PeersSeen {
                 mended => mended.map(|()| Self { file }),
             };
         }
-        let text = twin::read(&*disk, PEERS_FILE, mode)?;
+        let mut file = Twin::new(disk, PEERS_FILE, directory_id, Kept::default());
+        if !found.is_missing() {
+            file.mend()?;
+        }
+        Ok(Self { file })
+    }
+
+    /// Reads the list, and fails if a start must reject it.
+    fn read(
+        disk: &dyn Disk,
+        directory_id: [u8; 16],
+        must_exist: bool,
+        mode: OpenMode,
+    ) -> Result<Found<Kept>, Error> {
+        let refused = |what: &str| Error::Foreign {
+            path: disk.display(""),
+            found: format!("has {what} list of known peers ({PEERS_FILE:?})"),
+            remedy: "Replace this member with a new one that has an empty directory. \
+                     Alternatively, if you are sure that no peer's disk has been wiped, swapped or \
+                     restored from a copy, write the word \"none\" to that file to reset the list.",
+        };
+        let found = Found::read(disk, PEERS_FILE, Some(directory_id), mode).map_err(misplaced)?;
+        if found.newest().is_some() {
+            return Ok(found);
+        }
+        let text = twin::read(disk, PEERS_FILE, mode)?;
         let is_told_none = text.is_some_and(|text| text.trim_ascii() == NONE_SEEN);
         if found.is_missing() && must_exist {
             return Err(refused("lost its"));
@@ -156,11 +174,21 @@ impl PeersSeen {
         if !found.is_missing() && !is_told_none {
             return Err(refused("a damaged"));
         }
-        let mut file = Twin::new(disk, PEERS_FILE, directory_id, Kept::default());
-        if is_told_none {
-            file.mend()?;
-        }
-        Ok(Self { file })
+        Ok(found)
+    }
+
+    /// Fails as [`PeersSeen::open`] would, without changing anything.
+    pub(crate) fn verify(
+        disk: &dyn Disk,
+        directory_id: [u8; 16],
+        must_exist: bool,
+    ) -> Result<(), Error> {
+        Self::read(disk, directory_id, must_exist, OpenMode::ReadOnly).map(drop)
+    }
+
+    /// Rewrites a damaged copy of the list.
+    pub fn scrub(&mut self) -> Result<(), Error> {
+        self.file.scrub()
     }
 
     /// Durably writes an empty peer list into `dir`, when converting from another format.

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! torn     | valid records ... X ... p ...    p was never synced: truncate at p
-//! corrupt  | valid records ... p ... X ...    synced data was lost: repair from the leader
+//! corrupt  | valid records ... p ... X ...    synced data was lost: repair from a peer
 //! ```
 //!
 //! The second table classifies the two copies of the term and vote. Each case has one row, with a
@@ -80,7 +80,7 @@ impl fmt::Display for Verdict {
             Self::CleanEnd => "clean end",
             Self::Torn => "torn end: the unsynced tail will be truncated at the next start",
             Self::Corrupt => {
-                "corrupt: the member will repair its log from the leader, or exit if it is the \
+                "corrupt: the member will repair its log from a peer, or exit if it is the \
                  only voter"
             }
         })

@@ -9,9 +9,9 @@ use crate::identity::{self, Copies};
 use crate::inspect::log_id_of_segments;
 use crate::lock::{self, Lock};
 use crate::recovery::Verdict;
-use crate::wal::load;
+use crate::wal::{load, remains};
 use quorate_base::env::{Disk, OpenMode, read_full};
-use quorate_raft::{Entry, EntryId};
+use quorate_raft::{Entry, EntryId, Remnant, entries_between};
 
 const COPY_BYTES: usize = 1 << 20;
 
@@ -100,12 +100,36 @@ impl<'d> Stopped<'d> {
         })
     }
 
-    fn read_log(&self, wal: &dyn Disk, dir: &str, applied: EntryId) -> Result<Remainder, Error> {
+    /// Like [`remnants`], for the write-ahead log of this directory.
+    pub fn remnants(&self, wal: &dyn Disk, dir: &str) -> Vec<Remnant> {
+        self.log_id(wal, dir)
+            .map_or(Vec::new(), |id| remnants(wal, dir, id))
+    }
+
+    fn log_id(&self, wal: &dyn Disk, dir: &str) -> Result<[u8; 16], Error> {
         let log_id = match Copies::of(&identity::read(self.disk, OpenMode::ReadOnly)?) {
             Copies::Good(record, _) => record.owner,
             _ => log_id_of_segments(wal, dir)?,
         };
+        Ok(log_id)
+    }
+
+    fn read_log(&self, wal: &dyn Disk, dir: &str, applied: EntryId) -> Result<Remainder, Error> {
+        let log_id = self.log_id(wal, dir)?;
         let found = load(wal, dir, log_id, true, OpenMode::ReadOnly)?;
+        if found.verdict() == Verdict::Corrupt && found.foreign.is_none() {
+            // The damage loses nothing if it is only in applied entries.
+            let remains = remains::collect(&found.survey);
+            if let Some(entries) = remains
+                .end
+                .and_then(|end| entries_between(remains.remnants, applied, end))
+            {
+                return Ok(Remainder {
+                    entries,
+                    loss: None,
+                });
+            }
+        }
         let base = found.folded.base.as_ref().map(|base| base.last);
         let mut ids = std::iter::once(base.unwrap_or_default())
             .chain(found.folded.entries.iter().map(|entry| entry.id));
@@ -119,11 +143,24 @@ impl<'d> Stopped<'d> {
                 .is_none()
                 .then_some("does not continue the revision log")
         };
+        let lost = found
+            .folded
+            .salvaged
+            .iter()
+            .filter(|it| it.id.index > applied.index)
+            .count();
+        let loss = loss.map(|why| match lost {
+            0 => why.to_owned(),
+            _ => format!("{why}, and {lost} entries after the damage are dropped"),
+        });
         let mut entries = found.folded.entries;
         entries.drain(..first.unwrap_or(entries.len()));
-        Ok(Remainder {
-            entries,
-            loss: loss.map(str::to_owned),
-        })
+        Ok(Remainder { entries, loss })
     }
+}
+
+/// Returns all that the WAL in `dir` has of any entries, even between damaged ones. It may be open.
+pub fn remnants(disk: &dyn Disk, dir: &str, log_id: [u8; 16]) -> Vec<Remnant> {
+    let found = load(disk, dir, log_id, true, OpenMode::ReadOnly);
+    found.map_or(Vec::new(), |found| remains::collect(&found.survey).remnants)
 }

@@ -8,11 +8,12 @@
 //! | Revision log: live data, 50% dead data, two segments never fully compacted | 3 Q/2 + 2 V/256 |
 //! | A snapshot of it, arriving from the leader or held for a follower | 3 Q/2 + 2 V/256 |
 //! | One segment being rewritten and one being copied | 2 V/256 |
+//! | WAL: the entries of the active revision log segment | V/256 |
 //! | One segment that a continuous backup holds | V/256 |
 //! | The reserve | V/16 |
 //!
-//! A quota of a quarter of the volume therefore fits, and leaves an eighth for the file system. On
-//! a large volume, everything except the quota has a fixed size.
+//! A quota of a quarter of the volume therefore fits, and leaves almost an eighth for the file
+//! system. On a large volume, everything except the quota has a fixed size.
 //!
 //! This module must not know what the files contain.
 
@@ -73,7 +74,7 @@ pub fn is_short(space: Space, bytes: u64) -> bool {
 }
 
 /// Returns whether the disk can hold another `bytes` and still has space for small files.
-pub(crate) fn has_room(disk: &dyn Disk, bytes: u64) -> io::Result<bool> {
+pub fn has_room(disk: &dyn Disk, bytes: u64) -> io::Result<bool> {
     Ok(disk.space()?.free_bytes >= ALWAYS_FREE_BYTES.saturating_add(bytes))
 }
 

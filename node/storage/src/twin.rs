@@ -194,6 +194,20 @@ impl<T: Small> Twin<T> {
         }
     }
 
+    /// Reads both copies again, and repairs those that were written and have been damaged since.
+    pub(crate) fn scrub(&mut self) -> Result<(), Error> {
+        let found = Found::<T>::read(&*self.disk, &self.name, None, OpenMode::ReadOnly);
+        let Some(found) = found.ok().filter(|_| self.is_good == [true; 2]) else {
+            return Ok(());
+        };
+        self.is_good = found.0.map(|copy| copy.as_ref() == Ok(&self.current));
+        if self.is_good != [true; 2] {
+            let file = self.disk.display(&self.name);
+            tracing::warn!(file, "a copy of this file is damaged; rewriting it");
+        }
+        self.mend()
+    }
+
     /// Replaces the content. Durable on return. After an error, the disk holds the old or new
     /// content.
     pub(crate) fn write(&mut self, content: T) -> Result<(), Error> {

@@ -30,6 +30,7 @@ mod certificates;
 mod clients;
 mod copies;
 mod copy_adoption;
+pub mod damage;
 mod decision;
 mod delete;
 mod expand;
@@ -184,7 +185,7 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
         let decision = match (rule.decide)(&facts, &mut verdicts) {
             Decision::Act(step) => match facts.postponed(&step) {
                 Some(failed) => beside(&facts, rule, failed),
-                None => Decision::Act(step),
+                None => damage::hold(&facts, &step).map_or(Decision::Act(step), Decision::Wait),
             },
             other => other,
         };

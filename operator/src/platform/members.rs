@@ -336,6 +336,11 @@ async fn identity(mut client: Client) -> Result<Answer, Status> {
     let call = async { client.identity(pb::IdentityRequest {}).await };
     let answer = limited(IDENTITY_TIMEOUT, call).await?;
     let state = state(&answer)?;
+    // Versions before 0.3.0 report only their state.
+    let damage = match answer.damage.as_str() {
+        "" => (answer.state() == pb::State::Repairing).then(|| "a log is damaged".to_owned()),
+        report => Some(report.to_owned()),
+    };
     let directory = Some(answer.directory_id)
         .filter(|id| !id.is_empty())
         .map(DirectoryId);
@@ -371,6 +376,7 @@ async fn identity(mut client: Client) -> Result<Answer, Status> {
             quota_bytes: room.quota,
         }),
         is_disk_stalled: room.disk_stalled,
+        damage,
         shortage: match room.shortage() {
             _ if room.exhausted_memory > 0 => Some(Shortage::Memory {
                 bytes: room.exhausted_memory,

@@ -370,6 +370,9 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(message) = room::shortage(facts, inputs) {
         return finding(Truth::False, Reason::NoSpace, message);
     }
+    if let Some(message) = crate::plan::damage::report(facts, None) {
+        return finding(Truth::False, Reason::DataDamaged, message);
+    }
     if let Some(message) = room::stalled_disks(facts, inputs) {
         return finding(Truth::False, Reason::DiskStalled, message);
     }

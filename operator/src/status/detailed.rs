@@ -96,6 +96,9 @@ fn degraded(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(message) = foreign_member(facts) {
         return finding(Truth::True, Reason::ForeignChange, message);
     }
+    if let Some(message) = crate::plan::damage::report(facts, None) {
+        return finding(Truth::True, Reason::DataDamaged, message);
+    }
     if let Some(message) = evidence::lost_quorum(facts, inputs) {
         return finding(Truth::True, Reason::MemberDown, message);
     }

@@ -3,6 +3,7 @@
 
 mod certificates;
 mod convergence;
+mod damage;
 mod fields;
 mod keyspace_crashes;
 mod keyspaces;

@@ -1,8 +1,9 @@
 //! The steps of the search: what each does, when it is possible, and its commands in a script.
 
 use crate::cluster::Cluster;
+use crate::damage::Loss;
 use crate::show;
-use quorate_raft::{Change, Envelope, LogIndex, MemberId, Repair, RoleKind};
+use quorate_raft::{Change, Envelope, LogIndex, MemberId, RoleKind};
 
 /// An event that could repeat forever, so a scenario has a budget for it.
 #[derive(Clone, Copy)]
@@ -24,6 +25,10 @@ pub enum Event {
     Crash,
     /// The member restarts without any number of its last entries, or without its state machine.
     Damage,
+    /// The member restarts without one entry that has another copy, and knows where its log ended.
+    Rot,
+    /// A member under repair asks its peers for an entry.
+    RepairTick,
     /// A message to the member arrives, and also stays in the network.
     Duplicate,
 }
@@ -46,8 +51,7 @@ pub enum Action {
     Replace { old: MemberId, new: MemberId },
     Trim,
     Crash { keep: usize },
-    LoseEntries { from: LogIndex },
-    LoseState,
+    Lose(Loss),
 }
 
 /// Returns the actions that complete the pending work of member `id`. They need no budget.
@@ -90,15 +94,25 @@ impl Event {
                 only_if(leads, Action::Replace { old, new })
             }
             Self::Trim => vec![Action::Trim],
-            Self::Crash | Self::Damage if member.damaged.is_some() => Vec::new(),
+            Self::Rot | Self::Damage if member.damaged.is_some() => Vec::new(),
             Self::Crash => {
                 Vec::from_iter((0..=member.writes.len()).map(|keep| Action::Crash { keep }))
             }
             Self::Damage => {
                 let indexes = member.disk.entries.iter().map(|entry| entry.id.index);
-                let losses = indexes.map(|from| Action::LoseEntries { from });
-                losses.chain([Action::LoseState]).collect()
+                let losses = indexes.map(|from| Action::Lose(Loss::From(from)));
+                losses.chain([Action::Lose(Loss::State)]).collect()
             }
+            Self::Rot => {
+                let entries = member.disk.entries.iter().map(|entry| entry.id);
+                // The next entry loses its predecessor, so it needs another copy too.
+                let spare = entries.clone().filter(|entry| {
+                    let mut affected = entries.clone().skip_while(|it| it != entry).take(2);
+                    affected.all(|it| cluster.has_other_copy(id, it))
+                });
+                Vec::from_iter(spare.map(|entry| Action::Lose(Loss::Records(1 << entry.index.0))))
+            }
+            Self::RepairTick => only_if(node.is_repairing(), Action::Tick),
             Self::Duplicate => incoming(cluster, id).map(Action::Duplicate).collect(),
         }
     }
@@ -133,13 +147,9 @@ impl Action {
                 cluster.crash(id, keep);
                 cluster.restart(id);
             }
-            Self::LoseEntries { from } => {
+            Self::Lose(loss) => {
                 cluster.crash(id, 0);
-                cluster.start_damaged(id, from, Repair::Log);
-            }
-            Self::LoseState => {
-                cluster.crash(id, 0);
-                cluster.start_damaged(id, LogIndex(0), Repair::State);
+                cluster.start_damaged(id, loss);
             }
         }
     }
@@ -166,8 +176,7 @@ impl Action {
             Self::Replace { old, new } => format!("change {id} voter={new} remove={old}"),
             Self::Trim => format!("trim {id}"),
             Self::Crash { keep } => format!("crash {id} keep={keep}\nrestart {id}"),
-            Self::LoseEntries { from } => format!("crash {id}\ndamage {id} from={from}"),
-            Self::LoseState => format!("crash {id}\ndamage {id} state"),
+            Self::Lose(loss) => format!("crash {id}\ndamage {id} {}", loss.arguments()),
         }
     }
 }

@@ -7,8 +7,7 @@ mod ending;
 mod explore;
 mod scenarios;
 
-use crate::cluster::Cluster;
-use crate::script::Runner;
+use crate::script::play;
 use action::Event;
 use explore::{Budget, Order, Path, State, explore, panics};
 
@@ -18,8 +17,9 @@ struct Scenario {
     /// The script's further commands, which are separated by semicolons. The search varies when
     /// the writes of a held disk complete. Other disks complete theirs at once.
     start: &'static str,
-    /// Each event, the members that it can happen to, and how often it can happen in total.
-    budgets: &'static [(Event, &'static [u64], u8)],
+    /// Each event, the members that it can happen to, and how often it can happen in total. The
+    /// second count applies if `QUORATE_SEARCH` is `large`.
+    budgets: &'static [(Event, &'static [u64], [u8; 2])],
 }
 
 impl Scenario {
@@ -33,11 +33,12 @@ impl Scenario {
     }
 
     fn budgets(&self) -> Vec<Budget> {
+        let is_large = std::env::var("QUORATE_SEARCH").is_ok_and(|size| size == "large");
         let budgets = self.budgets.iter();
-        Vec::from_iter(budgets.map(|&(event, members, count)| Budget {
+        Vec::from_iter(budgets.map(|&(event, members, counts)| Budget {
             event,
             members,
-            count,
+            count: counts[usize::from(is_large)],
         }))
     }
 
@@ -98,12 +99,6 @@ impl Scenario {
             );
         }
     }
-}
-
-fn play(script: &str) -> Cluster {
-    let mut runner = Runner::default();
-    goldenscript::generate(&mut runner, script).unwrap();
-    runner.cluster
 }
 
 /// Returns the rare branches that were reached since the last call, if this build records them.

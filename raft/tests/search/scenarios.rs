@@ -2,8 +2,8 @@
 
 use super::Scenario;
 use super::action::Event::{
-    Campaign, Crash, Damage, Duplicate, ForgetLeader, LeaderTick, Propose, Read, Replace,
-    TransferTo, Trim,
+    Campaign, Crash, Damage, Duplicate, ForgetLeader, LeaderTick, Propose, Read, RepairTick,
+    Replace, Rot, TransferTo, Trim,
 };
 
 const ALL: &[u64] = &[1, 2, 3, 4];
@@ -16,7 +16,7 @@ fn elections() {
         start: "campaign 1; settle; propose 1 a b; run-disks; drop; step-down 1; forget-leader 3;
             campaign 2; deliver; deliver; run-disks; deliver; run-disks; deliver; run-disks; drop;
             step-down 2; hold-disk 3",
-        budgets: &[(Campaign, ALL, 1), (Crash, &[3], 1)],
+        budgets: &[(Campaign, ALL, [1, 1]), (Crash, &[3], [1, 2])],
     }
     .search("elections");
 }
@@ -27,7 +27,11 @@ fn single_voter() {
     Scenario {
         cluster: "voters=1 learners=1",
         start: "hold-disk 1; hold-disk 2",
-        budgets: &[(Campaign, &[1], 2), (Propose, ALL, 1), (Crash, ALL, 1)],
+        budgets: &[
+            (Campaign, &[1], [2, 2]),
+            (Propose, ALL, [1, 2]),
+            (Crash, ALL, [1, 2]),
+        ],
     }
     .search("single_voter");
 }
@@ -39,7 +43,7 @@ fn crashes() {
         cluster: "voters=3",
         start: "campaign 1; settle; hold-disk 1; propose 1 a b; drop; forget-leader 3; campaign 2;
             deliver to=3; deliver to=2; run-disks; deliver to=3; run-disks; drop to=1; deliver",
-        budgets: &[(Propose, &[2], 1), (Crash, ALL, 1)],
+        budgets: &[(Propose, &[2], [1, 1]), (Crash, ALL, [1, 2])],
     }
     .search("crashes");
 }
@@ -51,7 +55,7 @@ fn inherited_entries() {
         cluster: "voters=3",
         start: "campaign 1; settle; propose 1 a b; run-disks; drop; step-down 1; campaign 1;
             deliver; deliver; run-disks; deliver; run-disks; deliver",
-        budgets: &[(Duplicate, ALL, 1)],
+        budgets: &[(Duplicate, ALL, [1, 2])],
     }
     .search("inherited_entries");
 }
@@ -62,15 +66,17 @@ fn joint_change() {
     Scenario {
         cluster: "voters=3 learners=1",
         start: "campaign 1; settle; crash 3",
-        budgets: &[(Replace { old: 3, new: 4 }, ALL, 1), (Crash, &[1], 1)],
+        budgets: &[
+            (Replace { old: 3, new: 4 }, ALL, [1, 1]),
+            (Crash, &[1], [1, 2]),
+        ],
     }
     .search("joint_change");
 }
 
-/// Member 2 is elected without the leader's membership change, and then stays down. The search must
-/// report this known dead end, which `docs/internals/raft-search.md` explains.
+/// Member 2 is elected without the leader's membership change, and then stays down. The learner
+/// can have the newest log.
 #[test]
-#[should_panic(expected = "crash 2\nrecover")]
 fn interrupted_promotion() {
     Scenario {
         cluster: "voters=3 learners=1",
@@ -88,7 +94,7 @@ fn receipts() {
     Scenario {
         cluster: "voters=3",
         start: "campaign 1; settle; hold-disk 2; hold-disk 3; receipts 2; receipts 3",
-        budgets: &[(Propose, ALL, 1), (Crash, ALL, 1)],
+        budgets: &[(Propose, ALL, [1, 1]), (Crash, ALL, [1, 2])],
     }
     .search("receipts");
 }
@@ -99,7 +105,11 @@ fn reads() {
     Scenario {
         cluster: "voters=3",
         start: "campaign 1; settle; propose 1 a; deliver; run-disks; deliver; drop",
-        budgets: &[(ForgetLeader, &[3], 1), (Read, ALL, 1), (Campaign, &[2], 1)],
+        budgets: &[
+            (ForgetLeader, &[3], [1, 1]),
+            (Read, ALL, [1, 2]),
+            (Campaign, &[2], [1, 1]),
+        ],
     }
     .search("reads");
 }
@@ -110,7 +120,7 @@ fn reads_of_four() {
     Scenario {
         cluster: "voters=4",
         start: "campaign 1; settle",
-        budgets: &[(Read, &[1, 2], 1), (LeaderTick, ALL, 1)],
+        budgets: &[(Read, &[1, 2], [1, 2]), (LeaderTick, ALL, [1, 1])],
     }
     .search("reads_of_four");
 }
@@ -122,7 +132,7 @@ fn joint_reads() {
         cluster: "voters=3 learners=1",
         start: "campaign 1; settle; change 1 voter=4 remove=3; deliver to=4; run-disks; drop;
             partition 1 4 from 2 3; forget-leader 3; campaign 2; settle; heal",
-        budgets: &[(Read, &[1, 4], 2)],
+        budgets: &[(Read, &[1, 4], [2, 3])],
     }
     .search("joint_reads");
 }
@@ -133,7 +143,7 @@ fn transfer() {
     Scenario {
         cluster: "voters=3",
         start: "campaign 1; settle; propose 1 a; delay to=2; settle; release",
-        budgets: &[(TransferTo(2), ALL, 1), (Read, ALL, 1)],
+        budgets: &[(TransferTo(2), ALL, [1, 1]), (Read, ALL, [1, 2])],
     }
     .search("transfer");
 }
@@ -145,7 +155,11 @@ fn catching_up() {
         cluster: "voters=3 window=1",
         start: "campaign 1; settle; partition 1 from 2 3; propose 1 a b c; forget-leader 3;
             campaign 2; settle; heal",
-        budgets: &[(Trim, &[2], 1), (Propose, &[2], 1), (LeaderTick, &[2], 1)],
+        budgets: &[
+            (Trim, &[2], [1, 2]),
+            (Propose, &[2], [1, 1]),
+            (LeaderTick, &[2], [1, 1]),
+        ],
     }
     .search("catching_up");
 }
@@ -156,7 +170,147 @@ fn repair() {
     Scenario {
         cluster: "voters=3",
         start: "campaign 1; settle; propose 1 a; deliver to=2; run-disks",
-        budgets: &[(Damage, ALL, 1)],
+        budgets: &[(Damage, ALL, [1, 1])],
     }
     .search("repair");
+}
+
+/// Members 1 and 2 have committed two entries without 3, and each loses one of them.
+#[test]
+fn fetches() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; partition 3 from 1 2; propose 1 a b; settle; heal;
+            forget-leader 3; crash 1; damage 1 record=2",
+        budgets: &[
+            (Rot, &[2], [1, 1]),
+            (RepairTick, ALL, [1, 2]),
+            (Campaign, &[3], [1, 1]),
+            (Crash, &[1], [0, 1]),
+        ],
+    }
+    .search("fetches");
+}
+
+/// Member 2 loses an entry at whose index member 1 has one of an older term.
+#[test]
+fn fetches_across_terms() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; partition 1 from 2 3; propose 1 a b; forget-leader 3;
+            campaign 2; settle; propose 2 c; settle; heal; step-down 1; forget-leader 3",
+        budgets: &[
+            (Rot, &[2, 3], [2, 2]),
+            (RepairTick, ALL, [1, 1]),
+            (Campaign, &[1], [0, 1]),
+        ],
+    }
+    .search("fetches_across_terms");
+}
+
+/// The leader stays, and has counted the entry that both followers can lose.
+#[test]
+fn damaged_majority() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; propose 1 a; deliver; run-disks",
+        budgets: &[(Rot, &[2, 3], [2, 2]), (Crash, ALL, [0, 2])],
+    }
+    .search("damaged_majority");
+}
+
+/// A heartbeat of the leader's earlier term is still in flight.
+#[test]
+fn reads_after_reelection() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; tick 1 on=1 alone=yes; delay to=3; drop; step-down 1;
+            campaign 1; settle; release; forget-leader 3",
+        budgets: &[(Read, &[1], [1, 1]), (Campaign, &[2], [1, 1])],
+    }
+    .search("reads_after_reelection");
+}
+
+/// Member 2 has the newest log but no state, and the log of the only other member differs from it.
+#[test]
+fn offers() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; propose 1 a b; settle; partition 1 from 2 3; propose 1 c;
+            forget-leader 3; campaign 2; settle; propose 2 d e; settle; heal; step-down 1; crash 3;
+            crash 2; damage 2 state",
+        budgets: &[
+            (Campaign, &[1], [2, 3]),
+            (Duplicate, ALL, [1, 2]),
+            (Crash, ALL, [0, 1]),
+        ],
+    }
+    .search("offers");
+}
+
+/// A voter with a newer log has not adopted the term of a candidate that has passed its pre-vote.
+#[test]
+fn stale_candidate() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; propose 1 a; delay to=2; drop; run-disks; forget-leader 2;
+            campaign 3; deliver; release",
+        budgets: &[(ForgetLeader, ALL, [1, 1]), (Crash, ALL, [1, 2])],
+    }
+    .search("stale_candidate");
+}
+
+/// Member 1 has synced none of its entries, and only it can give the new leader 2 a quorum.
+#[test]
+fn replaced_writes() {
+    Scenario {
+        cluster: "voters=3",
+        start: "campaign 1; settle; hold-disk 1; propose 1 a b c; drop; step-down 1;
+            forget-leader 3; campaign 2; deliver; deliver; run-disks; deliver; run-disks; deliver;
+            crash 3",
+        budgets: &[(Duplicate, &[1], [1, 2]), (Propose, &[2], [1, 2])],
+    }
+    .search("replaced_writes");
+}
+
+/// A new leader is asked for a change before it has committed an entry.
+#[test]
+fn early_change() {
+    Scenario {
+        cluster: "voters=3 learners=1",
+        start: "campaign 1; settle; crash 3; step-down 1; campaign 1; deliver; deliver; run-disks;
+            deliver; run-disks; deliver",
+        budgets: &[
+            (Replace { old: 3, new: 4 }, ALL, [1, 1]),
+            (Crash, &[1], [0, 1]),
+        ],
+    }
+    .search("early_change");
+}
+
+/// Members 1, 4 and 5 are a majority of all voters, but not of the outgoing ones.
+#[test]
+fn joint_election() {
+    Scenario {
+        cluster: "voters=3 learners=2",
+        start: "campaign 1; settle; partition 1 4 5 from 2 3; change 1 voter=4 voter=5 remove=2;
+            settle; step-down 1",
+        budgets: &[(Campaign, ALL, [2, 3]), (Crash, ALL, [1, 1])],
+    }
+    .search("joint_election");
+}
+
+/// The window to member 3 is full of lost appends, which the leader can trim.
+#[test]
+fn lost_window() {
+    Scenario {
+        cluster: "voters=3 window=1",
+        start: "campaign 1; settle; partition 3 from 1 2; propose 1 a b; settle; heal",
+        budgets: &[
+            (Trim, &[1], [1, 2]),
+            (LeaderTick, ALL, [1, 1]),
+            (Propose, ALL, [1, 1]),
+        ],
+    }
+    .search("lost_window");
 }

@@ -478,10 +478,10 @@ impl Machine {
 
     /// Describes the data that the node reports as damaged or under repair.
     pub fn damage(&self) -> Option<String> {
-        if self.phase()? == Phase::Repairing {
-            return Some("the WAL or the revision log".to_owned());
-        }
-        self.reader()?.damage()
+        let report = self.node()?.handle.damage().map(|it| it.report.clone());
+        report
+            .or((self.phase()? == Phase::Repairing)
+                .then(|| "the WAL or the revision log".to_owned()))
     }
 
     fn is_harmed(&self) -> bool {

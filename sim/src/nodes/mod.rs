@@ -44,6 +44,7 @@ mod permissions;
 mod plain_calls;
 mod removal;
 mod revisions;
+mod rot;
 mod tenants;
 mod threads;
 mod traps;
@@ -215,6 +216,10 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
     }
     if world.options.has_space_drill {
         no_space::drill(world)?;
+        heal()?;
+    }
+    if world.options.has_rot_drill {
+        rot::drill(world)?;
         heal()?;
     }
     judge(world)

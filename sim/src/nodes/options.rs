@@ -95,6 +95,8 @@ pub struct Options {
     pub has_availability_drill: bool,
     /// Whether clients write under the `NOSPACE` alarm in the healed cluster.
     pub has_space_drill: bool,
+    /// Whether every voter is damaged at the end of the run.
+    pub has_rot_drill: bool,
     /// Whether peer URLs have host names, and DNS can fail.
     pub has_dns: bool,
     /// Whether the old binary of an upgrade is version 0.2.0 instead of 0.1.0.
@@ -140,6 +142,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
     "availability-drill": has_availability_drill = false;
+    "rot-drill": has_rot_drill = false;
     "space-drill": has_space_drill = false;
     "dns": has_dns = false;
     "clock-drill": has_clock_drill = false;
@@ -258,6 +261,9 @@ impl Options {
         if self.edition >= Edition::NO_SPACE && !self.operator {
             self.has_space_drill = !self.has_moves && tape.chance(300);
         }
+        if self.edition >= Edition::ROT && !self.operator {
+            self.has_rot_drill = !self.has_moves && self.voters >= 3 && tape.chance(500);
+        }
     }
 }
 
@@ -320,6 +326,7 @@ impl Mixture for Options {
             has_clock_drill: false,
             has_availability_drill: false,
             has_space_drill: false,
+            has_rot_drill: false,
             has_dns: false,
             upgrades_from_0_2: false,
             upgrades_ms: 0,

@@ -362,8 +362,19 @@ groups:
           severity: critical
         annotations:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has damaged data on disk.
-          description: The member has been unable to repair its history from the leader for 30 minutes. Requests that need the damaged data fail. Check its log.
+          description: The member has been unable to repair it for 30 minutes. Requests that need the damaged data fail. Its status shows what is missing.
           runbook_url: docs/runbook.md#quoratehistorydamaged
+      - alert: QuorateScrubOverdue
+        expr: |
+          time() - quorate_history_scrub_last_timestamp_seconds{job="quorate-member"} > 2 * 86400
+            and quorate_history_damaged{job="quorate-member"} == 0
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} does not verify its data.
+          description: Its daily scan for damage has not completed. Check its log and its disk.
+          runbook_url: docs/runbook.md#quoratescruboverdue
       - alert: QuorateFilesRunOut
         expr: |
           process_open_fds{job="quorate-member"} / process_max_fds{job="quorate-member"} > 0.8

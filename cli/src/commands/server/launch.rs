@@ -113,7 +113,12 @@ pub fn wal(args: &WalArgs, common: &Common) -> Result<(), Failure> {
         Format::Table | Format::Simple => printer.raw(report.to_string().as_bytes())?,
     }
     match report.refused {
-        None => Ok(()),
+        None if report.damaged_files.is_empty() && report.damaged.is_empty() => Ok(()),
+        None => Err(Failure::DataDirectory(
+            "this directory is damaged. Start its member, which repairs it if there is an intact \
+             copy. Otherwise, restore a backup."
+                .to_owned(),
+        )),
         Some(why) => Err(Failure::DataDirectory(format!(
             "a member cannot start from this directory: {why}"
         ))),

@@ -23,12 +23,13 @@ pub struct WalArgs {
 /// The subcommands of `wal`.
 #[derive(Debug, Subcommand)]
 pub enum WalCommand {
-    /// Summarize the log and check that a member can start from it.
+    /// Summarize the log, and verify all stored data.
     #[command(after_help = "\
 Example:
   quorate wal inspect .quorate/demo/slot-0/volume/data
 
-The directory is not modified. The exit code is 4 if a member cannot start from it.")]
+The directory is not modified. The exit code is 4 if it is damaged, or if a member
+cannot start from it.")]
     Inspect {
         /// The data directory of the member.
         #[arg(value_name = "DIR")]

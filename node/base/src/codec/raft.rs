@@ -5,7 +5,7 @@
 use super::{Codec, DecodeError, Reader, codec};
 use quorate_raft::{
     AppendOutcome, Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Membership, Message,
-    Payload, ReadId, SnapshotMeta, Term,
+    Payload, ReadId, Remnant, SnapshotMeta, Term,
 };
 
 /// The maximum number of member IDs in one membership, summed over its voter and learner sets.
@@ -23,6 +23,7 @@ codec! {
     struct HardState { term, vote }
     struct SnapshotMeta { last, membership_index, membership }
     struct Entry { id, payload }
+    struct Remnant { id, previous, payload }
 
     enum Payload {
         0 = Empty,
@@ -47,6 +48,9 @@ codec! {
         12 = Committed { last },
         13 = Received { outcome },
         14 = UnsyncedReadIndex { read },
+        15 = Fetch { first, last },
+        16 = Fetched { last, remnants },
+        17 = Offer { prev, entries, end },
     }
 
     enum AppendOutcome {

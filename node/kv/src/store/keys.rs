@@ -1,7 +1,7 @@
 //! Applies puts, deletes, transactions and compactions to the store.
 
 use super::{PendingLeap, Stop, Store};
-use crate::command::{Compact, Response};
+use crate::command::{Command, Compact, Response};
 use crate::error::{Error, Fatal};
 use crate::keyspace::{Keyspace, Origins};
 use crate::provenance::Made;
@@ -16,10 +16,12 @@ impl Store {
     pub(super) fn put(
         &mut self,
         put: &Put,
-        made: Made,
+        command: &Command,
         answer: bool,
         keyspace: Option<&Keyspace>,
     ) -> Result<(i64, Response), Stop> {
+        txn::read_kept(&self.shared, put).map_err(Stop::Unreadable)?;
+        let made = self.made(command);
         Check::new(&self.shared, keyspace).put(put)?;
         self.run(made, answer, |run| run.put(put))
     }
@@ -36,12 +38,15 @@ impl Store {
     pub(super) fn txn(
         &mut self,
         txn: &Txn,
-        made: Made,
+        command: &Command,
         answer: bool,
         keyspace: Option<&Keyspace>,
     ) -> Result<(i64, Response), Stop> {
         let origins = Origins::of(keyspace);
-        let path = txn::choose(&self.shared, txn, View::Own, &origins)?;
+        let path = txn::choose(&self.shared, txn, View::Own, &origins).map_err(Stop::Unreadable)?;
+        path.read_kept(&self.shared, txn)
+            .map_err(Stop::Unreadable)?;
+        let made = self.made(command);
         Check::new(&self.shared, keyspace).txn(txn, &path)?;
         self.run(made, answer, |run| {
             run.origins = origins;

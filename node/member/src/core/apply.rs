@@ -14,14 +14,24 @@ pub struct ApplyState {
     term: Term,
     /// Whether applying is paused until the state on disk has caught up.
     paused: bool,
+    /// Whether the next entry needs a value that could not be read since the last tick.
+    lacks_value: bool,
+    /// The last entry that has had to wait for a value.
+    pub waiting: EntryId,
 }
 
 impl ApplyState {
-    pub const fn new(term: Term) -> Self {
+    pub fn new(term: Term) -> Self {
         Self {
             term,
             paused: false,
+            lacks_value: false,
+            waiting: EntryId::default(),
         }
+    }
+
+    pub const fn retry(&mut self) {
+        self.lacks_value = false;
     }
 
     pub const fn term(&self) -> Term {
@@ -44,6 +54,7 @@ impl Core {
         if self.to_apply.is_empty() || self.exchanging || self.pauses() {
             return Ok(false);
         }
+        let before = self.applied();
         let mut answers: Vec<(u64, Applied)> = Vec::new();
         self.store.set_session_time(self.time.session_time());
         for _ in 0..APPLY_BATCH_MAX {
@@ -53,17 +64,20 @@ impl Core {
             let Some(entry) = self.to_apply.pop() else {
                 break;
             };
-            let is_contained = self.is_contained(&entry);
-            let answer = if is_contained {
-                None
-            } else {
-                let answer = self.apply_one(&entry)?;
-                // The simulator compares the logged digests between members.
-                let (index, digest) = (entry.id.index.0, self.store.digest());
-                tracing::trace!(target: "applied", index, digest);
-                self.comparison.note(entry.id.index, digest);
-                answer
+            let answer = match self.apply_one(&entry) {
+                Err(Fatal::UnreadableValue(_)) => {
+                    mark!("history: an entry waits for a value");
+                    self.applying.lacks_value = true;
+                    self.applying.waiting = entry.id;
+                    self.to_apply.put_back(entry);
+                    break;
+                }
+                applied => applied?,
             };
+            // The simulator compares the logged digests between members.
+            let (index, digest) = (entry.id.index.0, self.store.digest());
+            tracing::trace!(target: "applied", index, digest);
+            self.comparison.note(entry.id.index, digest);
             if let Some((_, applied)) = &answer {
                 on_applied(applied.kind, applied.result.is_ok());
             }
@@ -83,6 +97,9 @@ impl Core {
             }
             self.counts.applied += 1;
             self.retention.push(&entry);
+        }
+        if self.applied() == before {
+            return Ok(false);
         }
         // Let the state machine flush up to the durable end of the log. Entries that were applied
         // before their WAL sync may have replaced others, so the old limit may be wrong.
@@ -117,7 +134,7 @@ impl Core {
                 tracing::info!(waiting_bytes, "applying resumed");
             }
         }
-        paused
+        paused || self.applying.lacks_value
     }
 
     pub(super) fn apply_one(

@@ -64,6 +64,12 @@ impl Backlog {
         Some(entry)
     }
 
+    /// Undoes [`Backlog::pop`].
+    pub fn put_back(&mut self, entry: Entry) {
+        self.bytes += payload_bytes(&entry);
+        self.entries.push_front(entry);
+    }
+
     /// Drops the entries up to `last`, because a snapshot contains them.
     pub fn skip_to(&mut self, last: LogIndex) {
         while let Some(entry) = self.entries.front()

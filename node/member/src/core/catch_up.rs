@@ -39,7 +39,8 @@ impl Progress {
         Self {
             access_change: unapplied.map_or(status.last.index, last_change),
             leaderless_ticks: 0,
-            has_had_leader: false,
+            // A damaged log does not show its last access change.
+            has_had_leader: raft.is_repairing(),
         }
     }
 

@@ -14,6 +14,8 @@ pub struct Effects {
     pub snapshots: Vec<SnapshotWanted>,
     /// The snapshots that peers have requested because their revision logs are damaged.
     pub histories: Vec<SnapshotWanted>,
+    /// The requests for values that peers have sent, and their responses to ours.
+    pub values: Vec<(u64, PeerMessage)>,
     /// The entries to read from the WAL. The driver passes them to [`super::Core::loaded`].
     pub loads: Vec<LoadWanted>,
     pub release: Option<Release>,
@@ -32,6 +34,10 @@ pub struct Effects {
 pub struct Release {
     /// A restart does not need the entries up to this index.
     pub up_to: LogIndex,
+    /// The entries after this index are kept nevertheless, to rebuild the active segment.
+    pub sealed: LogIndex,
+    /// The active segment is sealed early if they take this much space.
+    pub held_bytes_max: u64,
     /// No follower will be sent the entries up to this index.
     pub trimmed: LogIndex,
 }
@@ -41,7 +47,6 @@ pub struct Release {
 pub struct Counts {
     /// The number of this node's proposals that are currently pending.
     pub proposals_pending: usize,
-    pub history_damaged: bool,
     pub history_replaced: u64,
     pub applied: usize,
     pub proposed: usize,

@@ -1,31 +1,56 @@
-//! Replaces a damaged revision log while the member keeps running and voting.
+//! Decides how a running member repairs its revision log.
 //!
-//! Everything that the member has acknowledged is in its write-ahead log, which is intact. So the
-//! member serves the data that it can read, rejects requests for the rest, and asks the leader for
-//! a snapshot to replace the revision log.
+//! Everything that the member has acknowledged is in its write-ahead log. So the member keeps
+//! voting, serves the data that it can read, and rejects requests for the rest. The driver fetches
+//! single values from any peer, or rebuilds the active segment. If neither is possible, the member
+//! asks the leader for a snapshot to replace the revision log.
 //!
 //! The member serves no requests during the replacement. The leader therefore sends a snapshot only
 //! if the cluster can spare the member, and to one member at a time. A damaged leader transfers
-//! leadership first. A sole voter has no source for a snapshot.
+//! leadership to an intact member first. A sole voter has no source for a snapshot.
 
 use crate::core::Core;
 use crate::peer::PeerMessage;
 use crate::types::CanStop;
+use quorate_kv::AlarmKind;
 use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted, mark};
+use std::collections::BTreeSet;
 
 /// The initial delay between two snapshot requests, in ms. It doubles up to the maximum.
 const ASK_MS_MIN: u64 = 1_000;
 const ASK_MS_MAX: u64 = 256_000;
+
+/// How many election timeouts a leader waits for a successor, before it steps down for a rebuild.
+const SUCCESSOR_ELECTIONS: u64 = 3;
+
+/// How far the driver has come with the repair.
+#[derive(Clone, Debug, Default)]
+pub struct Mending {
+    /// The number of missing values, and the revisions of the first ones.
+    pub values: usize,
+    pub revisions: BTreeSet<u64>,
+    /// The peers that have none of those values.
+    pub lacking: BTreeSet<u64>,
+    /// Whether the active segment is damaged, and the WAL has its entries.
+    pub can_rebuild: bool,
+    /// Whether the active segment is damaged, and the WAL lacks some of its entries.
+    pub lacks_entries: bool,
+    pub needs_snapshot: bool,
+}
 
 /// The retry state of a member that knows that its revision log is damaged.
 #[derive(Debug)]
 pub struct Healing {
     ask_ms: u64,
     pause_ms: u64,
+    /// Since when this leader has been waiting to rebuild its active segment.
+    rebuild_ms: Option<u64>,
+    pub(super) damage: String,
+    pub(super) progress: Mending,
 }
 
 impl Core {
-    pub fn maybe_heal(&mut self) {
+    pub fn maybe_heal(&mut self, progress: Mending) {
         if self.exchanging {
             return;
         }
@@ -33,32 +58,23 @@ impl Core {
             if self.healing.take().is_some() {
                 mark!("history: replaced while running");
                 self.counts.history_replaced += 1;
-                tracing::info!("replaced the damaged revision log with a snapshot from the leader");
             }
             return;
         };
         let (now_ms, is_alone) = (self.time.ms(), self.is_only_voter());
-        if self.healing.is_none() {
-            if is_alone {
-                tracing::error!(
-                    damage,
-                    "the revision log is damaged, and this member is the only voter, so it cannot \
-                     fetch a copy. Only intact data is served. Restore a backup into an empty data \
-                     directory"
-                );
-            } else {
-                tracing::error!(
-                    damage,
-                    "this member's revision log is damaged; fetching a copy from the leader. \
-                     Intact data is still served"
-                );
-            }
-        }
         let is_repairing = self.is_repairing();
         let healing = self.healing.get_or_insert(Healing {
             ask_ms: now_ms,
             pause_ms: ASK_MS_MIN,
+            rebuild_ms: None,
+            damage: String::new(),
+            progress: Mending::default(),
         });
+        healing.damage = damage;
+        healing.progress = progress;
+        if !healing.progress.needs_snapshot {
+            return;
+        }
         if is_alone || now_ms < healing.ask_ms || is_repairing {
             return;
         }
@@ -66,10 +82,80 @@ impl Core {
         healing.pause_ms = (healing.pause_ms * 2).min(ASK_MS_MAX);
         if self.leads() {
             mark!("history: damaged on the leader");
-            self.hand_over();
+            self.hand_over_to_intact();
         } else {
             self.ask_for_history();
         }
+    }
+
+    pub const fn is_healing(&self) -> bool {
+        self.healing.is_some()
+    }
+
+    /// Returns whether a peer reports that it is under repair, or has a damaged revision log.
+    pub(super) fn is_damaged(&self, peer: u64) -> bool {
+        self.serving_report_of(peer).is_some_and(|it| it.is_damaged)
+    }
+
+    /// Returns whether there are other voters, and each is damaged or unreachable.
+    pub(super) fn are_all_damaged(&self) -> bool {
+        let mut voters = self.raft.membership().all_voters();
+        !self.is_only_voter()
+            && voters.all(|id| !self.connected.contains_key(&id.0) || self.is_damaged(id.0))
+    }
+
+    /// Returns whether neither the WAL nor a snapshot can replace the damaged active segment.
+    pub fn is_rebuild_blocked(&self) -> bool {
+        let progress = self.healing.as_ref().map(|it| &it.progress);
+        progress.is_some_and(|it| it.needs_snapshot && it.lacks_entries) && self.are_all_damaged()
+    }
+
+    /// Returns whether a `CORRUPT` alarm names a peer, whose values may then be wrong.
+    pub(super) fn has_diverged(&self, peer: u64) -> bool {
+        let alarms = self.store().reader().alarms();
+        alarms
+            .iter()
+            .any(|it| it.kind == AlarmKind::Corrupt && it.member == peer)
+    }
+
+    /// Returns the peers that can be asked for values.
+    pub fn value_sources(&self) -> Vec<u64> {
+        let peers = self.connected.keys().copied();
+        peers.filter(|peer| self.speaks(*peer, 7)).collect()
+    }
+
+    fn hand_over_to_intact(&mut self) {
+        let is_idle = self.raft.status().transferring_to.is_none();
+        if is_idle
+            && self
+                .best_successor()
+                .is_some_and(|to| !self.is_damaged(to.0))
+        {
+            self.hand_over();
+        }
+    }
+
+    /// Returns whether the active segment must be rebuilt now. A leader first gives up leadership,
+    /// because it applies nothing during the rebuild.
+    pub fn prepare_rebuild(&mut self) -> bool {
+        let now_ms = self.time.ms();
+        let is_busy = self.exchanging || self.leaving || self.is_repairing();
+        let Some(healing) = self
+            .healing
+            .as_mut()
+            .filter(|it| it.progress.can_rebuild && !is_busy)
+        else {
+            return false;
+        };
+        let waited_ms = now_ms - *healing.rebuild_ms.get_or_insert(now_ms);
+        let can_wait = waited_ms < SUCCESSOR_ELECTIONS * self.config.election_ms;
+        // A member does not vote during the rebuild, so it lets an election finish too.
+        if can_wait && !self.is_only_voter() && (self.leads() || self.raft.leader().is_none()) {
+            self.hand_over_to_intact();
+            return false;
+        }
+        self.raft.step_down(&mut self.out);
+        true
     }
 
     pub fn is_only_voter(&self) -> bool {
@@ -79,7 +165,7 @@ impl Core {
     }
 
     fn ask_for_history(&mut self) {
-        if let Some(leader) = self.raft.leader() {
+        if let Some(leader) = self.raft.leader().filter(|it| !self.is_damaged(it.0)) {
             let at_least = self.log_base();
             self.send(leader.0, PeerMessage::HistoryWanted { at_least });
         }
@@ -110,10 +196,10 @@ impl Core {
     }
 
     /// Returns whether a snapshot that ends at `last` can replace this member's damaged state.
-    /// `last` must be applied here, and the in-memory log must have the entries after it.
+    /// `last` must be committed here, and the in-memory log must have the entries after it.
     pub(super) fn can_replace_history(&self, last: EntryId) -> bool {
         let is_damaged = !self.is_repairing() && self.store().reader().damage().is_some();
         let is_ours = self.raft.term_at(last.index) == Some(last.term);
-        is_damaged && is_ours && last.index <= self.applied().index
+        is_damaged && is_ours && last.index <= self.raft.commit()
     }
 }

@@ -34,7 +34,7 @@ impl Core {
     }
 
     /// Returns the best voter to lead next. It prefers recent contact, then a member that is not
-    /// leaving, then a healthy disk, then the longest log.
+    /// leaving, then a healthy disk, then intact data, then the longest log.
     pub(super) fn best_successor(&self) -> Option<MemberId> {
         let voters = &self.raft.membership().voters;
         let status = self.raft.status();
@@ -49,6 +49,7 @@ impl Core {
                 self.serving_report_of(peer.id.0)
                     .is_none_or(|it| !it.is_leaving),
                 self.has_fit_disk(peer.id.0),
+                !self.is_damaged(peer.id.0),
                 peer.matched,
             )
         })

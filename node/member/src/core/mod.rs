@@ -23,6 +23,7 @@ mod calls;
 mod catch_up;
 mod changes;
 mod comparison;
+mod damage;
 mod disk_health;
 mod duties;
 pub mod effects;
@@ -68,6 +69,7 @@ pub use crate::core::failover::ElectionCause;
 use crate::core::failover::Failover;
 use crate::core::feature_level::FeatureLevels;
 use crate::core::history::Healing;
+pub use crate::core::history::Mending;
 use crate::core::input::Input;
 use crate::core::leader::LeaderTracker;
 use crate::core::leases::Leases;
@@ -269,6 +271,14 @@ impl Core {
         self.time.ms()
     }
 
+    pub fn session_time(&self) -> kv::auth::SessionTime {
+        self.time.session_time()
+    }
+
+    pub const fn is_exchanging(&self) -> bool {
+        self.exchanging
+    }
+
     pub fn store(&self) -> &kv::Store {
         &self.store
     }
@@ -307,7 +317,6 @@ impl Core {
         let counts = std::mem::take(&mut self.counts);
         Counts {
             proposals_pending: self.proposals.len(),
-            history_damaged: self.healing.is_some(),
             ..counts
         }
     }
@@ -319,6 +328,10 @@ impl Core {
                 command,
                 reply,
             } => match self.check_serves(self.is_overloaded()) {
+                // Once committed, such a command would block all later ones.
+                Ok(()) if self.is_healing() && self.store.would_wait(&command) => {
+                    reply.send(Err(RequestError::Repairing));
+                }
                 Ok(()) => {
                     let waiter = Waiter::Client(reply);
                     self.proposals.add(counter, command, waiter, self.time.ms());
@@ -429,6 +442,7 @@ impl Core {
             }
         }
         self.leader.tick();
+        self.applying.retry();
         self.time_flush_wait();
         self.progress.tick(self.raft.leader().is_some());
         self.weigh_refusals();

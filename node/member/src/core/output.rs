@@ -37,6 +37,9 @@ impl Core {
         self.effects.persist.extend(persist);
         self.counts.sent += messages.len() as u64;
         for envelope in messages {
+            if envelope.message.is_leaderless() && !self.speaks(envelope.to.0, 7) {
+                continue;
+            }
             self.effects
                 .send
                 .push((envelope.to.0, PeerMessage::Raft(envelope)));

@@ -58,6 +58,10 @@ impl Core {
             PeerMessage::LeasesReply { call, answers } => self.leases.answered(call, answers),
             PeerMessage::Compare { index, digest } => self.comparison.ask(from, index, digest),
             PeerMessage::Compared { is_equal } => self.compared(from, is_equal),
+            PeerMessage::Values { .. } if self.has_diverged(from) => {}
+            PeerMessage::FetchValues { .. } | PeerMessage::Values { .. } => {
+                self.effects.values.push((from, message))
+            }
             PeerMessage::HistoryWanted { at_least } => self.history_wanted(from, at_least),
         }
     }

@@ -1,16 +1,16 @@
 //! Repairs a running member that has lost part of its log or state.
 //!
-//! During a repair the member does not vote, its responses count toward no quorum ([`Repair`]), and
-//! it serves no requests. The leader sends it entries or a snapshot.
+//! During a repair the member serves no requests, and its responses count toward no commit
+//! ([`Repair`]). Raft decides when the repair is complete, unless the end of the log is lost.
 //!
-//! The repair is complete when an entry that the member proposed since its current start is applied
+//! That repair is complete when an entry that the member proposed since its start is applied
 //! and durable locally. The leader appended that entry after the start, so every entry that the
 //! member ever acknowledged, and that still matters, precedes it.
 //!
 //! [`Repair`]: quorate_raft::Repair
 
 use crate::core::Core;
-use quorate_raft::{Entry, LogIndex, mark};
+use quorate_raft::{LogIndex, mark};
 
 #[derive(Debug, Default)]
 pub struct Repairing {
@@ -28,7 +28,7 @@ impl Core {
     pub(super) fn wants_proof(&self) -> bool {
         self.repair
             .as_ref()
-            .is_some_and(|repair| repair.proof.is_none())
+            .is_some_and(|repair| repair.proof.is_none() && !self.raft.knows_log_end())
     }
 
     /// Records `index` as proof that the repair is complete, if `counter` is the awaited proposal.
@@ -40,31 +40,17 @@ impl Core {
         }
     }
 
-    /// Returns whether the state machine already contains `entry`. This happens during a repair,
-    /// which fetches the log again from an earlier index.
-    ///
-    /// # Panics
-    /// If `entry` differs from the last applied entry at the same index, as both are committed.
-    pub(super) fn is_contained(&self, entry: &Entry) -> bool {
-        let applied = self.applied();
-        let contained = self.is_repairing() && entry.id.index <= applied.index;
-        assert!(
-            !contained || entry.id.index < applied.index || entry.id == applied,
-            "entry {} is committed, but the state machine ends at {applied}: this member or the \
-             leader has lost data",
-            entry.id
-        );
-        contained
+    fn is_repair_complete(&self) -> bool {
+        let proof = self.repair.as_ref().and_then(|repair| repair.proof);
+        let reached = self.raft.durable().min(self.applied().index);
+        !self.exchanging && (self.raft.is_restored() || proof.is_some_and(|proof| proof <= reached))
     }
 
     /// Asks the driver to make the end of the repair durable, once there is proof of it.
     pub fn maybe_end_repair(&mut self) {
-        let (durable, applied) = (self.raft.durable(), self.applied().index);
-        if let Some(repair) = &mut self.repair
+        if self.is_repair_complete()
+            && let Some(repair) = &mut self.repair
             && !repair.ending
-            && repair
-                .proof
-                .is_some_and(|proof| proof <= durable.min(applied))
         {
             repair.ending = true;
             self.effects.repaired = true;
@@ -77,12 +63,12 @@ impl Core {
     /// If there is no durable proof. This member would then vote, and leaders would count copies of
     /// entries that it has lost.
     pub fn repair_ended(&mut self) {
-        let proof = self.repair.take().and_then(|repair| repair.proof);
-        let durable = self.raft.durable();
         assert!(
-            proof.is_some_and(|proof| proof <= durable),
-            "a repair ended with the log durable up to {durable} and its proof at {proof:?}"
+            self.is_repair_complete(),
+            "a repair ended early: {:?}",
+            self.repair
         );
+        self.repair = None;
         mark!("repair: ends");
         self.raft.repaired(&mut self.out);
     }

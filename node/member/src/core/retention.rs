@@ -32,6 +32,8 @@ pub struct Retention {
     on_disk: Spans,
     budget: DiskBudget,
     released: Release,
+    /// The space for entries that only a rebuild of the active segment needs, or 0 on a full disk.
+    held_bytes_max: u64,
 }
 
 impl Retention {
@@ -44,6 +46,7 @@ impl Retention {
                 catching_up_bytes: u64::MAX,
             },
             released: Release::default(),
+            held_bytes_max: u64::MAX,
         }
     }
 
@@ -143,10 +146,40 @@ impl Core {
     pub(super) fn maybe_release(&mut self) {
         let release = Release {
             up_to: self.raft.unloaded().min(self.store().log().synced().index),
+            sealed: self.replay_start(),
+            held_bytes_max: self.retention.held_bytes_max,
             trimmed: self.raft.trimmed(),
         };
         if std::mem::replace(&mut self.retention.released, release) != release {
             self.effects.release = Some(release);
+        }
+    }
+
+    /// Returns the last entry that the WAL need not keep for a rebuild of the active segment.
+    pub fn replay_start(&self) -> LogIndex {
+        let log = self.store().log();
+        match self.retention.held_bytes_max == 0 && !self.is_healing() {
+            true => log.synced().index,
+            false => log.sealed(),
+        }
+    }
+
+    /// Seals the active segment if it has the entry at `index`, or if the compactor waits for that.
+    /// On a full disk, the WAL releases the segment's entries instead.
+    pub fn watch_sealing(&mut self, index: LogIndex, is_disk_short: bool) {
+        let log = self.store.log();
+        self.retention.held_bytes_max = if is_disk_short {
+            0
+        } else {
+            log.segment_bytes()
+        };
+        if is_disk_short || self.exchanging {
+            return;
+        }
+        log.seal_through(index);
+        if log.awaits_seal() {
+            mark!("history: sealed early");
+            self.store.end_batch();
         }
     }
 

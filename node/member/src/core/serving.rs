@@ -215,6 +215,7 @@ impl Core {
             is_lagging: facts.lag_ms.is_some_and(|ms| ms >= election_ms),
             is_leaving: facts.is_leaving,
             is_drained: have_left && self.proposals.len() == 0 && self.reads.len() == 0,
+            is_damaged: self.is_healing() || self.is_repairing(),
             removes: self.calls.draining.map_or(0, |(id, _)| id),
         };
         if std::mem::replace(&mut self.serving.own_report, report) != report {

@@ -31,6 +31,9 @@ impl Core {
         term: Term,
         meta: &SnapshotMeta,
     ) -> Result<(), &'static str> {
+        if self.exchanging {
+            return Err("the state is being rebuilt");
+        }
         // A snapshot may replace a damaged state even if it contains no new entries.
         if term == self.raft.term() && self.can_replace_history(meta.last) {
             return Ok(());
@@ -50,6 +53,9 @@ impl Core {
     /// state is ready. Returns the keys, because dropping them is slow.
     pub fn begin_exchange(&mut self) -> impl Send + use<> {
         self.exchanging = true;
+        if let Some(healing) = &mut self.healing {
+            healing.progress = super::Mending::default();
+        }
         self.store.retire()
     }
 

@@ -3,12 +3,14 @@
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::{Thread, spawn};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 #[derive(Default)]
 struct Stop {
     stopped: Mutex<bool>,
     wake: Condvar,
+    has_work: AtomicBool,
 }
 
 /// A running background thread. Dropping it stops the thread after its current step.
@@ -28,10 +30,11 @@ impl BackgroundThread {
         let thread = spawn(name, move || {
             let mut stopped = told.stopped.lock();
             while !*stopped {
+                told.has_work.store(false, Ordering::Release);
                 drop(stopped);
                 let Some(rest) = step() else { return };
                 stopped = told.stopped.lock();
-                if !*stopped {
+                if !*stopped && !told.has_work.load(Ordering::Acquire) {
                     told.wake.wait_for(&mut stopped, rest);
                 }
             }
@@ -40,6 +43,13 @@ impl BackgroundThread {
             stop,
             thread: Some(thread),
         })
+    }
+
+    /// Makes the thread run another step without sleeping.
+    pub fn wake(&self) {
+        let _stopped = self.stop.stopped.lock();
+        self.stop.has_work.store(true, Ordering::Release);
+        self.stop.wake.notify_one();
     }
 }
 

@@ -45,8 +45,9 @@ pub fn start(
             compactor.expire_responses();
             expired_ns = began_ns;
         }
-        let is_urgent =
-            is_urgent(reader.sizes(), shared.volume.space()) || reader.log().is_defragmenting();
+        let is_urgent = is_urgent(reader.sizes(), shared.volume.space())
+            || reader.log().is_defragmenting()
+            || reader.damage().is_some();
         compactor.pause_rewrites(!is_urgent && shared.status.load().resources.awaits_turn);
         let stepped = compactor.step(UNSYNCED_BYTES_MAX);
         let wants_turn = !is_urgent && compactor.has_rewrites();

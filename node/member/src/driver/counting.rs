@@ -2,7 +2,7 @@
 
 use crate::driver::{Driver, Ended};
 use crate::metrics::ApplyOp;
-use quorate_kv::{Fatal, OpKind};
+use quorate_kv::OpKind;
 use std::time::Duration;
 
 impl Driver {
@@ -25,7 +25,7 @@ impl Driver {
             since_ns = now_ns;
         };
         let applied = self.core.apply(&mut on_applied);
-        let more = applied.map_err(|fatal| self.cannot_apply(&fatal))?;
+        let more = applied.map_err(|fatal| Ended::Failed(fatal.to_string()))?;
         self.shared.applied.notify_one();
         let took_ms = (self.shared.clock.monotonic_ns() - began_ns) / 1_000_000;
         if took_ms > self.core.config().slow_apply_ms {
@@ -36,19 +36,6 @@ impl Driver {
             self.metrics.member.slow_apply.inc();
         }
         Ok(more)
-    }
-
-    /// Returns the exit reason for a member that cannot apply an entry. If an entry that was in the
-    /// log at startup needs damaged data, it would fail at every start, so the revision log must be
-    /// rebuilt. After a later entry has failed, a restart may still repair the damage.
-    fn cannot_apply(&self, fatal: &Fatal) -> Ended {
-        let is_damage = matches!(fatal, Fatal::Log(error) if error.is_damage());
-        let comes_again = self.core.applied().index <= self.history.log_found;
-        if is_damage && comes_again && !self.core.is_only_voter() {
-            Ended::HistoryLost(fatal.to_string())
-        } else {
-            Ended::Failed(fatal.to_string())
-        }
     }
 
     /// Records the metrics of one event-loop iteration.
@@ -78,7 +65,6 @@ impl Driver {
             refused.with_label_values(&[why]).inc();
         }
         let storage = &self.metrics.storage;
-        storage.history_damaged.set(counts.history_damaged.into());
         let increments = [
             (&member.leases_expired, counts.leases_expired),
             (&member.proposals_failed, counts.proposals_failed),

@@ -15,9 +15,10 @@ use crate::reply::Reply;
 use quorate_base::env::threads::{Thread, sleep, spawn};
 use quorate_base::env::{Clock, Disk};
 use quorate_base::feature_level::FeatureLevel;
-use quorate_raft::{EntryId, LoadWanted, Persist, SnapshotMeta, mark};
+use quorate_raft::{EntryId, LoadWanted, LogIndex, Persist, SnapshotMeta, mark};
+use quorate_storage::wal::WalScrubber;
 use quorate_storage::{Error, FeatureLevelWriter, PeerAddresses, Wal};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -48,6 +49,10 @@ pub enum DiskJob {
     /// Reply when all earlier jobs are durable.
     Barrier(Reply<()>),
     Release(Release),
+    /// Release the damaged segments, if they have no entry after this index.
+    ReleaseDamaged(LogIndex),
+    /// Rewrite a damaged copy of the vote or the identity.
+    Scrub(FeatureLevelWriter),
     /// Read entries for a follower that lags.
     Load(LoadWanted),
     /// Save the peers' addresses in the data directory with this ID.
@@ -64,6 +69,8 @@ pub struct DiskThread {
     queue: Inbox<DiskJob>,
     /// Whether the log is waiting for free disk space.
     lacks_room: Arc<AtomicBool>,
+    seal_through: Arc<AtomicU64>,
+    pub scrubber: WalScrubber,
     /// `None` after the thread has been joined, or if no thread was spawned.
     thread: Option<Thread>,
 }
@@ -106,12 +113,15 @@ impl DiskThread {
         let disk = Self {
             queue: queue.clone(),
             lacks_room: Arc::clone(&lacks_room),
+            seal_through: Arc::new(wal.base().0.into()),
+            scrubber: wal.scrubber(),
             thread: None,
         };
         let owner = Owner {
             wal,
             queue,
             lacks_room,
+            seal_through: Arc::clone(&disk.seal_through),
             completions,
             clock,
             metrics,
@@ -134,6 +144,16 @@ impl DiskThread {
     /// Returns whether the log is waiting for free disk space, which is not a disk failure.
     pub fn lacks_room(&self) -> bool {
         self.lacks_room.load(Ordering::Relaxed)
+    }
+
+    /// Returns an entry that the WAL has released or wants to release. It should be in a sealed
+    /// segment of the revision log.
+    pub fn seal_through(&self) -> LogIndex {
+        LogIndex(self.seal_through.load(Ordering::Relaxed))
+    }
+
+    pub fn queue(&self) -> Inbox<DiskJob> {
+        self.queue.clone()
     }
 
     /// Waits until all queued writes are durable and the thread has exited. It gives up after
@@ -162,6 +182,7 @@ pub struct Owner {
     wal: Wal,
     pub queue: Inbox<DiskJob>,
     lacks_room: Arc<AtomicBool>,
+    seal_through: Arc<AtomicU64>,
     completions: Arc<Turns>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
@@ -268,9 +289,15 @@ impl Owner {
                     self.flush(&mut batch)?;
                     done.send(());
                 }
-                DiskJob::Release(Release { up_to, trimmed }) => {
-                    self.wal.keep_above(trimmed)?;
-                    self.wal.release(up_to)?;
+                DiskJob::Release(release) => self.release(release)?,
+                DiskJob::ReleaseDamaged(up_to) => match self.wal.release_damaged(up_to) {
+                    // The member asks again at its next tick.
+                    Err(Error::NoSpace { .. }) => {}
+                    needed => self.request_seal(needed?.unwrap_or_default()),
+                },
+                DiskJob::Scrub(identity) => {
+                    self.wal.scrub_vote()?;
+                    identity.scrub()?;
                 }
                 DiskJob::Load(wanted) => {
                     let loaded = Event::Loaded(wanted, self.wal.read(&wanted));
@@ -292,6 +319,29 @@ impl Owner {
             self.wal.note_idle()?;
         }
         Ok(on)
+    }
+
+    fn release(&mut self, release: Release) -> Result<(), Error> {
+        let Release {
+            up_to,
+            sealed,
+            held_bytes_max,
+            trimmed,
+        } = release;
+        let wal = &mut self.wal;
+        wal.keep_above(trimmed)?;
+        wal.release(up_to.min(sealed))?;
+        let held_bytes = wal
+            .releasable_bytes(up_to)
+            .saturating_sub(wal.releasable_bytes(sealed));
+        if held_bytes >= held_bytes_max {
+            self.request_seal(sealed.next());
+        }
+        Ok(())
+    }
+
+    fn request_seal(&self, index: LogIndex) {
+        self.seal_through.fetch_max(index.0, Ordering::Relaxed);
     }
 
     fn flush(&mut self, batch: &mut Vec<Persist>) -> Result<(), Error> {

@@ -10,8 +10,6 @@ pub enum Ended {
     Removed,
     /// Peers know a later incarnation or another directory of this member. It must not participate.
     Stale,
-    /// The state machine repeatedly needs damaged data, so it must be rebuilt.
-    HistoryLost(String),
     /// The data directory turns out to be another member's.
     Swapped(SwappedDirectory),
     /// The process must stop; the text says why and what to do.

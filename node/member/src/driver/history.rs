@@ -8,7 +8,8 @@
 use crate::driver::Driver;
 use crate::driver::turns::Runner;
 use crate::transport::Local;
-use quorate_base::env::{Disk, OpenMode};
+use quorate_base::env::Disk;
+use quorate_base::env::locks::Mutex;
 use quorate_raft::{LogIndex, mark};
 use quorate_storage as storage;
 use quorate_storage::revision_log::Options;
@@ -23,8 +24,8 @@ pub const RESTORE_DIR: &str = "restore";
 pub const REPLACEMENT_DIR: &str = "history.new";
 /// Where a replaced revision log is kept. Further ones get the suffixes `.2`, `.3` and so on.
 const DAMAGED_DIR: &str = "history.damaged";
-/// An empty file that makes a start read every record, and not only the segments' indexes.
-const SUSPECT_FILE: &str = "history.suspect";
+/// Starts the name of a damaged active segment, which is kept until it has been rebuilt.
+pub const DISCARDED_PREFIX: &str = "history.segment.";
 
 /// The location of the revision log, and this member's identity for sending snapshots of it.
 pub struct History {
@@ -37,6 +38,7 @@ pub struct History {
     /// `None` if there are none.
     pub cleanup_at: Option<LogIndex>,
     pub level_writer: storage::FeatureLevelWriter,
+    pub peers: Arc<Mutex<storage::PeersSeen>>,
 }
 
 impl Driver {
@@ -47,7 +49,7 @@ impl Driver {
             return;
         };
         // Deleting is slow, so a thread that serves clients leaves it to the member's own thread.
-        if self.runner != Runner::Owner || self.core.is_repairing() || self.exchange.is_some() {
+        if self.runner != Runner::Owner || self.core.is_repairing() || self.core.is_exchanging() {
             return;
         }
         let store = self.core.store();
@@ -89,10 +91,9 @@ pub fn other_logs(disk: &dyn Disk) -> Result<Vec<String>, storage::Error> {
 
 /// Returns everything that a repair of the revision log has added to the data directory.
 pub fn leftovers(disk: &dyn Disk) -> Result<Vec<String>, storage::Error> {
-    let mut names = other_logs(disk)?;
-    if is_suspect(disk)? {
-        names.push(SUSPECT_FILE.to_owned());
-    }
+    let mut names = disk.list("").map_err(failed("list", disk, ""))?;
+    names.retain(|name| name.starts_with(DISCARDED_PREFIX));
+    names.extend(other_logs(disk)?);
     Ok(names)
 }
 
@@ -121,19 +122,6 @@ pub fn keep_as_damaged(disk: &dyn Disk, dir: &str) -> Result<(), storage::Error>
 fn rename(disk: &dyn Disk, from: &str, to: &str) -> Result<(), storage::Error> {
     let renamed = disk.rename(from, to).and_then(|()| disk.sync_dir(""));
     renamed.map_err(failed("rename", disk, from))
-}
-
-/// Durably records that the revision log has damage which opening it does not find.
-pub fn mark_suspect(disk: &dyn Disk) -> Result<(), storage::Error> {
-    let created = disk.open(SUSPECT_FILE, OpenMode::OpenOrCreate);
-    let synced = created.and_then(|_| disk.sync_dir(""));
-    synced.map_err(failed("create", disk, SUSPECT_FILE))
-}
-
-/// Returns whether [`mark_suspect`] was called since the last completed repair.
-pub fn is_suspect(disk: &dyn Disk) -> Result<bool, storage::Error> {
-    let exists = disk.exists(SUSPECT_FILE);
-    exists.map_err(failed("look for", disk, SUSPECT_FILE))
 }
 
 fn failed(

@@ -22,14 +22,17 @@ pub mod addresses;
 pub mod background;
 mod compaction;
 mod counting;
+mod damage;
 pub mod disk;
 mod ended;
 pub mod event;
 pub mod history;
 pub mod inbox;
+mod mending;
 mod own_time;
 mod pace;
 mod peers;
+mod rebuild;
 pub mod receiving;
 pub mod room;
 mod scrub;
@@ -64,7 +67,8 @@ use crate::reply::Reply;
 use crate::serving::Serving;
 use crate::transport::Transport;
 use crate::types::{CatchUp, MemberStatus, RequestError};
-use quorate_raft::mark;
+use quorate_base::env::locks::Mutex;
+use quorate_raft::{EntryId, mark};
 use quorate_storage::space::released_bytes_max;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -99,6 +103,9 @@ pub struct Driver {
     pub background: Vec<BackgroundThread>,
     /// A snapshot that is being installed.
     exchange: Option<Exchange>,
+    /// The thread that rebuilds the active segment, and the last entry that it replays.
+    rebuild: Option<(EntryId, BackgroundThread)>,
+    mailbox: Arc<Mutex<mending::Mailbox>>,
     pub transfers: Transfers,
     /// The snapshot that was sent last, cached for the next transfer.
     pub kept: Kept,
@@ -151,6 +158,8 @@ impl Driver {
             history,
             background: Vec::new(),
             exchange: None,
+            rebuild: None,
+            mailbox: Arc::default(),
             transfers: Transfers::default(),
             kept: Kept::default(),
             time: OwnTime::new(now_ns, gap_ns_max.max(tick_ns)),
@@ -182,17 +191,8 @@ impl Driver {
             store.log().hold(hold);
         }
         let threads = [
-            compaction::start(
-                store.compactor(),
-                store.reader(),
-                shared,
-                Arc::clone(&metrics),
-            ),
-            scrub::start(
-                store.log().scrubber(),
-                Arc::clone(&self.shared.clock),
-                metrics,
-            ),
+            compaction::start(store.compactor(), store.reader(), shared, metrics),
+            mending::start(self),
         ];
         let threads = threads.into_iter().collect::<std::io::Result<_>>();
         self.background = threads.map_err(|error| {
@@ -262,6 +262,7 @@ impl Driver {
         self.core.maybe_end_repair();
         self.core.update_serving();
         self.carry_out()?;
+        self.maybe_rebuild()?;
         self.delete_old_history();
         self.count(clock_ns);
         self.publish();
@@ -312,18 +313,12 @@ impl Driver {
         self.refresh_connected();
         self.ping();
         self.resume_transfers();
-        self.core.maybe_heal();
+        self.watch_damage()?;
         let space = self.shared.volume.space();
         self.core.watch_retention(DiskBudget {
             usual_bytes: released_bytes_max(space, false),
             catching_up_bytes: released_bytes_max(space, true),
         });
-        if let Some(failure) = self.core.store().log().failure() {
-            mark!("history: stops after an error");
-            return Err(Ended::Failed(format!(
-                "cannot write the revision log to disk; restart the member to repair it: {failure}"
-            )));
-        }
         self.shared.ticks.fetch_add(1, Ordering::Relaxed);
         self.shared.observe_syncs(&self.metrics);
         self.core
@@ -359,6 +354,7 @@ impl Driver {
             send,
             snapshots,
             histories,
+            values,
             loads,
             commit,
             release,
@@ -386,6 +382,10 @@ impl Driver {
                 self.send_snapshot(wanted);
             }
         }
+        if !values.is_empty() {
+            self.mailbox.lock().deliver(values);
+            self.wake_mender();
+        }
         if let Some(commit) = commit {
             self.disk.push(DiskJob::Commit(commit));
         }
@@ -403,17 +403,18 @@ impl Driver {
         Ok(())
     }
 
-    /// Ends a repair. The end is recorded on disk before the member votes or serves again.
+    /// Ends a repair. The end is recorded on disk before the member acknowledges or serves again.
     fn end_repair(&mut self) -> Result<(), Ended> {
         self.on_disk(DiskJob::Repaired)?;
         self.core.repair_ended();
         self.core.collect();
         let reader = self.core.store().reader();
         self.shared.reader.store(Some(Arc::new(reader)));
-        self.history.cleanup_at = self.history.cleanup_at.and(Some(self.core.applied().index));
+        let last = quorate_raft::LogIndex(self.core.status().last);
+        self.history.cleanup_at = self.history.cleanup_at.and(Some(last));
         tracing::info!(
             applied = %self.core.applied(),
-            "repaired: this member votes and acknowledges writes again"
+            "repaired: this member acknowledges writes again"
         );
         Ok(())
     }
@@ -524,11 +525,9 @@ impl Turning for Driver {
         let error = match ended {
             Ended::Removed => RequestError::Removed,
             // Accepted requests have an unknown outcome, even if this member turns out to be stale.
-            Ended::Stopped
-            | Ended::Stale
-            | Ended::HistoryLost(_)
-            | Ended::Swapped(_)
-            | Ended::Failed(_) => RequestError::Stopped,
+            Ended::Stopped | Ended::Stale | Ended::Swapped(_) | Ended::Failed(_) => {
+                RequestError::Stopped
+            }
         };
         // The rest of the shutdown can block on a hung disk.
         self.shared.publish(MemberStatus {
@@ -539,6 +538,7 @@ impl Turning for Driver {
         self.background.clear();
         // Join the snapshot thread before another member can use the directory.
         self.exchange = None;
+        self.rebuild = None;
         self.transport.identify(None);
         if !matches!(ended, Ended::Failed(_)) {
             self.shared.ticks.store(0, Ordering::Relaxed);

@@ -1,52 +1,126 @@
-//! The scrub thread, which slowly rereads the revision log to detect damage.
+//! Slowly rereads everything that a start would read, to find damage while other copies are intact.
 //!
-//! `core/history.rs` decides what to do about damage.
+//! It rewrites a damaged copy of a small file at once. `mending.rs` repairs the revision log, and
+//! the disk thread releases a damaged segment of the write-ahead log.
 
-use crate::driver::background::BackgroundThread;
+use crate::driver::Driver;
+use crate::driver::disk::DiskJob;
+use crate::driver::inbox::Inbox;
 use crate::metrics::Metrics;
 use quorate_base::env::Clock;
+use quorate_base::env::locks::Mutex;
 use quorate_storage::revision_log::{Scrubbed, Scrubber};
+use quorate_storage::wal::WalScrubber;
+use quorate_storage::{FeatureLevelWriter, PeersSeen};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes read per second, a few percent of a slow disk's throughput. 2 GiB take nine minutes.
-const BYTES_PER_S: u64 = 4 << 20;
-const STEP_BYTES: u64 = 1 << 20;
+const STEP_BYTES: u32 = 1 << 20;
+/// The pause after a step. It gives 4 MiB/s, a few percent of a slow disk's throughput.
+const REST: Duration = Duration::from_millis(250);
+/// The pause once there was damage, because a failing disk usually has more.
+const REST_AFTER_DAMAGE: Duration = Duration::from_millis(15);
 /// The delay between the end of a pass and the next one. Stored data degrades slowly.
 const PASS_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// How often an idle scrubber checks for a reported read failure, which starts a pass early.
 const IDLE: Duration = Duration::from_secs(5);
 
-pub fn start(
-    mut scrubber: Scrubber,
+#[derive(Clone, Copy)]
+enum Stage {
+    History,
+    Wal,
+    Resting { until: Duration },
+}
+
+pub struct Scrub {
+    history: Scrubber,
+    wal: WalScrubber,
+    disk_jobs: Inbox<DiskJob>,
+    identity: FeatureLevelWriter,
+    peers: Arc<Mutex<PeersSeen>>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-) -> std::io::Result<BackgroundThread> {
-    let rest = Duration::from_millis(1000 * STEP_BYTES / BYTES_PER_S);
-    let mut next_pass_ns = 0;
-    BackgroundThread::start("scrub", move || {
-        if clock.monotonic_ns() < next_pass_ns && !scrubber.take_suspicion() {
-            return Some(IDLE);
+    stage: Stage,
+    due: Duration,
+    /// Whether any damage was known during the current or the last pass.
+    saw_damage: bool,
+}
+
+impl Scrub {
+    pub fn new(driver: &Driver) -> Self {
+        Self {
+            history: driver.core.store().log().scrubber(),
+            wal: driver.disk.scrubber.clone(),
+            disk_jobs: driver.disk.queue(),
+            identity: driver.history.level_writer.clone(),
+            peers: Arc::clone(&driver.history.peers),
+            clock: Arc::clone(&driver.shared.clock),
+            metrics: Arc::clone(&driver.metrics),
+            stage: Stage::History,
+            due: Duration::ZERO,
+            saw_damage: false,
         }
-        next_pass_ns = 0;
-        match scrubber.step(STEP_BYTES) {
-            Ok(Scrubbed::Read(bytes)) => {
-                metrics.storage.history_scrubbed_bytes.inc_by(bytes);
-                Some(rest)
+    }
+
+    /// Does a step if one is due, and returns the time until the next.
+    pub fn run(&mut self, is_damaged: bool) -> Duration {
+        let now = Duration::from_nanos(self.clock.monotonic_ns());
+        if now >= self.due {
+            let rest = self.step(now, is_damaged || self.wal.damage().is_some());
+            self.due = now + rest;
+        }
+        self.due.saturating_sub(now)
+    }
+
+    fn step(&mut self, now: Duration, is_damaged: bool) -> Duration {
+        match self.stage {
+            // New damage starts a pass, and so does the end of a repair.
+            Stage::Resting { until } => {
+                if now < until && is_damaged == self.saw_damage && !self.history.take_suspicion() {
+                    return IDLE;
+                }
+                self.stage = Stage::History;
+                self.saw_damage = false;
             }
-            Ok(Scrubbed::Finished) => {
-                let pass_ns = u64::try_from(PASS_EVERY.as_nanos()).unwrap_or(u64::MAX);
-                next_pass_ns = clock.monotonic_ns().saturating_add(pass_ns);
-                let now_s = i64::try_from(clock.unix_ms() / 1_000).unwrap_or(i64::MAX);
-                metrics.storage.history_scrub_last.set(now_s);
-                Some(IDLE)
-            }
-            // The entire revision log will be replaced, so there is no need to read the rest.
-            Err(error) if error.is_corrupt() => None,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the revision log to verify it; will retry");
-                Some(IDLE)
+            Stage::History => match self.history.step(STEP_BYTES.into()) {
+                Ok(Scrubbed::Read(bytes)) => {
+                    self.metrics.storage.history_scrubbed_bytes.inc_by(bytes)
+                }
+                Ok(Scrubbed::Finished) => self.stage = Stage::Wal,
+                Err(error) if error.is_corrupt() => self.saw_damage = true,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read the revision log to verify it; will retry");
+                    return IDLE;
+                }
+            },
+            Stage::Wal => {
+                if self.wal.step(STEP_BYTES) == Scrubbed::Finished {
+                    self.finish(self.saw_damage || is_damaged);
+                    self.stage = Stage::Resting {
+                        until: now + PASS_EVERY,
+                    };
+                }
             }
         }
-    })
+        self.saw_damage |= is_damaged;
+        if self.saw_damage {
+            REST_AFTER_DAMAGE
+        } else {
+            REST
+        }
+    }
+
+    fn finish(&self, saw_damage: bool) {
+        // The push fails only if the member is shutting down.
+        let _ = self
+            .disk_jobs
+            .push_always(DiskJob::Scrub(self.identity.clone()));
+        let peers = self.peers.lock().scrub();
+        if let Err(error) = peers {
+            tracing::warn!(%error, "cannot repair the list of known peers");
+        } else if !saw_damage {
+            let now_s = i64::try_from(self.clock.unix_ms() / 1_000).unwrap_or(i64::MAX);
+            self.metrics.storage.history_scrub_last.set(now_s);
+        }
+    }
 }

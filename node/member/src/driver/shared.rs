@@ -59,6 +59,7 @@ pub struct Shared {
     pub installed: ArcSwap<Verified>,
     /// Whether the member runs on an empty revision log until a snapshot replaces its damaged one.
     pub lacks_state: AtomicBool,
+    pub damage: ArcSwapOption<crate::Damage>,
 }
 
 /// Returns the encoded state of this member's continuous backup.
@@ -85,6 +86,7 @@ impl Shared {
     pub fn close_state(&self) {
         let record = self.reader.load().as_ref().map(|it| it.backup_record());
         self.backup_reports.lock().last_record = record;
+        self.damage.store(None);
         self.reader.store(None);
     }
 

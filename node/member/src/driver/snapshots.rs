@@ -71,7 +71,7 @@ impl Driver {
             // The core gets the result of the existing transfer, and can then request another.
             return;
         }
-        let may_send = self.transfers.has_room() && self.exchange.is_none();
+        let may_send = self.transfers.has_room() && !self.core.is_exchanging();
         let sending = may_send.then(|| self.sending(&wanted));
         let inbox = self.shared.turns.inbox.clone();
         let spawned = sending.flatten().map(|sending| {
@@ -181,14 +181,19 @@ impl Driver {
         Ok(())
     }
 
-    /// Spawns a thread that installs the received state, or reopens the current one if that fails.
-    fn exchange_state(&mut self, snapshot: ReceivedSnapshot) -> Result<Exchange, Ended> {
-        let in_progress = InProgress::begin(&self.metrics.member.snapshot_apply_in_progress);
-        let before = self.core.applied();
+    /// Stops everything that uses the state, and returns its keys, which are slow to drop.
+    pub(super) fn close_state(&mut self) -> impl Send + use<> {
         self.background.clear();
         // The cached outgoing snapshot is deleted with the old state, so no transfer may use it.
         self.kept = Kept::default();
         self.shared.reader.store(None);
+        self.core.begin_exchange()
+    }
+
+    /// Spawns a thread that installs the received state, or reopens the current one if that fails.
+    fn exchange_state(&mut self, snapshot: ReceivedSnapshot) -> Result<Exchange, Ended> {
+        let in_progress = InProgress::begin(&self.metrics.member.snapshot_apply_in_progress);
+        let before = self.core.applied();
         let ReceivedSnapshot {
             from,
             term,
@@ -199,7 +204,7 @@ impl Driver {
         } = snapshot;
         let (disk, options) = (Arc::clone(&self.history.disk), self.history.options);
         let shared = Arc::clone(&self.shared);
-        let mut keys = Some(self.core.begin_exchange());
+        let mut keys = Some(self.close_state());
         let thread = BackgroundThread::start("history", move || {
             // Free the memory of the old keys before the new ones are loaded.
             drop(keys.take()?);
@@ -234,15 +239,17 @@ impl Driver {
     /// Updates the log and the core once the new state is open. Entries that were applied before
     /// stay applied, so that reads never go back in time.
     pub fn state_opened(&mut self, opened: Result<kv::Store, kv::Fatal>) -> Result<(), Ended> {
-        let Some(exchange) = self.exchange.take() else {
-            return Ok(());
+        let exchange = self.exchange.take();
+        let (before, last) = match (&exchange, self.rebuild.take()) {
+            (Some(exchange), _) => (exchange.before, exchange.meta.last),
+            (None, Some((before, _thread))) => (before, before),
+            (None, None) => return Ok(()),
         };
         let max_level = self.core.config().capabilities.max_level;
         let mut store = opened
             .and_then(|mut store| store.support_up_to(max_level).map(|()| store))
             .map_err(|error| Ended::Failed(format!("cannot open the state machine: {error}")))?;
         store.answer_only(self.shared.boot_nonce);
-        let (before, last) = (exchange.before, exchange.meta.last);
         let is_complete = store.applied() == last;
         let caught_up = self.core.exchange_store(store, before, last);
         if !caught_up.map_err(|fatal| Ended::Failed(fatal.to_string()))? {
@@ -255,6 +262,10 @@ impl Driver {
         self.serve_state()?;
         self.core.collect();
         self.carry_out()?;
+        let Some(exchange) = exchange else {
+            self.core.state_replaced(before);
+            return Ok(());
+        };
         if is_complete && self.core.follows_snapshot(&exchange.meta) {
             let base = Box::new(exchange.meta.clone());
             self.on_disk(|told| DiskJob::SaveBase(base, told))?;

@@ -1,10 +1,12 @@
 //! Opens a member's data directory at startup, and either repairs or rejects damaged data.
 //!
 //! This module decides whether lost data can be recovered. If there are other voters, the member is
-//! repaired from the leader. A sole voter exits without changing anything. This module does not
-//! know which bytes are damaged or how entries are transferred.
+//! repaired from them. A sole voter that would need them exits without changing anything. This
+//! module does not know which bytes are damaged or how entries are transferred.
 
-use crate::driver::history::{HISTORY_DIR, REPLACEMENT_DIR, keep_as_damaged, replace_history};
+use crate::driver::history::{
+    DISCARDED_PREFIX, HISTORY_DIR, REPLACEMENT_DIR, keep_as_damaged, replace_history,
+};
 use crate::driver::receiving::decode_meta;
 use crate::lifecycle::epoch;
 use crate::lifecycle::error::LifecycleError;
@@ -13,7 +15,7 @@ use crate::lifecycle::history::{Candidates, Found, LogStart};
 use quorate_base::env::Disk;
 use quorate_kv as kv;
 use quorate_raft::{
-    Entry, EntryId, LogIndex, MemberId, Payload, Repair, Restored, SnapshotMeta, mark,
+    Entry, EntryId, LogIndex, MemberId, Membership, Payload, Repair, Restored, SnapshotMeta, mark,
 };
 use quorate_storage::revision_log::{Installed, Opened, Options};
 use quorate_storage::{Examined, Identity, Recovered, Verdict, Wal, WalOptions};
@@ -52,6 +54,7 @@ impl Directory {
         let identity = u64::from_le_bytes(first) ^ self.identity.incarnation.rotate_left(48);
         Options {
             identity,
+            repairs: true,
             ..Options::default()
         }
     }
@@ -79,6 +82,9 @@ impl Directory {
         if let Some(installed) = &opened.installed {
             follow_snapshot(wal, &mut recovered, installed)?;
         }
+        if recovered.verdict == Verdict::Corrupt {
+            skip_applied(wal, &mut recovered, &store)?;
+        }
         if self.identity.recovering {
             epoch::begin_epoch(&self.identity, wal, &mut recovered)?;
         }
@@ -95,8 +101,8 @@ impl Directory {
         }
         tracing::error!(
             damage,
-            "this member's write-ahead log is damaged; it will not vote or acknowledge writes \
-             until the leader has resent the missing entries"
+            "this member's write-ahead log is damaged; it will not acknowledge writes until it \
+             has recovered the missing entries"
         );
         Ok(())
     }
@@ -134,6 +140,21 @@ impl Directory {
                     "found an intact revision log from an unfinished repair; using it"
                 );
                 replace_history(&**disk, &dir)?;
+            }
+            Found::Replayable(log, damage) => {
+                tracing::error!(
+                    damage,
+                    "the active segment of this member's revision log is damaged; rebuilding it \
+                     from the write-ahead log. The damaged file is kept until that is complete"
+                );
+                log.discard_active(&**disk, options.identity, Some(DISCARDED_PREFIX))?;
+                // The sealed segments have not been checked against this member yet.
+                return match candidates.find()? {
+                    Found::Current(store, opened) => Ok((*store, opened, false)),
+                    _ => Err(LifecycleError::Failed(format!(
+                        "cannot rebuild the revision log ({damage}); restart the member to examine it again"
+                    ))),
+                };
             }
             Found::Damage(damage) if candidates.start == LogStart::First => {
                 mark!("history: rebuilt from the log");
@@ -228,19 +249,51 @@ pub fn follow_snapshot(
             "cannot decode the log position of the installed snapshot".to_owned(),
         )
     })?;
+    let has_moved = start_after(wal, recovered, meta)?;
+    mark!("snapshot: an installation was interrupted", has_moved);
+    Ok(())
+}
+
+/// Makes a damaged log start after the state's last entry, if the damage is before that entry.
+fn skip_applied(
+    wal: &mut Wal,
+    recovered: &mut Recovered,
+    store: &kv::Store,
+) -> Result<(), LifecycleError> {
+    let members = store.reader().members();
+    let learners = members.members.values().filter(|member| member.learner);
+    let meta = SnapshotMeta {
+        last: store.applied(),
+        // Members change one voter at a time, so the membership is never joint.
+        membership: Membership {
+            learners: learners.map(|member| MemberId(member.id)).collect(),
+            ..Membership::of_voters(voters_of(&members))
+        },
+        membership_index: store.membership_index(),
+    };
+    let has_moved = start_after(wal, recovered, meta)?;
+    mark!("repair: the state covers damaged entries", has_moved);
+    Ok(())
+}
+
+/// Resets the log to `meta`, unless it has reached that entry. Returns whether it has changed.
+fn start_after(
+    wal: &mut Wal,
+    recovered: &mut Recovered,
+    meta: SnapshotMeta,
+) -> Result<bool, LifecycleError> {
     let base = recovered
         .base
         .as_ref()
         .map_or(LogIndex(0), |base| base.last.index);
     let held = recovered.entries.iter().any(|entry| entry.id == meta.last);
     if meta.last.index <= base || held {
-        return Ok(());
+        return Ok(false);
     }
-    mark!("snapshot: an installation was interrupted");
     wal.save_base(&meta)?;
     recovered.entries.clear();
     recovered.base = Some(meta);
-    Ok(())
+    Ok(true)
 }
 
 /// Returns Raft's initial state, given the log and a state machine whose last entry is `applied`.
@@ -251,91 +304,34 @@ pub fn restored(recovered: Recovered, applied: EntryId, state_is_lost: bool) -> 
         entries,
         commit,
         verdict,
+        remains,
         ..
     } = recovered;
     let snapshot: SnapshotMeta = base.unwrap_or_default();
     let base = snapshot.last;
     // A cluster's first entry counts as committed, because all initial members start with it.
-    let mut commit = if entries.is_empty() {
+    let commit = if entries.is_empty() {
         commit.index
     } else {
         commit.index.max(LogIndex(1))
     };
-    let mut applied_index = applied.index;
-    let repair = if state_is_lost {
-        applied_index = base.index;
-        Some(Repair::State)
-    } else if verdict == Verdict::Corrupt {
-        // The lost records may have replaced entries before the damage, so only entries that are
-        // known to be committed are trusted. Those reach up to the log's own commit index, or up to
-        // the state machine's last entry if the log contains it.
-        let confirmed = applied == base || entries.iter().any(|entry| entry.id == applied);
-        if confirmed {
-            mark!("repair: the state confirms the log");
-            commit = commit.max(applied.index);
-        }
-        commit = commit.max(base.index);
-        applied_index = applied.index.min(commit);
-        Some(Repair::Log)
-    } else {
-        None
-    };
+    let is_damaged = verdict == Verdict::Corrupt;
+    let last = entries.last().map_or(base, |entry| entry.id);
+    let repair = (is_damaged || state_is_lost).then_some(Repair {
+        state_is_lost,
+        end: if is_damaged { remains.end } else { Some(last) },
+        remnants: remains.remnants,
+    });
     Restored {
         hard_state,
         snapshot,
         entries,
         commit,
-        applied: applied_index,
+        applied: if state_is_lost {
+            base.index
+        } else {
+            applied.index
+        },
         repair,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_raft::{HardState, Term};
-
-    fn id(term: u64, index: u64) -> EntryId {
-        EntryId {
-            term: Term(term),
-            index: LogIndex(index),
-        }
-    }
-
-    fn damaged(whole: &[EntryId], commit: u64) -> Recovered {
-        let entry = |id: &EntryId| Entry {
-            id: *id,
-            payload: Payload::Empty,
-        };
-        Recovered {
-            hard_state: HardState::default(),
-            base: None,
-            entries: whole.iter().map(entry).collect(),
-            commit: id(1, commit),
-            verdict: Verdict::Corrupt,
-            damaged: Vec::new(),
-            salvaged: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn f10_damaged_wal_restores_only_a_provable_commit_index() {
-        let whole = [id(1, 1), id(1, 2), id(1, 3)];
-        // (commit index in the log, last entry applied) -> (committed, applied) for the core
-        let cases = [
-            ((2, id(1, 2)), (2, 2)),
-            ((1, id(1, 3)), (3, 3)),
-            // The applied entry is not in the remaining log, so entry 3 may have been replaced.
-            ((1, id(2, 3)), (1, 1)),
-            ((2, id(2, 9)), (2, 2)),
-            // The state machine lost its last entries in a crash, so they are applied again.
-            ((3, id(1, 1)), (3, 1)),
-        ];
-        for ((commit, applied), expected) in cases {
-            let restored = restored(damaged(&whole, commit), applied, false);
-            let found = (restored.commit.0, restored.applied.0);
-            assert_eq!(found, expected, "{commit} {applied}");
-            assert_eq!(restored.repair, Some(Repair::Log));
-        }
     }
 }

@@ -94,6 +94,7 @@ mod tests {
             verdict: Verdict::CleanEnd,
             damaged: Vec::new(),
             salvaged: Vec::new(),
+            remains: quorate_storage::wal::Remains::default(),
         }
     }
 

@@ -4,17 +4,14 @@
 //! failed a read may have recovered. This module moves and deletes no log, and does not decide how
 //! to repair one.
 
-use crate::driver::history::{HISTORY_DIR, is_suspect, other_logs};
+use crate::driver::history::{HISTORY_DIR, other_logs};
 use crate::lifecycle::error::LifecycleError;
 use quorate_base::env::Disk;
 use quorate_kv as kv;
 use quorate_raft::LogIndex;
-use quorate_storage::revision_log::{Opened, Options, Scrubbed};
+use quorate_storage::revision_log::{Opened, Options, Replayable};
 use quorate_storage::{Recovered, Verdict};
 use std::sync::Arc;
-
-/// The number of bytes that are verified in one step.
-const VERIFY_BYTES: u64 = 64 << 20;
 
 /// Where the write-ahead log starts, and so which entries the revision log must hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,16 +20,36 @@ pub enum LogStart {
     First,
     /// The entries up to this index are only in the revision log.
     After(LogIndex),
-    /// The log is damaged and records no start. Any entry may be only in the revision log.
-    Unknown,
+    /// The log is damaged and records no start. Any entry may be only in the revision log. The
+    /// index is that of the first entry that is left.
+    Unknown(Option<LogIndex>),
 }
 
 impl LogStart {
     pub fn of(recovered: &Recovered) -> Self {
         match &recovered.base {
             Some(base) => Self::After(base.last.index),
-            None if recovered.verdict == Verdict::Corrupt => Self::Unknown,
+            None if recovered.verdict == Verdict::Corrupt && !recovered.entries.is_empty() => {
+                Self::After(LogIndex(0))
+            }
+            None if recovered.verdict == Verdict::Corrupt => Self::Unknown(
+                recovered
+                    .remains
+                    .remnants
+                    .iter()
+                    .map(|it| it.id.index)
+                    .find(|it| it.0 > 0),
+            ),
             None => Self::First,
+        }
+    }
+
+    /// Returns whether a start should replay the log from `sealed`, and not from an empty state.
+    fn continues(self, sealed: LogIndex) -> bool {
+        match self {
+            Self::First => false,
+            Self::After(base) => base <= sealed,
+            Self::Unknown(first) => sealed.0 > 0 && first.is_some_and(|it| it <= sealed.next()),
         }
     }
 }
@@ -43,6 +60,8 @@ pub enum Found {
     Current(Box<kv::Store>, Opened),
     /// That log is unusable, but the one in this directory is usable. It is closed.
     Other(String),
+    /// Only the active segment of that log is damaged, and the write-ahead log had its entries.
+    Replayable(Box<Replayable>, String),
     /// No log is usable. The text describes the damage to each.
     Damage(String),
 }
@@ -55,22 +74,46 @@ pub struct Candidates<'a> {
     pub start: LogStart,
 }
 
-/// An open revision log, or a description of the reason why it is unusable.
-type Examined = Result<(kv::Store, Opened), String>;
+/// An open revision log, or the reason why it is unusable.
+type Examined = Result<(kv::Store, Opened), Unusable>;
+
+enum Unusable {
+    Damaged(quorate_storage::Error),
+    Unfit(String),
+}
+
+impl Unusable {
+    fn describe(&self) -> String {
+        match self {
+            Self::Damaged(error) => error.without_remedy(),
+            Self::Unfit(why) => why.clone(),
+        }
+    }
+}
 
 impl Candidates<'_> {
     /// Examines the current revision log. If it is unusable, also examines those that an unfinished
     /// repair has left. Version 0.2.0 and earlier moved a log aside before they had a replacement.
     pub fn find(&self) -> Result<Found, LifecycleError> {
-        let mut damage = match self.examine(HISTORY_DIR)? {
+        let current = match self.examine(HISTORY_DIR)? {
             Ok((store, opened)) => return Ok(Found::Current(Box::new(store), opened)),
-            Err(damage) => vec![damage],
+            Err(unusable) => unusable,
         };
+        let mut damage = vec![current.describe()];
         for dir in other_logs(&**self.disk)? {
             match self.examine(&dir)? {
+                // An empty log that was to receive a snapshot replaces nothing.
+                Ok((store, _)) if store.applied().index == LogIndex(0) => {}
                 Ok(_) => return Ok(Found::Other(dir)),
-                Err(other) => damage.push(other),
+                Err(other) => damage.push(other.describe()),
             }
+        }
+        if let Unusable::Damaged(error) = &current
+            && let Some(log) = Replayable::find(&**self.disk, HISTORY_DIR)
+            && log.repairs(error)
+            && self.start.continues(log.sealed.index)
+        {
+            return Ok(Found::Replayable(Box::new(log), current.describe()));
         }
         Ok(Found::Damage(damage.join("; ")))
     }
@@ -80,36 +123,35 @@ impl Candidates<'_> {
         let may_create = dir == HISTORY_DIR && self.start == LogStart::First;
         let manifest = format!("{dir}/MANIFEST");
         if !may_create && !self.disk.exists(&manifest).unwrap_or(false) {
-            return Ok(Err(format!("{} is missing", self.disk.display(&manifest))));
+            return Ok(Err(Unusable::Unfit(format!(
+                "{} is missing",
+                self.disk.display(&manifest)
+            ))));
         }
-        let verifies = is_suspect(&**self.disk)?;
-        let opened = match self.open(dir, verifies) {
+        let opened = match self.open(dir) {
             // Retry once, because a read error may be transient and a repair is expensive.
-            Err(kv::Fatal::Log(error)) if error.is_damage() => self.open(dir, verifies),
+            Err(kv::Fatal::Log(error)) if error.is_damage() => self.open(dir),
             opened => opened,
         };
         match opened {
             Ok((store, opened)) => Ok(match self.mismatch(&store) {
-                Some(mismatch) => Err(format!("{} {mismatch}", self.disk.display(dir))),
+                Some(mismatch) => Err(Unusable::Unfit(format!(
+                    "{} {mismatch}",
+                    self.disk.display(dir)
+                ))),
                 None => Ok((store, opened)),
             }),
-            Err(kv::Fatal::Log(error)) if error.is_damage() => Ok(Err(error.to_string())),
+            Err(kv::Fatal::Log(error)) if error.is_damage() => Ok(Err(Unusable::Damaged(error))),
             Err(other) => Err(other.into()),
         }
     }
 
-    /// Opens a log. With `verifies`, also reads the records of its sealed segments.
-    fn open(&self, dir: &str, verifies: bool) -> Result<(kv::Store, Opened), kv::Fatal> {
+    fn open(&self, dir: &str) -> Result<(kv::Store, Opened), kv::Fatal> {
         let mut options = self.options;
         if let LogStart::After(base) = self.start {
             options.synced_min = base;
         }
-        let (store, opened) = kv::Store::open(Arc::clone(self.disk), dir, options)?;
-        if verifies {
-            let mut scrubber = store.log().scrubber();
-            while scrubber.step(VERIFY_BYTES)? != Scrubbed::Finished {}
-        }
-        Ok((store, opened))
+        kv::Store::open(Arc::clone(self.disk), dir, options)
     }
 
     /// Returns why the write-ahead log does not continue an intact revision log, if it does not.
@@ -123,10 +165,10 @@ impl Candidates<'_> {
             LogStart::After(base) if applied < base => Some(format!(
                 "ends at entry {applied}, but the write-ahead log starts after entry {base}"
             )),
-            LogStart::Unknown if applied == LogIndex(0) => {
+            LogStart::Unknown(_) if applied == LogIndex(0) => {
                 Some("is empty, and the start of the write-ahead log is unknown".to_owned())
             }
-            LogStart::First | LogStart::After(_) | LogStart::Unknown => None,
+            LogStart::First | LogStart::After(_) | LogStart::Unknown(_) => None,
         }
     }
 }

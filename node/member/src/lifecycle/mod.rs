@@ -36,7 +36,6 @@ use crate::core::input::{AdminCall, AdminReply, Input};
 use crate::driver::Ended;
 use crate::driver::disk::LogInUse;
 use crate::driver::event::Event;
-use crate::driver::history::mark_suspect;
 use crate::driver::shared::Shared;
 use crate::lifecycle::epoch::is_fenced;
 use crate::lifecycle::error::LifecycleError;
@@ -194,13 +193,6 @@ impl Lifecycle {
                         mark!("life: stays out for good");
                         self.dir.mark_stale()?;
                         continue;
-                    }
-                    Ended::HistoryLost(reason) => {
-                        mark_suspect(&*self.env.disk)?;
-                        return Err(LifecycleError::Failed(format!(
-                            "{reason}. Restart the member: it then verifies its revision log, and \
-                             rebuilds it if the damage remains"
-                        )));
                     }
                     Ended::Swapped(error) => return Err(error.into()),
                     Ended::Failed(reason) => return Err(LifecycleError::Failed(reason)),

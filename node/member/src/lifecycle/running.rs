@@ -87,6 +87,7 @@ impl Running {
             backup_hold: (config.backup.is_some())
                 .then(|| Arc::new(Hold::new(config.hot.quota_backend_bytes))),
             installed: ArcSwap::default(),
+            damage: ArcSwapOption::empty(),
             lacks_state: false.into(),
             time: Mutex::default(),
             backup_reports: Mutex::default(),

@@ -12,7 +12,7 @@ use crate::lifecycle::error::LifecycleError;
 use crate::transport::Local;
 use quorate_base::env::Disk;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_raft::{Config, Node, Repair, Term};
+use quorate_raft::{Config, Node, Term};
 use quorate_storage::space::catchup_bytes_max;
 use quorate_storage::{Identity, PeerAddresses};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl Lifecycle {
         let last = restored.entries.last().map(|entry| entry.id.index);
         let log_found = last.unwrap_or(restored.snapshot.last.index);
         let cleanup_at = (!leftovers(&*history_disk)?.is_empty()).then_some(log_found);
-        let lacks_state = restored.repair == Some(Repair::State);
+        let lacks_state = restored.repair.as_ref().is_some_and(|it| it.state_is_lost);
         (self.shared.lacks_state).store(lacks_state, Ordering::Release);
         // Only data from etcd has a snapshot from before the first election, which starts term 2.
         // No older version has run on it.
@@ -72,6 +72,7 @@ impl Lifecycle {
             log_found,
             cleanup_at,
             level_writer: self.dir.feature_level_writer(),
+            peers: Arc::clone(&self.seen),
         };
         let transport = Arc::clone(&self.transport);
         let mut driver = Driver::new(core, disk, transport, shared, metrics, history);

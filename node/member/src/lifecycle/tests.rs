@@ -1,6 +1,6 @@
 //! Tests which revision log a start uses, and that it deletes none.
 
-use crate::driver::history::{HISTORY_DIR, mark_suspect};
+use crate::driver::history::HISTORY_DIR;
 use crate::driver::tests::install::{self, TERM, log, member, member_at, options, snapshot_at};
 use crate::lifecycle::directory::Directory;
 use crate::lifecycle::genesis::NewMember;
@@ -8,7 +8,7 @@ use quorate_base::env::Disk;
 use quorate_base::env::sim::{Fault, Loss, SimDisk};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::Store;
-use quorate_raft::{HardState, MemberId, Persist, PersistId, Repair, Restored, Term};
+use quorate_raft::{HardState, MemberId, Persist, PersistId, Restored, Term};
 use quorate_storage::revision_log::Options;
 use quorate_storage::{Identity, Wal};
 use std::collections::BTreeSet;
@@ -85,10 +85,23 @@ fn try_start(disk: &SimDisk, new: &NewMember, incarnation: u64) -> Option<(Wal, 
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Lost {
+    Log,
+    State,
+}
+
 /// Starts a member, and returns its last applied entry and the repair that it needs.
-fn outcome(disk: &SimDisk, new: &NewMember, incarnation: u64) -> (u64, Option<Repair>) {
+fn outcome(disk: &SimDisk, new: &NewMember, incarnation: u64) -> (u64, Option<Lost>) {
     let (_, store, restored) = start(disk, new, incarnation);
-    (store.applied().index.0, restored.repair)
+    let lost = restored.repair.map(|it| {
+        if it.state_is_lost {
+            Lost::State
+        } else {
+            Lost::Log
+        }
+    });
+    (store.applied().index.0, lost)
 }
 
 /// Returns the contents of the revision log segments whose paths start with `prefix`.
@@ -150,7 +163,7 @@ fn damaged_revision_log_stays_in_place_and_is_used_once_it_is_intact() {
     let before = segments(&disk, "history/");
     flip_manifest(&disk);
     for incarnation in 2..5 {
-        assert_eq!(outcome(&disk, &new, incarnation), (0, Some(Repair::State)));
+        assert_eq!(outcome(&disk, &new, incarnation), (0, Some(Lost::State)));
         assert!(segments(&disk, "history/") == before, "{:?}", disk.files());
     }
     flip_manifest(&disk);
@@ -165,17 +178,17 @@ fn unknown_start_of_the_wal_is_not_mistaken_for_its_first_entry() {
     lose_log_start(&disk);
     flip_manifest(&disk);
     for incarnation in 2..5 {
-        assert_eq!(outcome(&disk, &new, incarnation), (0, Some(Repair::State)));
+        assert_eq!(outcome(&disk, &new, incarnation), (0, Some(Lost::State)));
         assert!(segments(&disk, "history/") == before, "{:?}", disk.files());
     }
     flip_manifest(&disk);
-    assert_eq!(outcome(&disk, &new, 5), (APPLIED, Some(Repair::Log)));
+    assert_eq!(outcome(&disk, &new, 5), (APPLIED, Some(Lost::Log)));
 }
 
 #[test]
 fn intact_log_that_a_released_version_set_aside_returns_despite_crashes() {
     let new = member();
-    for repair in [None, Some(Repair::Log)] {
+    for repair in [None, Some(Lost::Log)] {
         let original = stopped(&new, TRIMMED);
         set_aside_as_released(&original);
         if repair.is_some() {
@@ -257,29 +270,35 @@ fn revision_log_is_not_truncated_before_the_start_of_the_wal() {
     let active = active.unwrap();
     let offset = disk.bytes(&active).len() - 100;
     disk.flip(&active, offset, 0);
-    assert_eq!(outcome(&disk, &new, 2), (0, Some(Repair::State)));
+    assert_eq!(outcome(&disk, &new, 2), (0, Some(Lost::State)));
     disk.flip(&active, offset, 0);
     assert_eq!(outcome(&disk, &new, 3), (last, None));
 }
 
 #[test]
-fn suspect_revision_log_is_verified_in_full_at_every_start() {
+fn f10_damaged_wal_starts_after_the_state_or_keeps_the_entries_that_it_confirms() {
     let new = member();
-    let disk = stopped(&new, TRIMMED);
-    let sealed = "history/00000001.rev";
-    let value = disk
-        .bytes(sealed)
-        .windows(100)
-        .position(|it| it == [2; 100]);
-    disk.flip(sealed, value.unwrap(), 0);
-    assert_eq!(outcome(&disk, &new, 2), (APPLIED, None));
-    mark_suspect(&disk).unwrap();
-    disk.lose_power(Loss::Unsynced);
-    for incarnation in 3..5 {
-        assert_eq!(outcome(&disk, &new, incarnation), (0, Some(Repair::State)));
+    // (damaged entry, start of the log, its last intact entry)
+    for (damaged, base, last) in [
+        (15, APPLIED, APPLIED),
+        (20, APPLIED, APPLIED),
+        (40, TRIMMED, 39),
+    ] {
+        let disk = stopped(&new, TRIMMED);
+        let path = "wal/00000002.wal";
+        let value = disk
+            .bytes(path)
+            .windows(100)
+            .position(|it| it == [damaged; 100]);
+        disk.flip(path, value.unwrap() + 50, 0);
+        for incarnation in 2..5 {
+            let (wal, _, restored) = start(&disk, &new, incarnation);
+            assert_eq!(restored.snapshot, snapshot_at(&new, base).1);
+            assert_eq!((wal.last().index.0, restored.applied.0), (last, APPLIED));
+            assert!(restored.commit.0 <= APPLIED);
+            assert_eq!(restored.repair.unwrap().end.unwrap().index.0, LOGGED);
+        }
     }
-    disk.flip(sealed, value.unwrap(), 0);
-    assert_eq!(outcome(&disk, &new, 5), (APPLIED, None));
 }
 
 #[test]
@@ -289,6 +308,6 @@ fn damaged_replacement_is_kept_and_an_empty_one_is_created() {
     let before = segments(&disk, "history/");
     flip_manifest(&disk);
     disk.rename(HISTORY_DIR, "history.new").unwrap();
-    assert_eq!(outcome(&disk, &new, 2), (0, Some(Repair::State)));
+    assert_eq!(outcome(&disk, &new, 2), (0, Some(Lost::State)));
     assert!(segments(&disk, "history.damaged/") == before);
 }

@@ -137,13 +137,13 @@ families! {
         pub history_unsynced_bytes: gauge "quorate_history_unsynced_bytes"
             "Bytes applied and not yet durable in the revision log.";
         pub history_damaged: gauge "quorate_history_damaged"
-            "1 while this member's revision log is known to be damaged.";
+            "1 while either of this member's logs is known to be damaged.";
         pub history_replaced: counter "quorate_history_replaced_total"
-            "Times that a damaged revision log was replaced with the leader's copy.";
+            "Times that a damaged revision log was repaired while the member ran.";
         pub history_scrubbed_bytes: counter "quorate_history_scrubbed_bytes_total"
             "Bytes of the revision log that the background scrub has checked for damage.";
         pub history_scrub_last: gauge "quorate_history_scrub_last_timestamp_seconds"
-            "Unix time at which a scrub last found the entire revision log intact.";
+            "Unix time at which a scrub last found both logs intact.";
         pub compacted_keys: counter "etcd_debugging_mvcc_db_compaction_keys_total"
             "Keys removed by compaction.";
         pub compaction_last: gauge "etcd_debugging_mvcc_db_compaction_last"

@@ -196,6 +196,8 @@ pub(crate) struct ServingReport {
     pub is_drained: bool,
     /// The member that this leader is about to remove, or 0.
     pub removes: u64,
+    /// Whether the member is under repair, or its revision log is known to be damaged.
+    pub is_damaged: bool,
 }
 
 /// The two connections to a peer. Messages on one never wait for those on the other.
@@ -303,6 +305,14 @@ pub(crate) enum PeerMessage {
     Serving {
         report: ServingReport,
     },
+    /// Asks for the puts that start with these bytes. It needs protocol 7.
+    FetchValues {
+        heads: Vec<Arc<[u8]>>,
+    },
+    /// The requested puts that are intact on the sender, or the first of them.
+    Values {
+        records: Vec<Arc<[u8]>>,
+    },
 }
 
 impl PeerMessage {
@@ -315,6 +325,8 @@ impl PeerMessage {
                 message: Message::Append { .. } | Message::Committed { .. },
                 ..
             }) => Lane::Entries,
+            Self::FetchValues { .. } | Self::Values { .. } => Lane::Entries,
+            Self::Raft(envelope) if envelope.message.is_leaderless() => Lane::Entries,
             _ => Lane::Control,
         }
     }
@@ -336,6 +348,8 @@ impl PeerMessage {
             // version.
             Self::Serving { .. }
             | Self::BackupSettings { .. }
+            | Self::FetchValues { .. }
+            | Self::Values { .. }
             | Self::CheckForwards { .. }
             | Self::ForwardRefused {
                 why: ForwardRefusal::Lost,
@@ -345,8 +359,8 @@ impl PeerMessage {
                 message: Message::Received { .. } | Message::UnsyncedReadIndex { .. },
                 ..
             }) => true,
-            Self::Raft(_)
-            | Self::ForwardRefused { .. }
+            Self::Raft(envelope) => envelope.message.is_leaderless(),
+            Self::ForwardRefused { .. }
             | Self::CallReply { .. }
             | Self::LeasesReply { .. }
             | Self::Compare { .. }

@@ -115,6 +115,7 @@ impl Solo {
                 applied: Notify::new(),
                 backup_hold: None,
                 installed: ArcSwap::default(),
+                damage: ArcSwapOption::empty(),
                 lacks_state: false.into(),
                 time: Mutex::default(),
                 backup_reports: Mutex::default(),

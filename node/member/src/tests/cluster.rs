@@ -147,7 +147,7 @@ impl TestCluster {
             dir,
             address,
             config,
-            limits: crate::Limits::default(),
+            limits: limits(),
             member: None,
             gate: Arc::default(),
             dialed: Arc::default(),
@@ -193,7 +193,7 @@ impl TestCluster {
                 dir,
                 address: addresses[slot],
                 config,
-                limits: crate::Limits::default(),
+                limits: limits(),
                 member: None,
                 gate: Arc::default(),
                 dialed: Arc::default(),
@@ -302,13 +302,7 @@ impl TestCluster {
             listeners: Vec::new(),
             dialer: Dialer::real(None),
         };
-        match Running::start(
-            config,
-            crate::Limits::default(),
-            doors,
-            peers,
-            Arc::new(Metrics::default()),
-        ) {
+        match Running::start(config, limits(), doors, peers, Arc::new(Metrics::default())) {
             Ok(_) => panic!("a second member runs on {}", dir.display()),
             Err(error) => error,
         }
@@ -662,5 +656,13 @@ fn copy_dir(from: &Path, to: &Path) {
         } else {
             fs::copy(entry.path(), &target).unwrap();
         }
+    }
+}
+
+/// Returns limits with which [`TestCluster::put_large`] fills a segment of each log.
+fn limits() -> crate::Limits {
+    crate::Limits {
+        segment_bytes: 16 << 20,
+        ..crate::Limits::default()
     }
 }

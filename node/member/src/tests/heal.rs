@@ -25,6 +25,10 @@ fn with_sealed_histories(members: usize) -> TestCluster {
 
 /// Flips one bit in the largest segment of a member's history, in place, as a disk does.
 fn rot(cluster: &TestCluster, slot: usize) {
+    rot_at(cluster, slot, 1);
+}
+
+fn rot_at(cluster: &TestCluster, slot: usize, eighths: u64) {
     let entries = fs::read_dir(cluster.dir(slot).join("history")).unwrap();
     let segments = entries
         .map(|entry| entry.unwrap().path())
@@ -33,8 +37,9 @@ fn rot(cluster: &TestCluster, slot: usize) {
     let (len, path) = segments.max().unwrap();
     let file = OpenOptions::new().read(true).write(true).open(path);
     let (file, mut byte) = (file.unwrap(), [0]);
-    file.read_exact_at(&mut byte, len / 8).unwrap();
-    file.write_all_at(&[byte[0] ^ 0x10], len / 8).unwrap();
+    file.read_exact_at(&mut byte, len / 8 * eighths).unwrap();
+    file.write_all_at(&[byte[0] ^ 0x10], len / 8 * eighths)
+        .unwrap();
 }
 
 /// Makes a member the leader, however many elections that takes.
@@ -106,8 +111,130 @@ fn n6_sole_voter_serves_intact_data_and_reports_the_damage() {
     cluster.wait_for("the metric to tell", || cluster.series(1, DAMAGED) >= 1.0);
     let damage = cluster.handle(1).reader().unwrap().damage().unwrap();
     assert!(damage.contains(".rev is damaged at byte"), "{damage}");
+    // This would block every later write if it were committed.
+    let compare = quorate_kv::Compare {
+        interval: quorate_kv::Interval::From("large".into()),
+        target: quorate_kv::CompareTarget::Value("".into()),
+        result: quorate_kv::CompareResult::NotEqual,
+    };
+    let txn = quorate_kv::Txn {
+        compare: vec![compare],
+        success: Vec::new(),
+        failure: Vec::new(),
+    };
+    rot_at(&cluster, 1, 7);
+    let rejected = cluster.block_on(handle.propose(quorate_kv::Op::Txn(txn)));
+    assert!(matches!(rejected, Err(crate::RequestError::Repairing)));
     cluster.put(1, "after", "y");
     assert_eq!(cluster.get(1, "before").as_deref(), Some("x"));
     assert_eq!(cluster.get(1, "after").as_deref(), Some("y"));
     assert_eq!(cluster.handle(1).status().role, Role::Leader);
+}
+
+/// Flips a bit in the stored copy of `value`, in the subdirectory `log` of a member.
+fn rot_value(cluster: &TestCluster, slot: usize, log: &str, value: &str) {
+    cluster.wait_long_for("the value to reach the disk", || {
+        let mut files = fs::read_dir(cluster.dir(slot).join(log)).unwrap();
+        files.any(|entry| {
+            let path = entry.unwrap().path();
+            let bytes = fs::read(&path).unwrap_or_default();
+            let found = bytes
+                .windows(value.len())
+                .take(1 << 20)
+                .position(|it| it == value.as_bytes());
+            found.is_some_and(|at| {
+                let file = OpenOptions::new().write(true).open(path).unwrap();
+                file.write_all_at(&[bytes[at] ^ 1], at as u64).is_ok()
+            })
+        })
+    });
+}
+
+const VALUES: [&str; 3] = ["first-value", "second-value", "third-value"];
+
+fn with_three_values() -> TestCluster {
+    let cluster = TestCluster::of_static(3);
+    for (key, value) in ["a", "b", "c"].into_iter().zip(VALUES) {
+        cluster.wait_long_for("a write", || cluster.try_put(0, key, value));
+    }
+    (0..3).for_each(|slot| drop(cluster.current_value(slot, "absent")));
+    cluster
+}
+
+fn assert_recovers(cluster: &TestCluster) {
+    cluster.wait_long_for("every member to be intact", || {
+        (0..3).map(|slot| cluster.handle(slot)).all(|handle| {
+            let reader = handle.reader();
+            reader.is_some_and(|it| it.hash_kv(Revision(0)).is_ok()) && handle.damage().is_none()
+        })
+    });
+    for (slot, key) in ["a", "b", "c"].into_iter().enumerate() {
+        cluster.wait_long_for("a write", || cluster.try_put(slot, "after", "x"));
+        assert_eq!(cluster.current_value(slot, key).unwrap(), VALUES[slot]);
+    }
+}
+
+#[test]
+fn n5_cluster_starts_although_every_member_has_lost_another_entry() {
+    for logs in [&["wal"][..], &["wal", "history"]] {
+        let mut cluster = with_three_values();
+        for (slot, value) in VALUES.into_iter().enumerate() {
+            cluster.stop(slot);
+            logs.iter()
+                .for_each(|log| rot_value(&cluster, slot, log, value));
+        }
+        (0..3).for_each(|slot| cluster.start(slot));
+        assert_recovers(&cluster);
+    }
+}
+
+#[test]
+fn n5_running_members_rebuild_their_damaged_active_segments() {
+    let mut cluster = with_three_values();
+    // After a restart, the values are read from the disk.
+    (0..3).for_each(|slot| cluster.stop(slot));
+    (0..3).for_each(|slot| cluster.start(slot));
+    for (slot, value) in VALUES.into_iter().enumerate() {
+        cluster.await_whole(slot);
+        rot_value(&cluster, slot, "history", value);
+    }
+    assert_recovers(&cluster);
+    assert!((0..3).all(|slot| cluster.series(slot, REPLACED) >= 1.0));
+}
+
+#[test]
+fn n6_members_name_an_entry_that_all_have_lost_and_keep_their_files() {
+    let mut cluster = with_three_values();
+    for slot in 0..3 {
+        cluster.stop(slot);
+        rot_value(&cluster, slot, "wal", VALUES[1]);
+        rot_value(&cluster, slot, "history", VALUES[1]);
+    }
+    (0..3).for_each(|slot| cluster.start(slot));
+    for slot in 0..3 {
+        cluster.wait_long_for("the report", || {
+            let damage = cluster.handle(slot).damage();
+            damage.is_some_and(|it| it.report.matches("has no intact copy").count() == 2)
+        });
+        assert!(cluster.handle(slot).reader().is_none());
+        // This finds the value in the discarded segment.
+        rot_value(&cluster, slot, "", VALUES[2]);
+    }
+}
+
+#[test]
+fn n5_sole_voter_takes_a_damaged_value_from_its_wal() {
+    let mut cluster = TestCluster::bootstrapped();
+    let limits = crate::Limits {
+        segment_bytes: 1,
+        ..crate::Limits::default()
+    };
+    cluster.limit(0, limits);
+    cluster.await_leader();
+    cluster.put(0, "a", VALUES[0]);
+    cluster.stop(0);
+    rot_value(&cluster, 0, "history", VALUES[0]);
+    cluster.start(0);
+    cluster.wait_long_for("the repair", || cluster.series(0, REPLACED) >= 1.0);
+    assert_eq!(cluster.current_value(0, "a").unwrap(), VALUES[0]);
 }

@@ -66,7 +66,8 @@ const LOG_DAMAGE: &[(&str, Harm)] = &[
 /// Kinds of damage that lose durable data of the state machine.
 const HISTORY_DAMAGE: &[(&str, Harm)] = &[
     ("manifest damaged", |dir| {
-        flip(&dir.join("history/MANIFEST"), 20)
+        flip(&dir.join("history/MANIFEST"), 20);
+        flip(&dir.join("history/MANIFEST.copy"), 20);
     }),
     ("manifest gone", |dir| {
         fs::remove_file(dir.join("history/MANIFEST")).unwrap();
@@ -212,8 +213,7 @@ fn quorum_recovery_rejects_a_revision_log_that_a_start_would_reject() {
     let cluster_uuid = cluster.handle(0).status().cluster_uuid.unwrap();
     cluster.stop(0);
     // The membership is still readable, but synced data is missing.
-    let last = files(&cluster.dir(0).join("history"), "rev").pop().unwrap();
-    cut(&last, fs::metadata(&last).unwrap().len() - 8);
+    cut(&history(&cluster.dir(0)), 90);
     cluster.tell_epoch(0, 2);
     cluster.start(0);
     cluster.await_phase(0, crate::Phase::Fenced);
@@ -279,7 +279,8 @@ fn sole_voter_rebuilds_a_damaged_revision_log_or_exits() {
             Some("x"),
             "{what}"
         );
-        if number % 3 != 0 {
+        // A flipped bit in a segment is always repaired, so the segment must be missing.
+        if number % 4 != 0 {
             continue;
         }
         // Once the start of the WAL is deleted, the revision log cannot be rebuilt from it.

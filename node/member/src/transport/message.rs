@@ -11,7 +11,7 @@ use crate::peer::{
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 
 /// The first bytes of the frames that have no codec table. [`PeerMessage`] uses 3 to 9 and 16 to
-/// 28, and `SnapshotMessage` uses 11 to 15.
+/// 31, and `SnapshotMessage` uses 11 to 15.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
     pub const HELLO_REPLY: u8 = 2;
@@ -41,6 +41,8 @@ codec! {
         27 = Serving { report },
         28 = CheckForwards { term, first, last },
         29 = BackupSettings { settings },
+        30 = FetchValues { heads },
+        31 = Values { records },
     }
 
     enum ForwardRefusal {
@@ -75,7 +77,7 @@ codec! {
     }
 
     struct ResourceReport { disk_wait_ms, is_disk_short, memory_bytes, state_bytes, wants_turn, rewriter }
-    struct ServingReport { has_quorum, is_lagging, is_leaving, is_drained, removes }
+    struct ServingReport { has_quorum, is_lagging, is_leaving, is_drained, removes, is_damaged }
     struct LeaseQuestion { id, renews }
     struct MemberRequest { caller, change }
 }

@@ -311,7 +311,7 @@ fn at_most_once_messages_are_not_kept_for_a_later_connection() {
     assert_eq!(b.recorder.state.lock().delivered, [(1, ping)]);
     assert_eq!(
         once.len(),
-        11,
+        13,
         "a forward, every call, and the messages of protocols 6 and 7"
     );
 }

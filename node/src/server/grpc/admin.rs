@@ -423,6 +423,7 @@ fn identity(admin: &AdminService) -> pb::IdentityResponse {
             .map(|why| why.message.into_owned())
             .unwrap_or_default(),
         quarantined: service.is_quarantined(),
+        damage: service.damage_report(),
         certificates: admin.tls.all().map(certificate).collect(),
         last_log_term: member.last_term,
         last_log_index: member.last,

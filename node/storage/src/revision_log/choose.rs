@@ -15,6 +15,8 @@ const DEAD_PERCENT_MIN: u64 = 30;
 pub(super) const DEAD_PERCENT_URGENT: u64 = 10;
 /// A segment is small if less than `segment_bytes / SMALL_SHARE` is live. Small neighbors merge.
 const SMALL_SHARE: u64 = 4;
+/// Less than `segment_bytes / SEAL_SHARE` of obsolete records is not worth an early seal.
+pub(super) const SEAL_SHARE: u64 = 256;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Choice {
@@ -41,16 +43,22 @@ pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -
         .iter()
         .map(|listed| Weight::of(listed, &view.segments[&listed.id], shared))
         .collect();
+    // A rewrite may seal the active segment early. That small segment must not cause another one.
+    let small_min = 2 + usize::from(shared.options.repairs);
     let (mut floor, mut blocker) = (u64::MAX, None);
     for (at, (listed, weight)) in sealed.iter().zip(&weighed).enumerate() {
         // Tombstones can be dropped once no earlier segment has the records that they hide.
         let is_free = floor.min(compacted) >= listed.compacted_at;
         let freed = if is_free { weight.hiding } else { 0 };
-        let joins = weight.is_small && weighed.get(at + 1).is_some_and(|next| next.is_small);
+        let neighbors = weighed.get(at..at + small_min);
+        let joins = neighbors.is_some_and(|all| all.iter().all(|it| it.is_small));
         if weight.is_worth_rewriting(weight.dead + freed) || joins {
             return Choice::Rewrite(at..extend(&weighed, at, shared.options.segment_bytes));
         }
-        if weight.is_worth_rewriting(weight.hiding) && floor < compacted {
+        if weight.is_worth_rewriting(weight.hiding)
+            && floor < compacted
+            && blocker.is_none_or(|it: usize| !weighed[it].is_damaged)
+        {
             return blocker.map_or(Choice::Nothing, Choice::Check);
         }
         if listed.compacted_at < floor {
@@ -84,6 +92,8 @@ struct Weight {
     /// Whether the segment has so little live data that it should merge with a small neighbor.
     is_small: bool,
     dead_percent_min: u64,
+    dead_bytes_min: u64,
+    is_damaged: bool,
 }
 
 impl Weight {
@@ -93,12 +103,20 @@ impl Weight {
             .hiding
             .load(Ordering::Relaxed)
             .min(listed.len - dead);
-        let is_small = listed.len - dead < shared.options.segment_bytes / SMALL_SHARE;
+        // A damaged segment cannot be read, and must not keep the others from being rewritten.
+        let is_damaged = shared.options.repairs && shared.damage.contains(listed.id);
+        let is_small =
+            !is_damaged && listed.len - dead < shared.options.segment_bytes / SMALL_SHARE;
         Self {
             len: listed.len,
             dead,
             hiding,
             is_small,
+            is_damaged,
+            dead_bytes_min: match shared.options.repairs {
+                true => shared.options.segment_bytes / SEAL_SHARE,
+                false => 0,
+            },
             dead_percent_min: match shared.is_defragmenting() {
                 true => DEAD_PERCENT_URGENT,
                 false => DEAD_PERCENT_MIN,
@@ -107,7 +125,9 @@ impl Weight {
     }
 
     fn is_worth_rewriting(&self, bytes: u64) -> bool {
-        bytes * 100 >= self.len * self.dead_percent_min
+        !self.is_damaged
+            && bytes >= self.dead_bytes_min
+            && bytes * 100 >= self.len * self.dead_percent_min
     }
 
     fn live(&self) -> u64 {

@@ -6,6 +6,8 @@
 //! work proceeds in steps with a byte budget. The caller paces the steps, and nothing else waits
 //! for them.
 //!
+//! A damaged segment is rewritten first, as soon as its lost records are known (`damage.rs`).
+//!
 //! Three invariants make this safe:
 //!
 //! - *A record is dropped only when it is durably obsolete.* The index may reflect a compaction or
@@ -33,6 +35,7 @@ use super::shared::Shared;
 use crate::error::Error;
 use crate::space::has_room;
 use quorate_base::env::OpenMode;
+use quorate_raft::mark;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -128,12 +131,15 @@ impl Compactor {
                 .map(|()| Compacted::Worked)
                 .map_err(|error| self.abort(error));
         }
-        {
+        if !run.keeps_all {
             // Before dropping records, wait until the compactions that obsoleted them are durable.
             let progress = self.shared.progress.lock();
             if progress.synced_compaction < progress.appended_compaction {
                 return Ok(Compacted::Waiting);
             }
+        }
+        if self.shared.waits_for_seal(run.superseding) {
+            return Ok(Compacted::Waiting);
         }
         let sealed = run.seal(&self.shared);
         let len = sealed.map_err(|error| self.abort(error))?;
@@ -174,7 +180,13 @@ impl Compactor {
 
     fn begin(&mut self, index: &KeyIndex<'_>) -> Result<Compacted, Error> {
         let manifest = self.shared.manifest.lock().clone();
-        let choice = choose(&self.shared, &manifest, index.compacted);
+        let mut sealed = manifest.sealed().iter().enumerate();
+        let repair =
+            sealed.find_map(|(at, it)| Some((at, self.shared.damage.rewritable(it.id, index)?)));
+        let choice = match repair {
+            Some((at, _)) => Choice::Rewrite(at..at + 1),
+            None => choose(&self.shared, &manifest, index.compacted),
+        };
         self.has_work = choice != Choice::Nothing;
         let range = match choice {
             Choice::Nothing => return Ok(Compacted::Idle),
@@ -203,7 +215,14 @@ impl Compactor {
         let inputs = manifest.segments[range].to_vec();
         let floor = floor.unwrap_or(u64::MAX).min(index.compacted);
         let output = Output::new(file, path, id, nonce);
-        self.run = Some(Run::new(inputs, floor, index.compacted, output));
+        let run = self
+            .run
+            .insert(Run::new(inputs, floor, index.compacted, output));
+        if let Some((_, survey)) = repair {
+            run.survey = Some(survey);
+            run.keeps_all = true;
+            run.compacted = run.inputs[0].compacted_at;
+        }
         Ok(Compacted::Worked)
     }
 
@@ -252,6 +271,9 @@ impl Compactor {
     /// Abandons the current rewrite. Any `error` other than corruption is returned as retryable.
     fn abort(&mut self, error: Error) -> Error {
         if let Some(run) = self.run.take() {
+            if run.survey.is_some() {
+                self.shared.damage.set_survey(run.inputs[0].id, None);
+            }
             // If the new segment's file cannot be removed here, the next startup removes it.
             let _ = self.shared.disk.remove(&run.output.path);
         }
@@ -277,7 +299,8 @@ impl Compactor {
             let range = first..first + run.inputs.len();
             // Omit an empty new segment, unless the log needs it to record the last applied state.
             let is_followed = range.end < manifest.sealed().len()
-                || shared.synced_bytes(manifest.active().id) > HEADER_BYTES;
+                || !manifest.is_replayable
+                    && shared.synced_bytes(manifest.active().id) > HEADER_BYTES;
             let keep = !run.keeps_nothing() || !is_followed;
             let listed = Listed {
                 id,
@@ -286,6 +309,7 @@ impl Compactor {
                 compacted_at: run.compacted,
             };
             manifest.update(shared.disk.as_ref(), &shared.dir, |manifest| {
+                manifest.is_replayable &= run.superseding < manifest.active().id;
                 manifest.segments.splice(range, keep.then_some(listed));
                 manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
             })?;
@@ -307,6 +331,10 @@ impl Compactor {
             let _ = shared.disk.remove(&run.output.path);
         }
         run.forget_rows(shared);
+        for segment in ids.iter().filter(|id| shared.damage.remove(**id)) {
+            mark!("history: a damaged segment is rewritten");
+            tracing::info!(segment, "repaired a segment of the revision log");
+        }
         let mut view = shared.view.write();
         let epoch = std::mem::replace(&mut view.epoch, Arc::new(()));
         view.retired.push_back((epoch, ids));

@@ -3,7 +3,7 @@
 //! The compactor does the work. While a [`Defragmentation`] exists, it rewrites segments with fewer
 //! obsolete records, and the next mark seals the active segment if that has enough of them.
 
-use super::choose::{Choice, DEAD_PERCENT_URGENT, choose, choose_among};
+use super::choose::{Choice, DEAD_PERCENT_URGENT, SEAL_SHARE, choose, choose_among};
 use super::read::LogReader;
 use super::segment::Segment;
 use super::shared::Shared;
@@ -88,7 +88,8 @@ impl Shared {
     pub fn seals_early(&self, active: &Segment, len: u64) -> bool {
         let dead = || active.dead.load(Ordering::Relaxed);
         // Require a minimum, because lease renewals leave some obsolete bytes in any segment.
-        let dead_min = (len * DEAD_PERCENT_URGENT / 100).max(self.options.segment_bytes / 256);
+        let dead_min =
+            (len * DEAD_PERCENT_URGENT / 100).max(self.options.segment_bytes / SEAL_SHARE);
         self.is_defragmenting() && (dead() > dead_min || self.wants_seal.load(Ordering::Relaxed))
     }
 }

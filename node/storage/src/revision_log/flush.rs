@@ -96,7 +96,18 @@ impl Flush {
         self.write_up_to(shared, &mark)?;
         self.note_synced(shared, &mark)?;
         if let Some(next) = mark.next {
-            self.roll(shared, mark.end, next)?;
+            match self.roll(shared, mark.end, next) {
+                // Nothing more is written until the owner has rebuilt this segment.
+                Err(error) if shared.options.repairs && error.is_damage() && !error.is_fatal() => {
+                    shared.damage.note(self.id, &error);
+                    return Ok(Flushed::Idle);
+                }
+                rolled => rolled?,
+            }
+            let mut progress = shared.progress.lock();
+            progress.active = next;
+            progress.sealed = mark.said.applied.index;
+            progress.sealed_compaction = mark.compacted;
         }
         Ok(Flushed::Worked)
     }
@@ -188,6 +199,7 @@ impl Flush {
                     sealed.id
                 );
                 sealed.len = len;
+                manifest.is_replayable = shared.options.repairs;
                 manifest.segments.push(Listed {
                     id: next,
                     nonce,

@@ -4,6 +4,9 @@
 //! (D3, D8). The last segment listed receives appends, and all earlier ones are sealed. An unlisted
 //! segment file is left over from an incomplete change, and is removed when the log opens.
 //!
+//! A member also writes a copy. Earlier versions do not update it, so it is used only if it lists
+//! exactly the segment files that exist.
+//!
 //! This module must not know what a segment contains.
 
 use super::frame::{self, APPLIED_BYTES};
@@ -13,7 +16,9 @@ use crate::error::Error;
 use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::{Disk, OpenMode, read_full};
+use std::collections::BTreeSet;
 
+pub(super) const COPY: &str = "MANIFEST.copy";
 const FORMAT: u16 = 1;
 const MAGIC: [u8; 8] = *b"QRREVMAN";
 const FIXED_BYTES: usize = 40 + APPLIED_BYTES;
@@ -37,6 +42,8 @@ pub(super) struct Manifest {
     /// The next segment number. It is above the number of every segment that was ever listed.
     pub next_segment: u32,
     pub installed: Option<Installed>,
+    /// Whether the sealed segments have all that the active one has superseded (`replay.rs`).
+    pub is_replayable: bool,
     /// The segments in revision order, oldest first.
     pub segments: Vec<Listed>,
 }
@@ -47,18 +54,38 @@ pub(super) fn path(dir: &str) -> String {
 
 impl Manifest {
     pub fn read(disk: &dyn Disk, dir: &str) -> Result<Option<Self>, Error> {
-        let path = path(dir);
-        if !disk.exists(&path).map_err(Error::read(&path))? {
+        match Self::read_file(disk, &path(dir)) {
+            Err(error) if error.is_damage() && !is_misplaced(&error) => {
+                Self::current_copy(disk, dir).map(Some).ok_or(error)
+            }
+            read => read,
+        }
+    }
+
+    fn current_copy(disk: &dyn Disk, dir: &str) -> Option<Self> {
+        let copy = Self::read_file(disk, &format!("{dir}/{COPY}")).ok()??;
+        let names = disk.list(dir).ok()?;
+        let files = BTreeSet::from_iter(names.iter().filter_map(|name| segment::number(name)));
+        (files == copy.segments.iter().map(|it| it.id).collect()).then_some(copy)
+    }
+
+    pub fn read_file(disk: &dyn Disk, path: &str) -> Result<Option<Self>, Error> {
+        if !disk.exists(path).map_err(Error::read(path))? {
             return Ok(None);
         }
-        let bytes = read_whole(disk, &path, BYTES_MAX)?;
-        Self::decode(&bytes, &path).map(Some)
+        let bytes = read_whole(disk, path, BYTES_MAX)?;
+        Self::decode(&bytes, path).map(Some)
     }
 
     /// Writes the manifest as the next generation. It is durable on return, and any error is fatal.
     pub fn write(&mut self, disk: &dyn Disk, dir: &str) -> Result<(), Error> {
         self.generation += 1;
-        replace_file(disk, dir, "MANIFEST", &self.encode())
+        let bytes = self.encode();
+        replace_file(disk, dir, "MANIFEST", &bytes)?;
+        if self.is_replayable {
+            replace_file(disk, dir, COPY, &bytes)?;
+        }
+        Ok(())
     }
 
     /// Applies `change` and writes the manifest. An error leaves `self` unchanged, because readers
@@ -84,7 +111,8 @@ impl Manifest {
         let mut out = Vec::with_capacity(FIXED_BYTES + meta.len() + self.segments.len() * 32 + 4);
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&FORMAT.to_le_bytes());
-        out.extend_from_slice(&[u8::from(self.installed.is_some()), 0, 0, 0, 0, 0]);
+        out.extend([self.installed.is_some(), self.is_replayable].map(u8::from));
+        out.extend_from_slice(&[0; 4]);
         out.extend_from_slice(&self.generation.to_le_bytes());
         out.extend_from_slice(&self.next_segment.to_le_bytes());
         out.extend_from_slice(&count(self.segments.len()).to_le_bytes());
@@ -151,6 +179,7 @@ impl Manifest {
                 generation: u64_at(body, 16),
                 next_segment,
                 installed,
+                is_replayable: body[11] == 1,
                 segments,
             }),
             false => Err(corrupt("invalid segment list")),
@@ -166,6 +195,11 @@ impl Manifest {
     pub fn sealed(&self) -> &[Listed] {
         &self.segments[..self.segments.len().saturating_sub(1)]
     }
+}
+
+/// A directory in place of the manifest could not be replaced later.
+fn is_misplaced(error: &Error) -> bool {
+    matches!(error, Error::Read { source, .. } if source.kind() == std::io::ErrorKind::IsADirectory)
 }
 
 /// Replaces a file in `dir` atomically: writes and syncs a temporary file, renames it, and syncs

@@ -28,7 +28,9 @@
 //! | `read` | Reading records under a pin |
 //! | `choose`, `rewrite`, `compact` | Rewriting segments without obsolete records |
 //! | `defragment` | Rewriting them sooner, on request |
-//! | `scrub` | Rereading sealed segments to detect damage |
+//! | `verify`, `scrub` | Checking every synced byte, at once or in the background |
+//! | `damage`, `survey`, `lookup` | Repairing a sealed segment with values from a peer |
+//! | `replay` | Rebuilding the active segment from the WAL |
 //! | `snapshot`, `receive` | Sending and receiving the log in chunks |
 //! | `feed`, `hold` | Reading records in order for a backup, and keeping them until it has them |
 //! | `peek` | Reading one row of a log that is not open |
@@ -44,11 +46,13 @@
 mod choose;
 mod compact;
 mod copy;
+mod damage;
 mod defragment;
 mod feed;
 mod flush;
 mod frame;
 mod hold;
+mod lookup;
 mod manifest;
 mod peek;
 mod read;
@@ -56,6 +60,7 @@ mod receive;
 mod recent;
 mod record;
 mod recover;
+mod replay;
 mod rewrite;
 mod scan;
 mod scrub;
@@ -63,7 +68,9 @@ mod seal;
 mod segment;
 mod shared;
 mod snapshot;
+mod survey;
 mod tail;
+mod verify;
 mod watermark;
 
 #[cfg(test)]
@@ -71,17 +78,22 @@ mod tests;
 
 pub use compact::{Compacted, Compactor, KeyIndex, Moved};
 pub use copy::Source;
+pub use damage::{Needs, WantedValue};
 pub use defragment::{Defragmentation, Pending};
 pub use feed::{Fed, Packed, Place, pack_record, unpack_records};
 pub use frame::{META_BYTES_MAX, put_disk_bytes};
 pub use hold::Hold;
+pub use lookup::find_values;
 pub use peek::peek_row;
 pub use read::{LogReader, Pin};
 pub(crate) use receive::MANIFEST_BYTES_MAX;
 pub use receive::{SnapshotReceiver, Verified};
 pub use record::{AppliedMark, Location, MetaKind, Record, Recovered, Revision, Stored};
+pub use replay::Replayable;
 pub use scrub::{Scrubbed, Scrubber};
 pub use snapshot::{Snapshot, SnapshotId, Snapshotter};
+pub use survey::Origin;
+pub use verify::verify;
 pub use watermark::forget_watermark;
 
 pub use crate::error::Error;
@@ -113,6 +125,9 @@ pub struct Options {
     pub background: bool,
     /// An entry that the log is known to have synced. Recovery never truncates the log before it.
     pub synced_min: LogIndex,
+    /// Whether the owner repairs damage ([`LogReader::survey_damage`]), and ends a batch whenever
+    /// [`RevisionLog::awaits_seal`]. If so, damage that can be repaired does not stop the log.
+    pub repairs: bool,
 }
 
 impl Default for Options {
@@ -125,6 +140,7 @@ impl Default for Options {
             identity: 0,
             background: true,
             synced_min: LogIndex(0),
+            repairs: false,
         }
     }
 }
@@ -180,6 +196,8 @@ pub struct RevisionLog {
     frame: Vec<u8>,
     batch: Batch,
     mark: AppliedMark,
+    /// The last entry before the active segment.
+    rolled: LogIndex,
     compacted: u64,
     /// The highest store revision of any record in the log.
     revision: u64,
@@ -265,7 +283,7 @@ impl RevisionLog {
         self.push();
         self.mark = mark;
         let (segment, end, compacted) = (self.active.id, self.end, self.compacted);
-        let is_full = end >= self.shared.options.segment_bytes;
+        let is_full = end >= self.shared.options.segment_bytes || self.awaits_seal();
         let next = (is_full || self.shared.seals_early(&self.active, end)).then(|| self.roll(mark));
         if next.is_some() {
             self.shared.wants_seal.store(false, Ordering::Relaxed);
@@ -300,7 +318,7 @@ impl RevisionLog {
         self.shared.hold.get_or_init(|| Arc::clone(hold));
     }
 
-    /// Returns a scrubber, which rereads sealed segments on a background thread to detect damage.
+    /// Returns a scrubber, which rereads the log on a background thread to detect damage.
     pub fn scrubber(&self) -> Scrubber {
         Scrubber::new(Arc::clone(&self.shared))
     }
@@ -388,6 +406,7 @@ impl RevisionLog {
 
     /// Starts a new segment in memory and returns its number. The flusher creates the file later.
     fn roll(&mut self, last_mark: AppliedMark) -> u32 {
+        self.rolled = last_mark.applied.index;
         self.active.last_mark.get_or_init(|| last_mark);
         let shared = &self.shared;
         let id = shared.allocate_segment();

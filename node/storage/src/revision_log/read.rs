@@ -76,11 +76,6 @@ impl LogReader {
     pub fn snapshotter(&self) -> Snapshotter {
         Snapshotter::new(Arc::clone(&self.shared))
     }
-
-    /// Returns a description of the first damage found since the log was opened.
-    pub fn damage(&self) -> Option<&str> {
-        self.shared.damage.get().map(String::as_str)
-    }
 }
 
 /// A guard that keeps compaction from deleting the segments that a reader may need; see
@@ -117,10 +112,18 @@ impl Pin {
             .split_off(..run_len(rest))
             .filter(|run| !run.is_empty())
         {
-            self.read_run(run, &mut records)
-                .inspect_err(|error| self.shared.note_unreadable(error))?;
+            if self.read_run(run, &mut records).is_err() {
+                self.read_each(run, &mut records)?;
+            }
         }
         Ok(records.into_iter().flatten().collect())
+    }
+
+    fn read_each(&self, run: &[Wanted], records: &mut [Option<Stored>]) -> Result<(), Error> {
+        for (location, at) in run {
+            records[*at] = Some(self.read(*location)?);
+        }
+        Ok(())
     }
 
     fn read_run(&self, run: &[Wanted], records: &mut [Option<Stored>]) -> Result<(), Error> {
@@ -131,10 +134,7 @@ impl Pin {
         });
         let is_on_disk = |file: &Arc<Segment>| end(last) <= file.synced.load(Ordering::Acquire);
         let Some(segment) = segment.flatten().filter(is_on_disk) else {
-            for (location, at) in run {
-                records[*at] = Some(self.read(*location)?);
-            }
-            return Ok(());
+            return self.read_each(run, records);
         };
         let span = first.offset()..end(last);
         let bytes = self.shared.handles.read(&self.shared, &segment, span)?;
@@ -165,8 +165,9 @@ impl Shared {
             return verified(self.bytes_of(frame)?, &segment, location);
         }
         let span = location.offset()..end(location);
-        let frame = self.handles.read(self, &segment, span)?;
-        let record = verified(frame, &segment, location)?;
+        let frame = self.handles.read(self, &segment, span);
+        let record = frame.and_then(|frame| verified(frame, &segment, location));
+        let record = record.or_else(|error| self.damage.patch(location).ok_or(error))?;
         self.recent.put(location, &record);
         Ok(record)
     }

@@ -355,6 +355,7 @@ impl SnapshotReceiver {
             generation,
             next_segment,
             installed: Some(installed.clone()),
+            is_replayable: options.repairs,
             segments,
         };
         new.write(disk, dir)?;

@@ -310,7 +310,7 @@ impl Stored {
         }
     }
 
-    fn body(&self) -> &[u8] {
+    pub(super) fn body(&self) -> &[u8] {
         &self.frame[frame::HEADER_BYTES..frame::HEADER_BYTES + self.header.body_len as usize]
     }
 }

@@ -8,7 +8,8 @@
 //! | An invalid frame in the last segment | [`Options::synced_min`] | Corrupt |
 //! | The last segment is too short | The watermark | Corrupt |
 //! | The last segment has a footer | - | Interrupted roll: remove the footer and continue |
-//! | An earlier segment is damaged or missing | The manifest | Corrupt |
+//! | The footer of an earlier segment is damaged | The manifest | Use its records (`survey.rs`) |
+//! | An earlier segment is missing, or lacks a record | The manifest | Corrupt |
 //! | An unlisted segment | - | Left by an incomplete change: remove it |
 //!
 //! A frame in a block that the device cannot read is an invalid frame.
@@ -18,6 +19,7 @@
 //!
 //! This module must not know what a record means.
 
+use super::damage::Damage;
 use super::flush::{self, Flush};
 use super::frame::{self, Kind, Mark};
 use super::manifest::{self, Listed, Manifest};
@@ -26,9 +28,10 @@ use super::scan::{Opened, Scanner, Step};
 use super::seal;
 use super::segment::{self, HEADER_BYTES, Segment};
 use super::shared::{Progress, Rows, Shared, View, note_row};
+use super::survey::Survey;
 use super::tail::Tail;
 use super::watermark::{self, Durable};
-use super::{Options, RevisionLog, snapshot};
+use super::{Options, RevisionLog, snapshot, verify};
 use crate::error::Error;
 use crate::space::segment_bytes_max;
 use quorate_base::checksum::crc32c_append;
@@ -50,6 +53,9 @@ struct Gathered {
     revision: u64,
     mark: Option<AppliedMark>,
     segments: BTreeMap<u32, Arc<Segment>>,
+    damage: Damage,
+    /// The last entry and the last compaction in the sealed segments.
+    sealed: (LogIndex, u64),
 }
 
 impl Gathered {
@@ -93,12 +99,23 @@ pub(super) fn open(
     disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
     let manifest = match Manifest::read(disk.as_ref(), dir)? {
         Some(manifest) => manifest,
-        None => create(disk.as_ref(), dir, options.identity)?,
+        None => create(disk.as_ref(), dir, &options)?,
     };
     let mut gathered = Gathered::default();
     for listed in manifest.sealed() {
-        visit_sealed(disk.as_ref(), dir, listed, &mut gathered, visit)?;
+        let mut visit = |found: Recovered<'_>, at| gathered.visit(found, at, visit);
+        let (mark, damage) = read_sealed(&*disk, dir, listed, options.repairs, &mut visit)?;
+        if let Some(error) = damage {
+            gathered.damage.note(listed.id, &error);
+        }
+        gathered.mark = mark.or(gathered.mark);
+        gathered
+            .add(Segment::new(dir, listed.id, listed.nonce, listed.len).ending_with(gathered.mark));
     }
+    gathered.sealed = (
+        gathered.mark.unwrap_or_default().applied.index,
+        gathered.compacted,
+    );
     let (watermark, claim) = watermark::open(disk.as_ref(), dir)?;
     let active = *manifest.active();
     let (file, end) = open_active(disk.as_ref(), dir, active, claim, &mut gathered, visit)?;
@@ -145,6 +162,8 @@ fn assemble(
         compacted,
         revision,
         segments,
+        damage,
+        sealed: (sealed, sealed_compaction),
         ..
     } = gathered;
     let (id, end) = (flush.id, flush.written);
@@ -155,6 +174,9 @@ fn assemble(
         synced_compaction: compacted,
         synced_revision: revision.max(compacted),
         appended_compaction: compacted,
+        active: id,
+        sealed,
+        sealed_compaction,
         ..Progress::default()
     };
     let view = View {
@@ -183,18 +205,19 @@ fn assemble(
         handles: super::read::Handles::default(),
         recent: super::recent::Recent::default(),
         failure: OnceLock::new(),
-        damage: OnceLock::new(),
+        damage,
         suspicion: AtomicBool::new(false),
         rows: Mutex::new(rows),
         defragmenting: AtomicU32::new(0),
         wants_seal: false.into(),
+        seal_request: AtomicU32::new(0),
         hold: OnceLock::new(),
     });
     RevisionLog::assemble(shared, active, end, mark, compacted)
 }
 
 /// Creates the log in an empty directory. It is safe to repeat after a crash.
-fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> {
+fn create(disk: &dyn Disk, dir: &str, options: &Options) -> Result<Manifest, Error> {
     for name in disk.list(dir).map_err(Error::read(dir))? {
         let Some(id) = segment::number(&name) else {
             continue;
@@ -218,7 +241,7 @@ fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> 
         }
     }
     manifest::remove_orphans(disk, dir, &[])?;
-    let nonce = segment::nonce(identity, 1);
+    let nonce = segment::nonce(options.identity, 1);
     segment::create(disk, &segment::path(dir, 1), 1, nonce)?;
     disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
     let segments = vec![Listed {
@@ -229,6 +252,7 @@ fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> 
     }];
     let mut manifest = Manifest {
         next_segment: 2,
+        is_replayable: options.repairs,
         segments,
         ..Manifest::default()
     };
@@ -262,27 +286,47 @@ pub(super) fn open_listed(
     }
 }
 
-fn visit_sealed(
+/// Reports the records of a sealed segment from its footer, and returns its last mark. With
+/// `repairs`, it works around damage if it can, and returns that too.
+pub(super) fn read_sealed(
     disk: &dyn Disk,
     dir: &str,
     listed: &Listed,
-    gathered: &mut Gathered,
-    visit: &mut dyn FnMut(Recovered<'_>),
-) -> Result<(), Error> {
+    repairs: bool,
+    visit: &mut dyn FnMut(Recovered<'_>, Location),
+) -> Result<(Option<AppliedMark>, Option<Error>), Error> {
     let path = segment::path(dir, listed.id);
-    let file = open_listed(disk, &path, listed, OpenMode::ReadOnly)?;
+    let mut visited = None;
+    let read = open_listed(disk, &path, listed, OpenMode::ReadOnly).and_then(|file| {
+        let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
+        let trailer = verify::outline(&opened, listed)?;
+        seal::visit_index(&opened, &trailer, &mut |found, at| {
+            visited = Some(at);
+            visit(found, at);
+        })?;
+        Ok(trailer.last_mark)
+    });
+    let error = match read {
+        Err(error) if repairs && error.is_damage() => error,
+        read => return Ok((read?, None)),
+    };
+    let Ok(file) = disk.open(&path, OpenMode::ReadOnly) else {
+        return Err(error);
+    };
     let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
-    let len = file.len().map_err(Error::read(&path))?;
-    if len != listed.len {
-        return Err(opened.corrupt(len.min(listed.len), "a sealed segment has the wrong length"));
+    let survey = Survey::of_damaged(&opened, listed)?;
+    mark!("history: a footer is rebuilt from the records");
+    let mut offset = HEADER_BYTES;
+    while offset < survey.data_end {
+        offset = survey.walk(&opened, offset, u64::MAX, &mut |header, body, at| {
+            if header.kind.is_record() && Some(at) > visited {
+                visit(seal::recovered(header, body, at)?, at);
+            }
+            Some(())
+        })?;
     }
-    let trailer = segment::sealed_trailer(&opened, len)?;
-    seal::visit_index(&opened, &trailer, &mut |found, at| {
-        gathered.visit(found, at, visit)
-    })?;
-    gathered.mark = trailer.last_mark.or(gathered.mark);
-    gathered.add(Segment::new(dir, listed.id, listed.nonce, len).ending_with(gathered.mark));
-    Ok(())
+    // A read error may be transient. The scrubber finds one that is not.
+    Ok((survey.last_mark, Some(error).filter(Error::is_corrupt)))
 }
 
 /// Opens the last segment, and reports the records of its complete batches. Returns the file and
@@ -476,6 +520,7 @@ impl RevisionLog {
         });
         let (frame, batch) = (Vec::new(), Batch::default());
         let revision = shared.progress.lock().synced_revision;
+        let rolled = shared.progress.lock().sealed;
         Self {
             shared,
             active,
@@ -483,6 +528,7 @@ impl RevisionLog {
             frame,
             batch,
             mark,
+            rolled,
             compacted,
             revision,
             flusher,

@@ -12,6 +12,7 @@ use super::scan::Opened;
 use super::seal::{self, IndexSyncs};
 use super::segment::{self, HEADER_BYTES};
 use super::shared::{Row, RowName, Shared};
+use super::survey::Survey;
 use crate::error::Error;
 use crate::space::{UNSYNCED_BYTES_MAX, is_sync_due};
 use quorate_base::env::{File, OpenMode};
@@ -35,6 +36,12 @@ pub(super) struct Run {
     /// The number of records that this rewrite dropped, for each metadata row.
     dropped: BTreeMap<RowName, u32>,
     pub mark: Option<AppliedMark>,
+    /// The records of the only input, if that is damaged.
+    pub survey: Option<Arc<Survey>>,
+    /// The latest segment that has superseded a dropped record, if it was not sealed then, or 0.
+    pub superseding: u32,
+    /// Whether this is a repair that has dropped no record.
+    pub keeps_all: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -68,6 +75,9 @@ impl Run {
             kept,
             dropped,
             mark,
+            survey: None,
+            superseding: 0,
+            keeps_all: false,
         }
     }
 
@@ -89,23 +99,36 @@ impl Run {
         let (at, from) = self.reading;
         let listed = self.inputs[at];
         let path = segment::path(&shared.dir, listed.id);
-        let file = recover::open_listed(shared.disk.as_ref(), &path, &listed, OpenMode::ReadOnly)?;
+        let disk = shared.disk.as_ref();
+        let file = match self.survey {
+            Some(_) => disk
+                .open(&path, OpenMode::ReadOnly)
+                .map_err(Error::read(&path))?,
+            None => recover::open_listed(disk, &path, &listed, OpenMode::ReadOnly)?,
+        };
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
-        let trailer = segment::sealed_trailer(&opened, listed.len)?;
-        let mut scanner = opened.scan(from, trailer.data_end);
-        while scanner.position() - from < budget_bytes {
-            let Some(found) = scanner.frame()? else {
-                self.reading = (at + 1, HEADER_BYTES);
-                return self.output.write(WRITE_BYTES);
-            };
-            let len = u32::try_from(found.bytes.len()).expect("frames are below 4 GiB");
-            let place = Location::new(listed.id, found.offset, len);
-            self.take(shared, &found.header, found.body(), place, index)
-                .ok_or_else(|| opened.corrupt(found.offset, "invalid record body"))?;
-            self.output.write(WRITE_BYTES)?;
+        let survey = match &self.survey {
+            Some(survey) => Arc::clone(survey),
+            None => Arc::new(Survey::of_intact(&segment::sealed_trailer(
+                &opened, listed.len,
+            )?)),
+        };
+        let next = survey.walk(&opened, from, budget_bytes, &mut |header, body, place| {
+            self.take(shared, header, body, place, index)
+        })?;
+        self.reading = (at, next);
+        if next == survey.data_end {
+            self.reading = (at + 1, HEADER_BYTES);
+            self.mark = survey.last_mark.or(self.mark);
         }
-        self.reading = (at, scanner.position());
-        Ok(())
+        // Any compaction so far may have made a dropped record obsolete.
+        let view = shared.view.read();
+        let progress = shared.progress.lock();
+        if !self.keeps_all && progress.sealed_compaction < progress.appended_compaction {
+            self.superseding = view.tail.segment();
+        }
+        drop((progress, view));
+        self.output.write(WRITE_BYTES)
     }
 
     /// Keeps or drops one record. Returns `None` if its body is invalid for its kind.
@@ -118,11 +141,14 @@ impl Run {
         index: &KeyIndex<'_>,
     ) -> Option<()> {
         if header.kind == Kind::Mark {
-            self.mark = Some(frame::decode_mark(body)?.said);
             return Some(());
         }
         let record = frame::decode_record(header, body)?;
+        let is_complete = body.len() == header.body_len as usize;
+        self.keeps_all &= is_complete;
         let keep = match record {
+            // A repair drops only what it must, so that it rarely has to wait for a seal.
+            _ if self.survey.is_some() && is_complete => Some(false),
             Record::Put { key, mod_rev, .. } => (index.is_live)(key, mod_rev).then_some(false),
             Record::Delete { key, mod_rev, .. }
             | Record::DeleteRange {
@@ -140,6 +166,10 @@ impl Run {
             Record::Meta { kind, key, .. } => self.keep_row(shared, kind, key, from),
         };
         if let Some(hides) = keep {
+            // Only an obsolete put can lack its value.
+            if !is_complete {
+                return None;
+            }
             self.output.push(&record);
             self.kept.push(Kept { from, hides });
         }
@@ -165,6 +195,9 @@ impl Run {
             // Keep the older record until the newer one is durable, or a crash could lose both.
             if !shared.is_synced(row.newest) {
                 return Some(false);
+            }
+            if row.newest.segment() == shared.progress.lock().active {
+                self.superseding = self.superseding.max(row.newest.segment());
             }
         } else if !row.gone {
             return Some(false);

@@ -53,6 +53,18 @@ impl<'f> Opened<'f> {
         }
     }
 
+    /// Visits every valid frame before `limit`, and skips the damage between them.
+    pub fn visit_intact(&self, limit: u64, visit: &mut dyn FnMut(&Frame<'_>)) -> Result<(), Error> {
+        let mut scanner = self.scan_unsynced(super::segment::HEADER_BYTES, limit);
+        loop {
+            match scanner.next()? {
+                Step::Frame(frame) => visit(&frame),
+                Step::Bad { .. } => _ = scanner.resume()?,
+                Step::End => return Ok(()),
+            }
+        }
+    }
+
     /// Like [`Opened::scan`], but a frame in an unreadable block is an invalid frame. Use it for
     /// data that may not have been synced.
     pub fn scan_unsynced(&self, from: u64, limit: u64) -> Scanner<'f> {

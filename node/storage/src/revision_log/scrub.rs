@@ -1,18 +1,17 @@
-//! Scrubbing: rereads sealed segments to detect damage early.
+//! Scrubbing: rereads the log to detect damage early.
 //!
 //! The goal is to find damage before the data is needed, while other members still have an intact
-//! copy. A pass reads every sealed segment once, in steps that the caller paces. Segments that
-//! compaction creates or removes during a pass may be skipped. The active segment is read at every
-//! start instead.
+//! copy. A pass reads every synced byte once, in steps that the caller paces, and continues after
+//! damage. Segments that are created during a pass are left for the next one.
 //!
 //! This module must not know how fast to run or how damage is repaired.
 
-use super::manifest::Listed;
+use super::manifest::{self, COPY, Listed, Manifest};
 use super::read::LogReader;
-use super::recover;
 use super::scan::{Opened, UNREADABLE};
 use super::segment::{self, HEADER_BYTES, TRAILER_BYTES};
 use super::shared::Shared;
+use super::{recover, verify};
 use crate::error::Error;
 use quorate_base::env::OpenMode;
 use std::collections::BTreeSet;
@@ -31,11 +30,11 @@ pub enum Scrubbed {
     Finished,
 }
 
-/// A background check that rereads sealed segments step by step and verifies their checksums.
+/// A background check that rereads the segments step by step and verifies their checksums.
 pub struct Scrubber {
     shared: Arc<Shared>,
-    /// The nonces that identify the segments already verified in the current pass over the log.
-    read: BTreeSet<u64>,
+    /// The segments that the current pass has not verified yet, or `None` between passes.
+    left: Option<BTreeSet<u32>>,
     /// The nonce of the segment being read, and the offset of its next frame.
     at: (u64, u64),
     failures: u32,
@@ -45,7 +44,7 @@ impl Scrubber {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
             shared,
-            read: BTreeSet::new(),
+            left: None,
             at: (0, 0),
             failures: 0,
         }
@@ -67,14 +66,17 @@ impl Scrubber {
         let _pin = LogReader::new(Arc::clone(&self.shared)).pin();
         let next = {
             let manifest = self.shared.manifest.lock();
-            let mut sealed = manifest.sealed().iter();
-            sealed
-                .find(|listed| !self.read.contains(&listed.nonce))
+            let all = || manifest.segments.iter().map(|it| it.id).collect();
+            let left = self.left.get_or_insert_with(all);
+            manifest
+                .segments
+                .iter()
+                .find(|it| left.contains(&it.id))
                 .copied()
         };
         let Some(listed) = next else {
-            self.read.clear();
-            return Ok(Scrubbed::Finished);
+            self.left = None;
+            return self.scrub_manifest().map(|()| Scrubbed::Finished);
         };
         if self.at.0 != listed.nonce {
             self.at = (listed.nonce, HEADER_BYTES);
@@ -94,7 +96,8 @@ impl Scrubber {
             });
         }
         if let Err(error @ Error::Corrupt { .. }) = &scrubbed {
-            self.shared.note_damage(error);
+            self.shared.note_unreadable(error);
+            self.finish(&listed);
         }
         scrubbed
     }
@@ -104,24 +107,51 @@ impl Scrubber {
         let path = segment::path(&self.shared.dir, listed.id);
         let file = recover::open_listed(disk, &path, listed, OpenMode::ReadOnly)?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
-        let records_end = listed.len.saturating_sub(TRAILER_BYTES);
+        let end = match listed.len {
+            0 => self.shared.synced_bytes(listed.id),
+            len => len.saturating_sub(TRAILER_BYTES),
+        };
+        // Read from the device, not from the page cache. The page that is being appended to stays.
         if from == HEADER_BYTES {
-            // Read from the device, not from the page cache.
-            file.drop_cache(0, 0).map_err(Error::read(&path))?;
-            segment::sealed_trailer(&opened, listed.len)?;
-        }
-        let mut scanner = opened.scan(from, records_end);
-        loop {
-            let at = scanner.position();
-            if at >= from + budget_bytes {
-                self.at.1 = at;
-                return Ok(Scrubbed::Read(at - from));
-            }
-            if scanner.frame()?.is_none() {
-                self.read.insert(listed.nonce);
-                self.at.1 = HEADER_BYTES;
-                return Ok(Scrubbed::Read(at - from));
+            let len = if listed.len == 0 { end } else { 0 };
+            file.drop_cache(0, len).map_err(Error::read(&path))?;
+            if listed.len > 0 {
+                verify::outline(&opened, listed)?;
             }
         }
+        let at = verify::frames(&opened, from..end, budget_bytes)?;
+        self.at.1 = at;
+        if at == end {
+            self.finish(listed);
+        }
+        Ok(Scrubbed::Read(at - from))
+    }
+
+    fn finish(&mut self, listed: &Listed) {
+        self.left.get_or_insert_default().remove(&listed.id);
+        self.at.1 = HEADER_BYTES;
+        self.failures = 0;
+    }
+
+    /// Writes the manifest again if one of its files is damaged.
+    fn scrub_manifest(&self) -> Result<(), Error> {
+        let Shared { disk, dir, .. } = &*self.shared;
+        let mut manifest = self.shared.manifest.lock();
+        let is_intact = |path: String| {
+            (0..FAILURES_MAX).any(|_| matches!(Manifest::read_file(&**disk, &path), Ok(Some(_))))
+        };
+        if is_intact(manifest::path(dir))
+            && (!manifest.is_replayable || is_intact(format!("{dir}/{COPY}")))
+        {
+            return Ok(());
+        }
+        self.shared.check()?;
+        tracing::warn!(
+            dir,
+            "the manifest of the revision log is damaged; rewriting it"
+        );
+        manifest
+            .write(&**disk, dir)
+            .map_err(|error| self.shared.end(&error))
     }
 }

@@ -160,7 +160,7 @@ fn encode_entry(block: &mut Vec<u8>, header: &Header, offset: u64, body: &[u8]) 
 }
 
 /// Returns how many bytes of a record's body the footer index stores: all except a put's value.
-fn item_len(kind: Kind, body_len: u32, body: &[u8]) -> Option<usize> {
+pub(super) fn item_len(kind: Kind, body_len: u32, body: &[u8]) -> Option<usize> {
     match kind {
         Kind::Put => Some(PUT_FIXED_BYTES + u32_at(body.get(..PUT_FIXED_BYTES)?, 12) as usize),
         _ => Some(body_len as usize),
@@ -205,7 +205,10 @@ pub(super) fn data_end(body: &[u8]) -> Option<u64> {
     body.get(..8).map(|bytes| u64_at(bytes, 0))
 }
 
-fn decode_entry<'b>(block: &mut &'b [u8], id: u32) -> Option<(Header, Location, &'b [u8])> {
+pub(super) fn decode_entry<'b>(
+    block: &mut &'b [u8],
+    id: u32,
+) -> Option<(Header, Location, &'b [u8])> {
     let (fixed, rest) = block.split_at_checked(ENTRY_FIXED_BYTES)?;
     let kind = Kind::from_number(fixed[0]).filter(|kind| kind.is_record())?;
     let body_len = u32_at(fixed, 5);

@@ -10,6 +10,7 @@
 //! The lock order is `flush`, `manifest`, `view`, `progress`. The appender acquires only the last
 //! two.
 
+use super::damage::Damage;
 use super::flush::Flush;
 use super::hold::Hold;
 use super::manifest::Manifest;
@@ -41,8 +42,7 @@ pub(super) struct Shared {
     pub handles: Handles,
     pub recent: Recent,
     pub failure: OnceLock<String>,
-    /// The message of the first damage found by a reader, the scrubber or a snapshot.
-    pub damage: OnceLock<String>,
+    pub damage: Damage,
     /// Set when a read fails without evidence of damage, so that the scrubber checks early.
     pub suspicion: AtomicBool,
     pub rows: Mutex<Rows>,
@@ -50,6 +50,8 @@ pub(super) struct Shared {
     pub defragmenting: AtomicU32,
     /// Whether a defragmentation wants the active segment sealed, even with little dead data.
     pub wants_seal: AtomicBool,
+    /// The segment that the next batch must seal, or 0.
+    pub seal_request: AtomicU32,
     /// Keeps compaction from rewriting records before they are backed up. Unset without a backup.
     pub hold: OnceLock<Arc<Hold>>,
 }
@@ -85,6 +87,10 @@ pub(super) struct Progress {
     pub synced: AppliedMark,
     pub synced_compaction: u64,
     pub synced_revision: u64,
+    /// The last segment in the manifest, and the last entry and compaction before it.
+    pub active: u32,
+    pub sealed: LogIndex,
+    pub sealed_compaction: u64,
     /// The newest compacted revision that was appended, durable or not.
     pub appended_compaction: u64,
     /// Whether the flusher is asleep with nothing to write, as opposed to delaying a write.
@@ -168,15 +174,9 @@ impl Shared {
         Error::Stopped { first }
     }
 
-    pub fn note_damage(&self, error: &Error) {
-        if self.damage.set(error.to_string()).is_ok() {
-            tracing::error!(%error, "this member's revision log is damaged");
-        }
-    }
-
     pub fn note_unreadable(&self, error: &Error) {
         match error {
-            Error::Corrupt { .. } => self.note_damage(error),
+            Error::Corrupt { segment, .. } => self.damage.note(*segment, error),
             // A read error may be transient, so only ask the scrubber to check early.
             Error::Read { .. } => self.suspect_damage(),
             _ => {}

@@ -461,9 +461,12 @@ impl Snapshot {
         let read = read.map_err(Error::read(&path))?;
         if read < place.len || crc32c(&wire[1..]) != place.sum {
             let (offset, what) = (place.offset, "chunk checksum mismatch");
+            let nonce = contents.files[place.file].nonce;
+            let view = dir.shared.view.read();
+            let segment = view.segments.values().find(|it| it.nonce == nonce);
             return Err(Error::Corrupt {
                 path,
-                segment: 0,
+                segment: segment.map_or(0, |it| it.id),
                 offset,
                 what,
             });

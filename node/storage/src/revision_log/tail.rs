@@ -73,6 +73,10 @@ impl Tail {
         }
     }
 
+    pub const fn segment(&self) -> u32 {
+        self.segment
+    }
+
     pub fn bytes(&self) -> u64 {
         self.frozen_bytes + self.open.len() as u64
     }

@@ -55,3 +55,9 @@ pub(super) fn open(disk: &dyn Disk, dir: &str) -> Result<(Claim<Durable>, Option
     let claim = Claim::open(disk, &name(dir), ANY_OWNER, &found)?;
     Ok((claim, found.newest().map(|record| record.content)))
 }
+
+/// Returns the latest valid claim, without changing anything.
+pub(super) fn peek(disk: &dyn Disk, dir: &str) -> Result<Option<Durable>, Error> {
+    let found = Found::read(disk, &name(dir), None, OpenMode::ReadOnly)?;
+    Ok(found.newest().map(|record| record.content))
+}

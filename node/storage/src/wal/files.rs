@@ -263,6 +263,10 @@ impl Files {
         kept.map(|(segment, spare)| (*segment, self.path(&spare_name(spare.number))))
     }
 
+    pub(crate) fn location(&self) -> (Arc<dyn Disk>, String) {
+        (Arc::clone(&self.disk), self.dir.clone())
+    }
+
     pub(crate) fn disk(&self) -> &dyn Disk {
         &*self.disk
     }

@@ -4,8 +4,8 @@
 //! (*salvaged*). They were written at some point, but the lost bytes may have truncated or replaced
 //! them.
 //!
-//! The doubt is resolved by a `Repaired` record, which is written once the leader has confirmed the
-//! log. It is also resolved when the log restarts after a snapshot while no repair is in progress.
+//! The doubt is resolved by a `Repaired` record, which is written once the log is complete
+//! again. It is also resolved when the log restarts after a snapshot outside of a repair.
 
 use super::record::Item;
 use super::segment::{SegmentHeader, Start};
@@ -208,10 +208,10 @@ impl Folder {
             Item::Cut(from) => self.cut(*from),
             // Trust a commit mark only if both its index and term match an entry. After damage, it
             // may refer to entries that are lost.
-            Item::Mark { commit } if !self.behind_damage && self.log.holds(*commit) => {
+            Item::Mark { commit, .. } if !self.behind_damage && self.log.holds(*commit) => {
                 self.log.commit = *commit;
             }
-            Item::Mark { commit: _ } => {}
+            Item::Mark { .. } => {}
             Item::Repaired if !self.behind_damage => {
                 self.log.damaged.clear();
                 self.log.salvaged.clear();
@@ -232,15 +232,14 @@ impl Folder {
             return;
         }
         self.close_doubt(Some(entry.id.index));
-        self.log
-            .salvaged
-            .retain(|kept| kept.id.index < entry.id.index);
+        self.cut(entry.id.index);
         self.log.salvaged.push(entry.clone());
     }
 
     fn cut(&mut self, from: LogIndex) {
         if self.behind_damage {
-            self.log.salvaged.retain(|kept| kept.id.index < from);
+            let kept = self.log.salvaged.partition_point(|it| it.id.index < from);
+            self.log.salvaged.truncate(kept);
             return;
         }
         let base = self

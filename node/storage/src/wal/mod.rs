@@ -31,7 +31,11 @@ mod fold;
 mod open;
 mod read;
 pub(crate) mod record;
+pub(crate) mod remains;
+#[cfg(test)]
+mod repair_tests;
 pub(crate) mod scan;
+mod scrub;
 pub(crate) mod segment;
 mod shape;
 pub(crate) mod survey;
@@ -42,6 +46,8 @@ mod write;
 pub use fold::DamagedRange;
 pub use open::{Examined, Recovered};
 pub use record::{PAYLOAD_BYTES_MAX, Position};
+pub use remains::Remains;
+pub use scrub::WalScrubber;
 
 pub(crate) use open::{Found, load};
 
@@ -52,6 +58,7 @@ use fold::SegmentState;
 use quorate_base::codec::{
     LEAVE_CONTEXT_BYTES_MAX, MEMBERSHIP_IDS_MAX, membership_bytes_max, membership_ids,
 };
+use quorate_base::env::locks::Mutex;
 use quorate_base::env::{Disk, File};
 use quorate_raft::{
     Entry, EntryId, HardState, LogIndex, Membership, Payload, Persist, SnapshotMeta, mark,
@@ -144,6 +151,7 @@ pub struct Wal {
     commit: EntryId,
     commit_written: EntryId,
     repairing: bool,
+    extent: Arc<Mutex<scrub::Extent>>,
     stopped: Option<String>,
 }
 
@@ -210,6 +218,7 @@ impl Wal {
             if wal.syncs_since_copy >= COPY_EVERY_SYNCS {
                 wal.write_copy()?;
             }
+            wal.publish_extent();
             wal.drop_released()?;
             Ok(wal.context.synced)
         })
@@ -227,7 +236,7 @@ impl Wal {
             wal.write_copy()?;
             wal.pad_to_block()?;
             // If the segment is full, omit the `Mark`: the next segment's header has the position.
-            if wal.room() >= record_bytes(0) as u32 {
+            if wal.room() >= record_bytes(record::MARK_BYTES) as u32 {
                 wal.put_mark()?;
                 wal.write()?;
             }
@@ -296,6 +305,13 @@ impl Wal {
         })
     }
 
+    /// Returns the size of the segments that a release up to `up_to` frees.
+    pub fn releasable_bytes(&self, up_to: LogIndex) -> u64 {
+        let closed = self.segments.iter().rev().skip(1).rev();
+        let count = closed.take_while(|it| it.highest <= up_to).count();
+        count as u64 * u64::from(self.options.segment_bytes)
+    }
+
     /// Keeps the entries above `index` available to [`Wal::read`], also after their release, until
     /// the log is closed. Recycles the released segments that were kept for lower entries.
     pub fn keep_above(&mut self, index: LogIndex) -> Result<(), Error> {
@@ -303,8 +319,7 @@ impl Wal {
         self.guarded(|wal| wal.files.forget(index))
     }
 
-    /// Ends a repair. The leader must have resent or overwritten every entry in doubt, so that the
-    /// log is intact up to its commit index. Durable on return. Only then may this member vote.
+    /// Ends a repair, which must be complete ([`quorate_raft::Repair`]). Durable on return.
     pub fn repaired(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {
             if !wal.repairing {
@@ -347,12 +362,17 @@ impl Wal {
         self.slots.current().content
     }
 
+    /// Returns the index before the first entry.
+    pub const fn base(&self) -> LogIndex {
+        self.shape.base().last.index
+    }
+
     /// Returns the last entry appended, or the base if the log is empty.
     pub fn last(&self) -> EntryId {
         self.shape.last()
     }
 
-    /// Returns whether entries may have been lost to damage. If so, the member must not vote or
+    /// Returns whether entries may have been lost to damage. If so, the member must not
     /// acknowledge entries before [`Wal::repaired`].
     pub const fn is_repairing(&self) -> bool {
         self.repairing

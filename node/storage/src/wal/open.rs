@@ -5,6 +5,7 @@
 
 use super::fold::{DamagedRange, Folded, SegmentState, fold};
 use super::record::{Position, RecordContext};
+use super::remains::{self, Remains};
 use super::segment::{self, SegmentHeader, Start};
 use super::shape::LogShape;
 use super::survey::{Survey, survey};
@@ -37,13 +38,15 @@ pub struct Recovered {
     /// The newest entry known to be committed, which is one of `entries` or the base; 0/0 for none.
     pub commit: EntryId,
     /// The condition of the log. [`Verdict::Corrupt`] means that it is under repair: the member
-    /// must not vote or acknowledge before [`Wal::repaired`]. A single voter must halt instead.
+    /// must not acknowledge entries before [`Wal::repaired`]. A single voter must halt instead.
     pub verdict: Verdict,
     /// The index ranges lost to damage. This member may have held and acknowledged those entries.
     pub damaged: Vec<DamagedRange>,
     /// Valid entries found after damage, possibly with gaps. This member wrote each of them, but a
     /// lost record may have truncated or replaced it.
     pub salvaged: Vec<Entry>,
+    /// What a log under repair can be restored from. It is empty for any other log.
+    pub remains: Remains,
 }
 
 /// The contents of a WAL directory and their classification, before recovery changes anything.
@@ -63,6 +66,21 @@ pub(crate) struct Found {
 impl Found {
     pub(crate) fn hard_state(&self) -> Option<HardState> {
         self.slots.newest().map(|record| record.content)
+    }
+
+    pub(crate) fn damage(&self, disk: &dyn Disk, dir: &str) -> Vec<String> {
+        let judged = self.survey.segments.iter();
+        let corrupt = judged.filter(|judged| judged.verdict() == Verdict::Corrupt);
+        let told = corrupt.map(|judged| {
+            let file = segment::file_name(judged.scan.id);
+            let path = disk.display(&format!("{dir}/{file}"));
+            let label = judged.row.map_or("damaged", |row| row.label);
+            match judged.scan.flaw {
+                Some(Flaw::Missing) => format!("{path} is missing"),
+                Some(_) | None => format!("{path}, byte {}: {label}", judged.scan.end),
+            }
+        });
+        told.collect()
     }
 
     pub(crate) fn verdict(&self) -> Verdict {
@@ -214,6 +232,10 @@ pub(super) fn examine(
         entries: std::mem::take(&mut found.folded.entries),
         commit: found.folded.commit,
         verdict: found.verdict(),
+        remains: match found.verdict() {
+            Verdict::Corrupt => remains::collect(&found.survey),
+            _ => Remains::default(),
+        },
         damaged: std::mem::take(&mut found.folded.damaged),
         salvaged: std::mem::take(&mut found.folded.salvaged),
     };
@@ -234,18 +256,7 @@ impl Examined {
 
     /// Returns a human-readable description of each damaged file, with the position and cause.
     pub fn damage(&self) -> Vec<String> {
-        let judged = self.found.survey.segments.iter();
-        let corrupt = judged.filter(|judged| judged.verdict() == Verdict::Corrupt);
-        let told = corrupt.map(|judged| {
-            let file = segment::file_name(judged.scan.id);
-            let path = self.disk.display(&format!("{}/{file}", self.dir));
-            let label = judged.row.map_or("damaged", |row| row.label);
-            match judged.scan.flaw {
-                Some(Flaw::Missing) => format!("{path} is missing"),
-                Some(_) | None => format!("{path}, byte {}: {label}", judged.scan.end),
-            }
-        });
-        told.collect()
+        self.found.damage(&*self.disk, &self.dir)
     }
 
     /// Acts on the verdict: creates a new log, truncates a torn end, or resumes after damage. All
@@ -393,6 +404,7 @@ fn continue_log(
         commit: recovered.commit,
         commit_written: recovered.commit,
         repairing: recovered.verdict == Verdict::Corrupt,
+        extent: Arc::default(),
         stopped: None,
         options,
     })

@@ -60,7 +60,7 @@ impl Wal {
 }
 
 /// Iterates over the records of one segment, up to the first invalid one.
-struct Records<'f> {
+pub(super) struct Records<'f> {
     file: &'f dyn File,
     file_bytes: u64,
     headers: HeaderReader,
@@ -72,7 +72,7 @@ struct Records<'f> {
 }
 
 impl<'f> Records<'f> {
-    fn new(file: &'f dyn File, log_id: [u8; 16], segment: u32) -> io::Result<Self> {
+    pub fn new(file: &'f dyn File, log_id: [u8; 16], segment: u32) -> io::Result<Self> {
         let mut records = Self {
             file,
             file_bytes: file.len()?,
@@ -88,8 +88,23 @@ impl<'f> Records<'f> {
         Ok(records)
     }
 
-    fn skip_to(&mut self, offset: u32) {
+    pub fn skip_to(&mut self, offset: u32) {
         self.next.offset = self.next.offset.max(offset);
+    }
+
+    /// Verifies the records that start before `end`, and returns the position of the next one.
+    pub fn verify_to(&mut self, end: Position) -> io::Result<Position> {
+        while self.next < end {
+            let header = self.header()?;
+            let header = header.ok_or_else(|| io::Error::other("a record header is damaged"))?;
+            if let Item::Seal { next } = self.take(&header)? {
+                return Ok(Position {
+                    segment: next,
+                    offset: 0,
+                });
+            }
+        }
+        Ok(self.next)
     }
 
     /// Advances past the entry `id`, and returns it with its position.

@@ -18,6 +18,8 @@ use std::sync::Arc;
 
 pub(crate) const HEADER_BYTES: usize = 48;
 pub(crate) const ALIGN: usize = 8;
+/// The size of the payload of a `Mark` record.
+pub(crate) const MARK_BYTES: usize = 16;
 /// Largest payload: the length has 24 bits.
 pub const PAYLOAD_BYTES_MAX: usize = (1 << 24) - 1;
 
@@ -64,12 +66,13 @@ pub(crate) enum Kind {
     /// Truncates the log: entries from `index` on are removed.
     Cut = 4,
     /// Records the synced position. Its term and index identify an entry known to be committed.
+    /// Its payload names the last entry. Versions before 0.3.0 write no payload, and ignore one.
     Mark = 5,
     /// Ends the segment. `index` is the number of the next segment.
     Seal = 6,
     /// Segments before number `index` are no longer part of the log.
     Release = 7,
-    /// Damage before this record has been repaired by the leader.
+    /// Damage before this record has been repaired.
     Repaired = 8,
     Pad = 9,
 }
@@ -121,6 +124,17 @@ pub(crate) struct Header {
     pub term: u64,
     /// The position up to which the WAL was synced when this record was written (W2).
     pub synced: Position,
+}
+
+impl Header {
+    /// Returns the entry that this record holds, if it holds one.
+    pub(crate) fn entry(&self) -> Option<EntryId> {
+        let is_entry = matches!(self.kind, Kind::Empty | Kind::Command | Kind::Membership);
+        is_entry.then_some(EntryId {
+            term: Term(self.term),
+            index: LogIndex(self.index),
+        })
+    }
 }
 
 /// The values that all records of one append share.
@@ -241,9 +255,16 @@ impl HeaderReader {
 pub(crate) enum Item {
     Entry(Entry),
     Cut(LogIndex),
-    Mark { commit: EntryId },
-    Seal { next: u32 },
-    Release { oldest: u32 },
+    Mark {
+        commit: EntryId,
+        last: Option<EntryId>,
+    },
+    Seal {
+        next: u32,
+    },
+    Release {
+        oldest: u32,
+    },
     Repaired,
     Pad,
 }
@@ -267,7 +288,13 @@ pub(crate) fn decode(header: &Header, payload: &[u8]) -> Result<Item, DecodeErro
             })
         }
         Kind::Cut => Ok(Item::Cut(id.index)),
-        Kind::Mark => Ok(Item::Mark { commit: id }),
+        Kind::Mark => Ok(Item::Mark {
+            commit: id,
+            last: (payload.len() >= MARK_BYTES).then(|| EntryId {
+                term: Term(u64_at(payload, 0)),
+                index: LogIndex(u64_at(payload, 8)),
+            }),
+        }),
         Kind::Seal => Ok(Item::Seal { next: segment()? }),
         Kind::Release => Ok(Item::Release { oldest: segment()? }),
         Kind::Repaired => Ok(Item::Repaired),

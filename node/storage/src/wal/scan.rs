@@ -6,6 +6,22 @@
 use super::record::{self, HEADER_BYTES, Header, HeaderReader, Item, Position};
 use super::segment::{BLOCK_BYTES, SegmentHeader};
 use crate::recovery::Flaw;
+use quorate_raft::EntryId;
+
+/// A part of a segment at or after its first invalid position.
+#[derive(Clone, Debug)]
+pub(crate) enum Piece {
+    Item(Item),
+    /// A record with a damaged payload.
+    Header {
+        offset: u32,
+        entry: Option<EntryId>,
+    },
+    /// Bytes that may have held any number of records.
+    Gap {
+        offset: u32,
+    },
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Scan {
@@ -18,6 +34,8 @@ pub(crate) struct Scan {
     pub items: Vec<Item>,
     /// The valid records found after the invalid data at `end`. Records before them may be lost.
     pub later: Vec<Item>,
+    /// Everything from `end` to the seal or the end of the file, in order.
+    pub pieces: Vec<Piece>,
     /// The flaw at `end`, or `None` if the segment is sealed there.
     pub flaw: Option<Flaw>,
     /// The next segment's number from the `Seal` record, even if that record is after `end`.
@@ -43,6 +61,7 @@ impl Scan {
             is_foreign: false,
             items: Vec::new(),
             later: Vec::new(),
+            pieces: Vec::new(),
             flaw: Some(Flaw::Missing),
             next: None,
             end: 0,
@@ -103,8 +122,12 @@ pub(crate) fn scan(bytes: &[u8], id: u32, log_id: &[u8; 16]) -> Scan {
             scan.flaw = Some(Flaw::Short);
         }
     }
-    if scan.flaw.is_some_and(|flaw| flaw != Flaw::Zeros) {
-        later(bytes, &mut reader, &mut scan);
+    let offset = match scan.flaw {
+        None | Some(Flaw::Zeros) => scan.end,
+        Some(_) => later(bytes, &mut reader, &mut scan),
+    };
+    if scan.next.is_none() {
+        scan.pieces.push(Piece::Gap { offset });
     }
     scan
 }
@@ -148,8 +171,11 @@ fn records(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> Option<F
     }
 }
 
-/// Searches the aligned offsets after the first invalid position for valid records.
-fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) {
+/// Searches the aligned offsets after the first invalid position for valid records. Returns the
+/// end of the last one.
+fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) -> u32 {
+    let mut end = scan.end;
+    let mut chain = scan.chain;
     let mut offset = (scan.end as usize).max(BLOCK_BYTES);
     while offset + HEADER_BYTES <= bytes.len() {
         let rest = &bytes[offset..];
@@ -163,20 +189,36 @@ fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) {
             offset += record::ALIGN;
             continue;
         }
+        let start = offset as u32;
         // The header is valid, so its length is too. Skip the payload: never parse it as records.
         offset += length;
-        if !reader.body_matches(rest, &header) {
-            continue;
-        }
         let payload = &rest[HEADER_BYTES..HEADER_BYTES + header.payload_bytes];
-        if let Ok(item) = record::decode(&header, payload) {
+        let is_intact = reader.body_matches(rest, &header);
+        let item = is_intact
+            .then(|| record::decode(&header, payload).ok())
+            .flatten();
+        // A record of an earlier start is left from a torn end.
+        if header.incarnation == scan.incarnation {
+            if start != end || header.previous != chain {
+                scan.pieces.push(Piece::Gap { offset: end });
+            }
+            let damaged = Piece::Header {
+                offset: start,
+                entry: header.entry(),
+            };
+            scan.pieces.push(item.clone().map_or(damaged, Piece::Item));
+            end = offset as u32;
+            chain = header.crc;
+        }
+        if let Some(item) = item {
             let sealed = matches!(item, Item::Seal { .. });
             scan.keep(item, true);
             if sealed {
-                return;
+                break;
             }
         }
     }
+    end
 }
 
 fn is_zero(bytes: &[u8]) -> bool {

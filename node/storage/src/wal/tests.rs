@@ -7,14 +7,14 @@ use quorate_raft::{MemberId, PersistId, Term};
 
 const LOG_ID: [u8; 16] = *b"0123456789abcdef";
 
-fn options(incarnation: u64) -> WalOptions {
+pub(super) fn options(incarnation: u64) -> WalOptions {
     WalOptions {
         segment_bytes: 2 * SEGMENT_BYTES_MIN,
         ..WalOptions::new(LOG_ID, incarnation)
     }
 }
 
-fn id(term: u64, index: u64) -> EntryId {
+pub(super) fn id(term: u64, index: u64) -> EntryId {
     EntryId {
         term: Term(term),
         index: LogIndex(index),
@@ -28,7 +28,7 @@ fn command(term: u64, index: u64, bytes: &[u8]) -> Entry {
     }
 }
 
-fn persist(term: u64, entries: Vec<Entry>) -> Persist {
+pub(super) fn persist(term: u64, entries: Vec<Entry>) -> Persist {
     let hard_state = Some(HardState {
         term: Term(term),
         vote: Some(MemberId(1)),
@@ -40,7 +40,7 @@ fn persist(term: u64, entries: Vec<Entry>) -> Persist {
     }
 }
 
-fn entries(term: u64, range: std::ops::RangeInclusive<u64>, bytes: usize) -> Vec<Entry> {
+pub(super) fn entries(term: u64, range: std::ops::RangeInclusive<u64>, bytes: usize) -> Vec<Entry> {
     range
         .map(|index| command(term, index, &vec![index as u8; bytes]))
         .collect()

@@ -8,7 +8,7 @@
 
 use super::Position;
 use super::files;
-use super::record::{self, Kind, record_bytes};
+use super::record::{self, Kind, MARK_BYTES, record_bytes};
 use super::segment::{self, BLOCK_BYTES, Start};
 use super::{
     RecordContext, SEAL_BYTES, SegmentState, Wal, at, checked_payload_bytes, seed_for, segment_for,
@@ -44,8 +44,8 @@ impl Wal {
                 take(record_bytes(checked_payload_bytes(entry)?));
             }
         }
-        // Reserve space for one more record without a payload, such as a `Mark`.
-        take(record_bytes(0));
+        // Reserve space for one more small record, such as a `Mark`.
+        take(record_bytes(MARK_BYTES));
         if wanted.is_empty() {
             Ok(())
         } else {
@@ -107,7 +107,12 @@ impl Wal {
     }
 
     pub(super) fn put_mark(&mut self) -> Result<(), Error> {
-        self.put(Kind::Mark, self.commit, |_| {})?;
+        self.make_room(MARK_BYTES)?;
+        let last = self.shape.last();
+        self.put(Kind::Mark, self.commit, |buf| {
+            buf.extend_from_slice(&last.term.0.to_le_bytes());
+            buf.extend_from_slice(&last.index.0.to_le_bytes());
+        })?;
         self.commit_written = self.commit;
         Ok(())
     }
@@ -156,7 +161,7 @@ impl Wal {
         if gap > 0 && gap < header {
             gap += block;
         }
-        if gap == 0 || gap + header > self.room() {
+        if gap == 0 || gap + record_bytes(MARK_BYTES) as u32 > self.room() {
             return Ok(());
         }
         let payload = (gap - header) as usize;

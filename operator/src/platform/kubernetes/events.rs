@@ -320,6 +320,7 @@ const CONDITIONS: &[(Type, Truth, Reason, bool, &str)] = &[
     (Type::StorageReady, Truth::False, Reason::StaleVolume, true, "StaleVolume"),
     (Type::StorageReady, Truth::False, Reason::NoSpace, true, "NoSpace"),
     (Type::StorageReady, Truth::False, Reason::DiskStalled, true, "DiskStalled"),
+    (Type::StorageReady, Truth::False, Reason::DataDamaged, true, "DataDamaged"),
     (Type::StorageReady, Truth::False, Reason::ResizeFailed, true, "ResizeFailed"),
     (Type::StorageReady, Truth::False, Reason::NotExpandable, true, "ResizeFailed"),
     (Type::StorageReady, Truth::False, Reason::ShrinkRefused, true, "ResizeFailed"),

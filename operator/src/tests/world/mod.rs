@@ -143,6 +143,8 @@ pub struct World {
     pub short: BTreeMap<Slot, Shortage>,
     /// The ordinal of the member whose disk does not complete writes.
     pub stalled_disk: Option<Slot>,
+    /// The ordinal of the member that reports damaged data.
+    pub damaged: Option<Slot>,
     /// The members that report that they do not serve clients.
     pub not_serving: BTreeMap<Slot, crate::observed::NotServing>,
     /// The names of the steps that the platform rejects. `failed` records those failures.
@@ -196,6 +198,7 @@ impl World {
             deaf: BTreeMap::new(),
             short: BTreeMap::new(),
             stalled_disk: None,
+            damaged: None,
             not_serving: BTreeMap::new(),
             refused: BTreeSet::new(),
             failed: Vec::new(),
@@ -560,6 +563,7 @@ impl World {
             memory: None,
             storage: None,
             is_disk_stalled: self.stalled_disk == Some(slot),
+            damage: (self.damaged == Some(slot)).then(|| "a value is missing".to_owned()),
             backup: None,
             restore: self.restore_view(slot).filter(|_| volume.joined.is_none()),
         })

@@ -111,6 +111,9 @@ impl Checks {
             | Message::ReadIndex { .. }
             | Message::UnsyncedReadIndex { .. }
             | Message::ReadIndexResponse { .. }
+            | Message::Fetch { .. }
+            | Message::Fetched { .. }
+            | Message::Offer { .. }
             | Message::TimeoutNow => return Ok(()),
         };
         let (voter, term) = (envelope.from, envelope.term);

@@ -17,6 +17,9 @@ impl Checks {
             // These messages do not depend on durable state.
             Message::PreVote { .. }
             | Message::PreVoteResponse { .. }
+            | Message::Fetch { .. }
+            | Message::Fetched { .. }
+            | Message::Offer { .. }
             | Message::Received { .. }
             | Message::UnsyncedReadIndex { .. } => None,
             Message::Vote { .. } => vote_missing(on_disk, envelope, envelope.from),

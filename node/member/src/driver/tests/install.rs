@@ -228,6 +228,7 @@ pub fn running<T>(
         applied: Notify::new(),
         backup_hold: None,
         installed: ArcSwap::default(),
+        damage: ArcSwapOption::empty(),
         lacks_state: (core.is_repairing() && core.applied().index.0 == 0).into(),
         time: Mutex::default(),
         backup_reports: Mutex::default(),
@@ -249,7 +250,7 @@ pub fn running<T>(
     let sink = PeerSink::new(
         Arc::clone(&shared),
         Arc::clone(&metrics),
-        seen,
+        Arc::clone(&seen),
         disk.door(),
         usize::MAX,
     );
@@ -278,6 +279,7 @@ pub fn running<T>(
         log_found: LogIndex(0),
         cleanup_at: (!leftovers(disk).unwrap().is_empty()).then_some(LogIndex(core.status().last)),
         level_writer: level_writer(),
+        peers: seen,
     };
     let driver = Driver::new(core, thread, Arc::new(transport), shared, metrics, history);
     (driver, other)
@@ -512,7 +514,7 @@ fn snapshot_installs_even_if_its_entries_arrive_in_the_meantime() {
 }
 
 #[test]
-fn f10_revision_log_is_given_up_if_its_damage_blocks_wal_replay() {
+fn f10_entry_waits_for_a_damaged_value_and_is_then_applied_once() {
     let new = member();
     let (disk, _) = follower(&new);
     let mut driver = driver(&disk, &new);
@@ -537,19 +539,15 @@ fn f10_revision_log_is_given_up_if_its_damage_blocks_wal_replay() {
         let op = kv::Op::Txn(txn);
         entry(TERM, index, &kv::Command::new(request, op).encode())
     };
-    // The revision log is abandoned only if the entry was already in the log at startup, because
-    // such an entry is replayed before any repair can happen.
-    for (log_found, is_given_up) in [(OLD, false), (LOGGED, true)] {
-        driver.history.log_found = LogIndex(log_found);
-        let index = driver.core.applied().index.0 + 1;
-        driver.core.commit(compare(index));
-        let ended = driver.apply().unwrap_err();
-        assert_eq!(
-            matches!(ended, Ended::HistoryLost(_)),
-            is_given_up,
-            "{ended:?}"
-        );
-    }
+    let before = driver.core.applied().index.0;
+    driver.core.commit(compare(before + 1));
+    assert!(!driver.apply().unwrap());
+    assert_eq!(driver.core.applied().index.0, before);
+    assert!(driver.core.store().reader().damage().is_some());
+    disk.flip(segment, value.unwrap(), 0);
+    driver.core.tick();
+    assert!(!driver.apply().unwrap());
+    assert_eq!(driver.core.applied().index.0, before + 1);
 }
 
 /// Directories of snapshots that are held for peers.

@@ -10,7 +10,7 @@ use crate::lifecycle::tests::{LOGGED, TRIMMED, flip_manifest, segments, start, s
 use crate::peer::PeerMessage;
 use quorate_base::env::Disk;
 use quorate_base::env::sim::SimDisk;
-use quorate_raft::{Envelope, LogIndex, MemberId, Message, Repair, Term};
+use quorate_raft::{Envelope, LogIndex, MemberId, Message, Term};
 use std::collections::BTreeSet;
 
 /// Runs the event loop until it has nothing left to do.
@@ -70,19 +70,18 @@ fn damaged_log_is_deleted_only_when_the_rebuilt_one_is_complete_and_durable() {
 }
 
 #[test]
-fn damaged_log_is_kept_after_the_snapshot_until_the_repair_ends() {
+fn damaged_log_is_kept_after_a_snapshot_that_may_lack_its_last_entries() {
     let new = member();
     let (disk, before) = damaged();
     let mut driver = driver(&disk, &new);
     hear_leader(&mut driver);
-    let (snapshot, meta, digest) = snapshot_at(&new, LOGGED + 5);
+    let (snapshot, meta, digest) = snapshot_at(&new, LOGGED - 5);
     let arrived = arrived_at(&driver, &snapshot, &meta);
     assert!(segments(&disk, "history/") == before);
     install_whole(&mut driver, arrived).unwrap();
     sync(&mut driver);
     assert_eq!(driver.core.store().digest(), digest);
     assert_eq!(driver.shared.history_dir(), HISTORY_DIR);
-    assert!(driver.core.is_repairing());
     assert_eq!(leftovers(&disk).unwrap(), ["history.damaged"]);
     assert!(segments(&disk, "history.damaged/") == before);
 }
@@ -108,7 +107,7 @@ fn d03_crash_during_a_replacement_loses_neither_the_old_log_nor_the_snapshot() {
                 segments(&disk, "history").is_superset(&before),
                 "{operations}"
             );
-            let is_replaced = restored.repair != Some(Repair::State);
+            let is_replaced = restored.repair.as_ref().is_none_or(|it| !it.state_is_lost);
             if is_replaced {
                 assert_eq!(store.digest(), digest, "{operations}");
             } else {

@@ -155,7 +155,7 @@ pub(super) fn every_message() -> Vec<PeerMessage> {
     all
 }
 
-fn messages_of_protocol_7() -> [PeerMessage; 4] {
+fn messages_of_protocol_7() -> [PeerMessage; 6] {
     [
         PeerMessage::ForwardRefused {
             term: Term(4),
@@ -169,12 +169,19 @@ fn messages_of_protocol_7() -> [PeerMessage; 4] {
         },
         PeerMessage::Serving {
             report: crate::peer::ServingReport {
+                is_damaged: true,
                 has_quorum: true,
                 is_lagging: false,
                 is_leaving: true,
                 is_drained: false,
                 removes: 7,
             },
+        },
+        PeerMessage::FetchValues {
+            heads: vec![[1].into()],
+        },
+        PeerMessage::Values {
+            records: vec![[1, 2].into()],
         },
         PeerMessage::BackupSettings {
             settings: [1, 2].into(),

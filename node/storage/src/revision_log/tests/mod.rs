@@ -6,6 +6,7 @@ mod damage;
 mod format;
 mod harness;
 mod model;
+mod repair;
 mod snapshots;
 mod tail;
 mod unreadable;

@@ -1,0 +1,105 @@
+//! Describes this member's damage: what is missing, what each peer has answered, and the remedy.
+//!
+//! Any client can read the report, so it names revisions. Only the member's log names keys.
+
+use crate::core::{Core, Mending};
+use crate::types::Damage;
+use quorate_raft::MemberId;
+
+impl Core {
+    /// Returns the report, given the damage that the scrubber has found in the WAL.
+    pub fn damage(&self, in_wal: Option<String>) -> Option<Damage> {
+        let in_history = self
+            .healing
+            .as_ref()
+            .map(|it| self.describe_history(&it.damage, &it.progress));
+        let in_wal = in_wal.map(|it| format!("{it}. The member is replacing that file"));
+        let parts = [self.describe_repair(), in_history, in_wal];
+        let report = Vec::from_iter(parts.into_iter().flatten()).join(". Also, ");
+        (!report.is_empty()).then(|| Damage {
+            report,
+            // Sending clients away is useless if every other voter is damaged too.
+            fails_probes: self.is_repairing() || self.is_healing() && !self.are_all_damaged(),
+        })
+    }
+
+    fn describe_repair(&self) -> Option<String> {
+        self.repair.as_ref()?;
+        let what = if self.raft.lacks_state() {
+            "the revision log is unusable, so this member needs a snapshot from a leader".to_owned()
+        } else if !self.raft.knows_log_end() {
+            "the end of the write-ahead log is lost, so this member cannot vote until a leader has \
+             repaired it"
+                .to_owned()
+        } else if let Some(missing) = self.raft.missing_entry()
+            && self.raft.leader().is_none()
+        {
+            format!(
+                "entry {} of term {} is damaged in the write-ahead log ({})",
+                missing.entry.index,
+                missing.entry.term,
+                self.answers(|id| missing.lacking.contains(&MemberId(id)))
+            )
+        } else {
+            return Some("the write-ahead log is damaged, and is being repaired".to_owned());
+        };
+        Some(match self.raft.leader() {
+            Some(_) => what,
+            None if self.raft.lacks_state() => {
+                format!("{what}. Start all members. If no leader is elected then, restore a backup")
+            }
+            None => format!(
+                "{what}. Start all members. If no leader is elected then, restore a backup or a \
+                 member's data directory with `quorate snapshot restore`"
+            ),
+        })
+    }
+
+    fn describe_history(&self, damage: &str, progress: &Mending) -> String {
+        if !progress.needs_snapshot {
+            return format!("{damage}. The member is repairing it");
+        }
+        if progress.values == 0 {
+            return format!(
+                "{damage}. The repair needs a snapshot from an intact member. If there is none, \
+                 restore a backup. Without one, keep this member running: overwrite the keys that \
+                 cannot be read, compact, and run `quorate snapshot export --format etcd`"
+            );
+        }
+        let revisions = Vec::from_iter(progress.revisions.iter().map(u64::to_string)).join(", ");
+        let what = match progress.values {
+            1 => format!("The value of revision {revisions} is missing"),
+            count => {
+                format!("{count} values are missing, among them those of revisions {revisions}")
+            }
+        };
+        let remedy = match self.applying.waiting.index > self.applied().index {
+            true => "because a write needs such a value, and blocks all later ones",
+            false => {
+                "or accept the loss: this member's log names the keys. Overwrite or delete those \
+                 that cannot be read, and then compact"
+            }
+        };
+        format!(
+            "{damage}. {what} ({}). Start all members. If none has a copy, restore a backup, \
+             {remedy}",
+            self.answers(|id| progress.lacking.contains(&id))
+        )
+    }
+
+    fn answers(&self, lacks: impl Fn(u64) -> bool) -> String {
+        let peers = self
+            .raft
+            .membership()
+            .members()
+            .filter(|id| id.0 != self.id());
+        let answers = Vec::from_iter(peers.map(|id| match lacks(id.0) {
+            true => format!("member {id} has no intact copy"),
+            false => format!("member {id} has not responded"),
+        }));
+        match answers.is_empty() {
+            true => "no other member is known".to_owned(),
+            false => answers.join(", "),
+        }
+    }
+}

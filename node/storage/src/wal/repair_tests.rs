@@ -1,0 +1,107 @@
+//! Tests what remains of a damaged WAL, and the scrubbing of an open one.
+
+use super::tests::{entries, id, options, persist};
+use super::{Remains, Wal};
+use crate::Verdict;
+use crate::revision_log::Scrubbed;
+use quorate_base::env::sim::SimDisk;
+use quorate_raft::{EntryId, LogIndex, entries_between};
+
+const FIRST: &str = "wal/00000001.wal";
+
+/// Returns a log in which the entries 3 and 4 of term 2 have replaced 3 to 5 of term 3.
+fn truncated() -> (SimDisk, Wal) {
+    let disk = SimDisk::new(1);
+    let (mut wal, _) = Wal::open(disk.door(), "wal", options(1)).unwrap();
+    for (term, indexes) in [(1, 1..=2), (3, 3..=5), (2, 3..=4)] {
+        wal.append(&[persist(4, entries(term, indexes, 100))])
+            .unwrap();
+        wal.sync().unwrap();
+    }
+    wal.note_idle().unwrap();
+    (disk, wal)
+}
+
+fn remains(disk: &SimDisk, incarnation: u64) -> Remains {
+    let (_, recovered) = Wal::open(disk.door(), "wal", options(incarnation)).unwrap();
+    assert_eq!(recovered.verdict, Verdict::Corrupt);
+    recovered.remains
+}
+
+#[test]
+fn end_of_the_log_survives_damage_to_any_record_and_later_starts() {
+    let (intact, wal) = truncated();
+    let expected = [entries(1, 1..=2, 100), entries(2, 3..=4, 100)].concat();
+    for byte in (4090..wal.synced().offset as usize).step_by(5) {
+        let disk = intact.fork(1);
+        if byte % 2 == 0 {
+            disk.flip(FIRST, byte, 0);
+        } else {
+            let mut bytes = disk.bytes(FIRST);
+            bytes[byte..byte + 400].fill(0xff);
+            disk.overwrite(FIRST, &bytes);
+        }
+        for incarnation in 2..4 {
+            let Remains { end, remnants } = remains(&disk, incarnation);
+            assert_eq!(end, Some(id(2, 4)), "{byte}");
+            let restored = entries_between(remnants, EntryId::default(), id(2, 4));
+            assert!(restored.is_none_or(|it| it == expected), "{byte}");
+        }
+    }
+}
+
+#[test]
+fn end_of_the_log_is_unknown_if_no_record_follows_the_damage() {
+    let (intact, wal) = truncated();
+    let kept = intact.bytes(FIRST)[..wal.synced().offset as usize - 152].to_vec();
+    let mut zeroed = kept.clone();
+    zeroed.resize(intact.bytes(FIRST).len(), 0);
+    for content in [kept, zeroed, Vec::new()] {
+        let disk = intact.fork(1);
+        disk.overwrite(FIRST, &content);
+        assert_eq!([2, 3].map(|start| remains(&disk, start).end), [None; 2]);
+    }
+}
+
+#[test]
+fn damage_that_may_hide_the_start_or_end_of_a_repair_makes_the_end_unknown() {
+    for byte in [20, 4096 + 20] {
+        let (disk, _) = truncated();
+        disk.flip(FIRST, 4096 + 60, 0);
+        let (mut wal, _) = Wal::open(disk.door(), "wal", options(2)).unwrap();
+        wal.append(&[persist(4, entries(1, 1..=2, 100))]).unwrap();
+        wal.sync().unwrap();
+        wal.note_idle().unwrap();
+        assert_eq!(remains(&disk, 3).end, Some(id(2, 4)));
+        disk.flip("wal/00000002.wal", byte, 0);
+        assert_eq!(remains(&disk, 4).end, None);
+    }
+}
+
+#[test]
+fn n8_scrub_finds_damage_and_its_segment_goes_once_the_state_covers_it() {
+    let (disk, mut wal) = truncated();
+    let mut scrubber = wal.scrubber();
+    let mut scrub = || {
+        while scrubber.step(200) != Scrubbed::Finished {}
+        scrubber.damage()
+    };
+    assert_eq!(scrub(), None);
+    disk.flip(FIRST, 4096 + 900, 0);
+    assert!(scrub().unwrap().starts_with(FIRST));
+    assert_eq!(wal.release_damaged(LogIndex(3)).unwrap(), Some(LogIndex(4)));
+    assert!(scrub().is_some());
+    assert_eq!(wal.release_damaged(LogIndex(4)).unwrap(), None);
+    assert_eq!(scrub(), None);
+    let (_, recovered) = Wal::open(disk.door(), "wal", options(2)).unwrap();
+    assert_ne!(recovered.verdict, Verdict::Corrupt);
+    assert_eq!(recovered.base.unwrap().last, id(2, 4));
+}
+
+#[test]
+fn n8_scrub_rewrites_a_damaged_copy_of_the_vote() {
+    let (disk, mut wal) = truncated();
+    disk.flip("wal/vote", 20, 0);
+    wal.scrub_vote().unwrap();
+    assert_eq!(disk.durable("wal/vote"), disk.durable("wal/vote.copy"));
+}
