@@ -24,6 +24,7 @@ use crate::peer::{Capabilities, HelloRefusal, Lane, PeerMessage};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::{OwnIncarnation, PeerIncarnation, PeerStart};
 mod address;
+mod closed;
 mod dialer;
 mod frame;
 mod hello;
@@ -217,7 +218,9 @@ impl Transport {
                 None if id == local.member || urls.is_empty() => {}
                 None => {
                     let (local, sink) = (Arc::clone(&local), Arc::clone(&self.sink));
-                    let link = sender::Link::start(id, urls.clone(), local, sink)?;
+                    // The peer may have connected already, and does not repeat its hello.
+                    let advertised = self.acceptor.advertised_by(id);
+                    let link = sender::Link::start(id, urls.clone(), advertised, local, sink)?;
                     links.insert(id, link);
                 }
             }

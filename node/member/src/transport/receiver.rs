@@ -5,6 +5,7 @@
 //! closes its connection and logs one line, with no other effect. This module does not interpret
 //! messages.
 
+use super::closed::Closed;
 use super::dialer::{Dialer, HANDSHAKE_TIMEOUT, SILENCE_MAX, expect_silence};
 use super::frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES};
 use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, Purpose};
@@ -16,8 +17,6 @@ use crate::metrics::PeerMetrics;
 use crate::peer::{HelloRefusal, PROTOCOL_MIN, PeerMessage};
 use crate::tls::{Port, Side};
 use arc_swap::ArcSwapOption;
-use quorate_api::tls::HandshakeFailure;
-use quorate_base::codec::DecodeError;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::{Thread, sleep, spawn};
 use quorate_base::env::{Listener, Socket};
@@ -37,47 +36,17 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 /// How long a stop tries to wake an accepting thread.
 const WAKE_TIMEOUT: Duration = Duration::from_millis(200);
 /// The total time that a caller has to send its hello.
-const HELLO_MS_MAX: u64 = 5_000;
+pub(super) const HELLO_MS_MAX: u64 = 5_000;
 /// The time limit from a frame's first byte to its last. The largest frame needs about 1 MB/s.
-const FRAME_MS_MAX: u64 = 60_000;
+pub(super) const FRAME_MS_MAX: u64 = 60_000;
 /// How often a connection that waits for a frame checks that time limit.
 const FRAME_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The memory limit for partly received frames, across all connections.
-const UNFINISHED_BYTES_MAX: usize = 256 << 20;
+pub(super) const UNFINISHED_BYTES_MAX: usize = 256 << 20;
 
 /// This node's member identity, once it has one. It is shared with the acceptor, which starts
 /// earlier.
 pub(super) type SharedLocal = ArcSwapOption<Local>;
-
-#[derive(Debug, thiserror::Error)]
-enum Closed {
-    #[error("{0}")]
-    Frame(#[from] FrameError),
-    #[error("malformed message: {0}")]
-    Decode(#[from] DecodeError),
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    #[error("TLS: {0}")]
-    Tls(HandshakeFailure),
-    #[error("rejected: {0}")]
-    Refused(HelloRefusal),
-    #[error("received a message from member {found:x} on the connection of member {expected:x}")]
-    Impostor { found: u64, expected: u64 },
-    #[error("received a message addressed to another member, {0:x}")]
-    Misdelivered(u64),
-    #[error(
-        "timed out receiving a frame (limit {FRAME_MS_MAX} ms) or a handshake (limit \
-         {HELLO_MS_MAX} ms)"
-    )]
-    Slow,
-    #[error(
-        "incomplete frames on all peer connections reached the limit of {UNFINISHED_BYTES_MAX} \
-         bytes"
-    )]
-    NoRoom,
-    #[error("the node is stopping")]
-    Stopping,
-}
 
 struct Shared {
     who: Arc<SharedLocal>,
@@ -99,6 +68,8 @@ struct Open {
     stream: Arc<dyn Socket>,
     /// The member that was accepted, and its purpose. It protects the connection from eviction.
     member: Option<(u64, Purpose)>,
+    /// The URLs in that member's hello.
+    advertised: Vec<String>,
 }
 
 pub(super) struct Acceptor {
@@ -165,6 +136,13 @@ impl Acceptor {
         }
     }
 
+    /// Returns the URLs that `peer` has advertised on its latest open connection.
+    pub(super) fn advertised_by(&self, peer: u64) -> Vec<String> {
+        let open = self.shared.open.lock();
+        let latest = open.values().rfind(|open| open.has_messages_of(peer));
+        latest.map_or_else(Vec::new, |open| open.advertised.clone())
+    }
+
     pub(super) fn disconnect(&self, peer: u64) {
         for open in self.shared.open.lock().values() {
             if open.has_messages_of(peer) {
@@ -218,7 +196,14 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener, tls: Option<&Arc<Port>>
             }
             let stream = Arc::clone(&stream);
             let member = None;
-            open.insert(number, Open { stream, member });
+            open.insert(
+                number,
+                Open {
+                    stream,
+                    member,
+                    advertised: Vec::new(),
+                },
+            );
         }
         let (thread, tls) = (Arc::clone(shared), tls.cloned());
         let spawned = spawn("peer-receive", move || {
@@ -299,7 +284,7 @@ fn serve(
     };
     reader.limit(FRAME_BYTES_MAX);
     if hello.purpose.is_a_members() {
-        register(shared, number, (hello.from, hello.purpose));
+        register(shared, number, &hello);
     }
     match hello.purpose {
         Purpose::Confirm => Ok(()),
@@ -418,11 +403,13 @@ fn is_timeout(error: &io::Error) -> bool {
 }
 
 /// Records who uses a connection. It closes an older stream of messages with the same purpose.
-fn register(shared: &Shared, number: u64, member: (u64, Purpose)) {
+fn register(shared: &Shared, number: u64, hello: &Hello) {
+    let member = (hello.from, hello.purpose);
     let mut open = shared.open.lock();
     for (other, open) in open.iter_mut() {
         if *other == number {
             open.member = Some(member);
+            open.advertised.clone_from(&hello.peer_urls);
         } else if open.member == Some(member) && member.1 != Purpose::Snapshot {
             open.stream.shutdown(Shutdown::Both);
         }

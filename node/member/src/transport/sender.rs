@@ -84,6 +84,7 @@ impl Link {
     pub(super) fn start(
         peer: u64,
         urls: Vec<String>,
+        advertised: Vec<String>,
         local: Arc<Local>,
         sink: Arc<dyn Sink>,
     ) -> io::Result<Arc<Self>> {
@@ -102,6 +103,7 @@ impl Link {
             resolvers: Default::default(),
             state: Mutex::new(State {
                 urls,
+                advertised,
                 place,
                 ..State::default()
             }),

@@ -167,6 +167,22 @@ fn tls_member_dials_a_plaintext_url_only_after_that_peer_has_connected() {
 }
 
 #[test]
+fn tls_member_dials_a_plaintext_peer_that_connected_before_its_link_existed() {
+    let ca = TestCa::new("ca");
+    let (mut secure, mut plain) = (member(&ca, 1), Peer::start());
+    plain.dialer.tls = Some(port(&ca.leaf("member", LOCAL), &ca).0);
+    plain.identify(2, 7);
+    plain.dial(&secure, 1);
+    plain.send(1, &PeerMessage::Ping { sent_ns: 1 });
+    secure
+        .recorder
+        .wait_for("the message", |seen| !seen.delivered.is_empty());
+
+    secure.dial(&plain, 2);
+    assert!(secure.transport.route(2).unwrap().dialer.allows_plaintext);
+}
+
+#[test]
 fn both_ends_report_why_a_certificate_was_rejected() {
     let (ca, foreign) = (TestCa::new("ca"), TestCa::new("foreign"));
     let (good, metrics) = port(&ca.leaf("good", LOCAL), &ca);
