@@ -211,7 +211,11 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener, tls: Option<&Arc<Port>>
                 report(&thread, from, &reason);
             }
             stream.shutdown(Shutdown::Both);
-            thread.open.lock().remove(&number);
+            if let Some(peer) = unregister(&thread, number)
+                && !thread.stopping.load(Ordering::Acquire)
+            {
+                probe::check_port(&*thread.sink, &thread.links, peer);
+            }
         });
         if let Err(error) = spawned {
             tracing::warn!(%error, "cannot serve a peer connection");
@@ -274,6 +278,12 @@ fn serve(
     let hello = hello.filter(|hello| hello.capabilities.protocol <= ours.protocol);
     let local = shared.who.load_full();
     let (refusal, turn) = admit(shared, local.as_deref(), hello.as_ref());
+    // Register before the reply, after which the caller can send messages and exit.
+    if let (None, Some(hello)) = (refusal, &hello)
+        && hello.purpose.is_a_members()
+    {
+        register(shared, number, hello);
+    }
     let mut bytes = Vec::new();
     reply(shared, local.as_deref(), hello.as_ref(), refusal).put(&mut bytes);
     let mut writer = &stream;
@@ -283,9 +293,6 @@ fn serve(
         (refusal, ..) => return Err(Closed::Refused(refusal.unwrap_or(HelloRefusal::NotReady))),
     };
     reader.limit(FRAME_BYTES_MAX);
-    if hello.purpose.is_a_members() {
-        register(shared, number, &hello);
-    }
     match hello.purpose {
         Purpose::Confirm => Ok(()),
         Purpose::Query => {
@@ -311,13 +318,7 @@ fn serve(
                 link.inspect(|link| link.called(address.ip(), &hello));
             }
             socket.set_read_timeout(FRAME_CHECK_INTERVAL)?;
-            let ended = receive(shared, &local, hello.from, &mut reader);
-            socket.shutdown(Shutdown::Both);
-            // A late message on the other connection would make this member follow the peer again.
-            if was_last(shared, number, hello.from) && !shared.stopping.load(Ordering::Acquire) {
-                probe::check_port(&*shared.sink, &shared.links, hello.from);
-            }
-            ended
+            receive(shared, &local, hello.from, &mut reader)
         }
     }
 }
@@ -416,11 +417,14 @@ fn register(shared: &Shared, number: u64, hello: &Hello) {
     }
 }
 
-/// Records that a connection has delivered its last message. Returns whether `peer` has no other.
-fn was_last(shared: &Shared, number: u64, peer: u64) -> bool {
+/// Forgets a connection. Returns its peer if this was the last one with that peer's messages. Until
+/// then, a late message could make this member follow a leader that it has reported as down.
+fn unregister(shared: &Shared, number: u64) -> Option<u64> {
     let mut open = shared.open.lock();
-    open.entry(number).and_modify(|ended| ended.member = None);
-    !open.values().any(|other| other.has_messages_of(peer))
+    let ended = open.remove(&number)?;
+    let (peer, _) = ended.member?;
+    let has_other = open.values().any(|other| other.has_messages_of(peer));
+    (ended.has_messages_of(peer) && !has_other).then_some(peer)
 }
 
 impl Open {

@@ -282,6 +282,8 @@ fn leader_is_reported_down_once_its_transport_stops() {
     follower.recorder.state.lock().leader = Some(1);
     follower.dial(&leader, 1);
     leader.dial(&follower, 2);
+    // A connection that the follower accepts after the report causes another report.
+    leader.wait_for_entries_connection(2);
     leader.send(2, &PeerMessage::Ping { sent_ns: 1 });
     let recorder = &follower.recorder;
     recorder.wait_for("delivery", |seen| !seen.delivered.is_empty());
