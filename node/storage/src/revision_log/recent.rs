@@ -8,21 +8,19 @@
 
 use super::record::{Location, Stored};
 use quorate_base::env::locks::Mutex;
+use std::sync::OnceLock;
 
 /// The number of cache slots. Each location maps to one slot, and evicts the record in it.
-const PLACES: u64 = 8192;
+const PLACES: usize = 8192;
+const GROUPS: usize = 32;
 /// Longer records are not cached, which limits the cache to 8 MiB.
 const RECORD_BYTES_MAX: u32 = 1024;
 
 type Place = Mutex<Option<(Location, Stored)>>;
 
-pub(super) struct Recent(Box<[Place]>);
-
-impl Default for Recent {
-    fn default() -> Self {
-        Self((0..PLACES).map(|_| Mutex::default()).collect())
-    }
-}
+/// The slots are allocated in groups, on first use, so that opening a log stays cheap.
+#[derive(Default)]
+pub(super) struct Recent([OnceLock<Box<[Place]>>; GROUPS]);
 
 impl Recent {
     pub fn get(&self, location: Location) -> Option<Stored> {
@@ -41,7 +39,9 @@ impl Recent {
         let at = u64::from(location.segment()) << 40 ^ location.offset();
         // Multiplicative hashing: use the upper bits, which depend on all bits of the location.
         let mixed = at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-        let place = usize::try_from(mixed % PLACES).ok()?;
-        (location.disk_bytes() <= RECORD_BYTES_MAX).then(|| &self.0[place])
+        let place = usize::try_from(mixed).ok()? % PLACES;
+        let new_group = || (0..PLACES / GROUPS).map(|_| Mutex::default()).collect();
+        (location.disk_bytes() <= RECORD_BYTES_MAX)
+            .then(|| &self.0[place % GROUPS].get_or_init(new_group)[place / GROUPS])
     }
 }
