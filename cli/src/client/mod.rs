@@ -176,6 +176,9 @@ impl Client {
             Error::Refused { status, .. } if is_loss(&status) => {
                 Failure::refused(format!("{what}: {}.", status.message()))
             }
+            Error::Refused { endpoint, status } if is_damage(&status) => {
+                refusal(what, endpoint, &status).and("`quorate status` shows what the repair needs")
+            }
             Error::Refused { endpoint, status } if api::may_have_happened(&status) => {
                 Failure::refused(format!(
                     "{what}: no member responded within {timeout:?} ({endpoint}: {}).\n{}",
@@ -206,6 +209,13 @@ impl Client {
 fn is_loss(status: &Status) -> bool {
     let is_own = status.code() == tonic::Code::Aborted;
     is_own && matches!(Kind::of(status), Kind::LeaseNotFound | Kind::LockLost)
+}
+
+/// Returns whether a member has responded that the data for the request is damaged.
+fn is_damage(status: &Status) -> bool {
+    status
+        .message()
+        .starts_with("quorate: this member cannot read its revision log")
 }
 
 /// Returns a member's message, or the cause of a transport error.

@@ -7,6 +7,7 @@ mod estimates;
 mod frames;
 mod hoarders;
 mod http2;
+mod lost_values;
 mod member;
 mod neighbors;
 mod peer;

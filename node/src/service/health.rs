@@ -198,7 +198,19 @@ impl Service {
         }
     }
 
+    /// Adds any known damage to a failure, because an entry that waits for a value looks like a
+    /// slow disk.
     async fn has_quorum(&self) -> Result<(), String> {
+        let outcome = self.can_read_linearizably().await;
+        outcome.map_err(|why| match self.handle.damage() {
+            Some(damage) if !why.contains(&damage.report) => {
+                format!("{why}. A possible cause: {}", damage.report)
+            }
+            Some(_) | None => why,
+        })
+    }
+
+    async fn can_read_linearizably(&self) -> Result<(), String> {
         succeeds(self.reader_for_status())?;
         self.check_serving()?;
         match within(&*self.clock, QUORUM_TIMEOUT, self.handle.read_barrier()).await {
