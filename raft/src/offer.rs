@@ -1,6 +1,6 @@
 //! Passes entries from a member that cannot campaign to a candidate whose log is older.
 //!
-//! Such a member is under repair, or is no voter in its own membership. It must reject the
+//! Such a member is under repair, or is not a voter in its own membership. It must reject the
 //! candidate, but cannot lead in its place. With the entries, the candidate can win.
 //!
 //! The candidate acknowledges nothing, and its log remains a prefix of some leader's log. That is

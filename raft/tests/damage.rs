@@ -122,11 +122,11 @@ fn assert_blocked(cluster: &mut Cluster, lost: LogIndex) {
 }
 
 #[test]
-fn n5_cluster_recovers_if_each_payload_has_a_copy_and_otherwise_names_the_entry() {
+fn n5_damaged_payload_is_repaired_from_any_copy_or_reported() {
     assert_eq!(recovering_cases(Loss::Payloads), 2401);
 }
 
 #[test]
-fn n5_cluster_recovers_if_each_record_has_a_copy_and_otherwise_names_the_entry() {
+fn n5_damaged_record_is_repaired_from_any_copy_or_reported() {
     assert_eq!(recovering_cases(Loss::Records), 2401);
 }

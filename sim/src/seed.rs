@@ -40,8 +40,10 @@ impl Edition {
     pub const NO_SPACE: Self = Self(11);
     /// Adds the drill that damages every voter.
     pub const ROT: Self = Self(12);
+    /// Adds short runs that consist mostly of that drill.
+    pub const REPAIR_RUNS: Self = Self(13);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::ROT;
+    pub const LATEST: Self = Self::REPAIR_RUNS;
 }
 
 /// The input that determines every choice of a run.

@@ -62,6 +62,11 @@ const PARTS: &[Part] = &[
         ],
     },
     Part {
+        name: "repairs",
+        about: "Simulates 20,000 short runs that damage every voter",
+        commands: &["xtask sim -- --nodes --start $((SEED/50*50+6)) --every 50 --seeds 20000"],
+    },
+    Part {
         name: "planted",
         about: "Checks that the simulator finds its injected bugs",
         commands: &["xtask sim --planted -- --planted all --seeds 20000"],

@@ -114,5 +114,5 @@ pub use scans::Scanned;
 pub use store::{PendingLeap, Raise, Store};
 pub use types::*;
 pub use unread::{PLACEHOLDER, Unread};
-pub use values::{reads_values, supply_from_wal};
+pub use values::{candidates_in_wal, reads_values, supply_from_wal};
 pub use weigh::{Reads, Weight};

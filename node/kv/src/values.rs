@@ -17,17 +17,28 @@ pub fn reads_values(payload: &Payload) -> bool {
 
 /// Supplies `values` to `log` from the commands that wrote them, if the WAL still has those.
 pub fn supply_from_wal(log: &LogReader, values: &[WantedValue], wal: Vec<Remnant>) {
-    for payload in wal.into_iter().filter_map(|it| it.payload) {
+    for candidate in candidates_in_wal(values, wal) {
+        log.supply(&candidate, Origin::Candidate);
+    }
+}
+
+/// Returns the records that the commands in `wal` may have written for `values`. The WAL does not
+/// say which entries and branches were executed, so each record is an [`Origin::Candidate`].
+pub fn candidates_in_wal(
+    values: &[WantedValue],
+    wal: Vec<Remnant>,
+) -> impl Iterator<Item = Arc<[u8]>> {
+    let payloads = wal.into_iter().filter_map(|remnant| remnant.payload);
+    payloads.flat_map(move |payload| {
         let command = ValueUse::of(&payload);
+        let mut records = Vec::new();
         for value in values.iter().filter(|it| it.stamp_ms == command.stamp_ms) {
             for put in command.puts.iter().filter(|put| put.key == value.key) {
-                log.supply(
-                    &[&value.head[..], &put.value[..]].concat(),
-                    Origin::Candidate,
-                );
+                records.push([&value.head[..], &put.value[..]].concat().into());
             }
         }
-    }
+        records
+    })
 }
 
 /// Returns whether a command would have to wait for a value, if it were applied now.

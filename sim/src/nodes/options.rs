@@ -187,6 +187,10 @@ const KINDS: &[Kind<Options>] = kinds! {
 
 /// Only seeds that are multiples of this simulate the operator, because those runs are slowest.
 const OPERATOR_EVERY: u64 = 25;
+/// A seed with this remainder is a short run that damages every voter. Such a seed has neither the
+/// operator nor moves, and one in four has no feature levels.
+const REPAIR_EVERY: u64 = 50;
+const REPAIR_REMAINDER: u64 = 6;
 
 /// Returns one of `values` with probability `exists` / 1,000, and otherwise 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
@@ -264,6 +268,30 @@ impl Options {
         if self.edition >= Edition::ROT && !self.operator {
             self.has_rot_drill = !self.has_moves && self.voters >= 3 && tape.chance(500);
         }
+        if self.edition >= Edition::REPAIR_RUNS && self.seed % REPAIR_EVERY == REPAIR_REMAINDER {
+            self.draw_repair_run(tape);
+        }
+    }
+
+    /// Shortens the phase of faults, and keeps only the drill that damages every voter.
+    fn draw_repair_run(&mut self, tape: &mut Tape) {
+        self.voters = self.voters.max(3);
+        self.ticks = tape.between(20, 300);
+        self.has_rot_drill = true;
+        self.has_drill = false;
+        self.has_availability_drill = false;
+        self.has_removal_drill = false;
+        self.has_shutdown_drill = false;
+        self.has_clock_drill = false;
+        self.has_space_drill = false;
+        self.crash_states = false;
+        // The drill needs three voters whose copies are all intact.
+        self.changes_ms = 0;
+        self.has_plain_calls = false;
+        self.damage = 0;
+        self.data_loss = 0;
+        self.disk_errors = 0;
+        self.traps = false;
     }
 }
 

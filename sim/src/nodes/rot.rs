@@ -85,10 +85,10 @@ fn damage(machine: &Machine, value: &str, share: u64, tape: &mut Tape) {
             continue;
         }
         let bytes = machine.disk.durable(&file).unwrap_or_default();
-        if let Some(start) = bytes
-            .windows(value.len())
-            .position(|it| it == value.as_bytes())
-        {
+        let wanted = value.as_bytes();
+        // Comparing the first byte saves a call of `memcmp` at almost every offset.
+        let is_wanted = |window: &[u8]| window[0] == wanted[0] && window == wanted;
+        if let Some(start) = bytes.windows(wanted.len()).position(is_wanted) {
             let at = start - tape.below(REACH_BYTES) as usize;
             machine.note(&format!(
                 "is damaged at byte {at} of {file}, in the record of {value}"

@@ -2,7 +2,7 @@
 //!
 //! Any client can read the report, so it names revisions. Only the member's log names keys.
 
-use crate::core::{Core, Mending};
+use crate::core::{Core, RepairProgress};
 use crate::types::Damage;
 use quorate_raft::MemberId;
 
@@ -55,7 +55,7 @@ impl Core {
         })
     }
 
-    fn describe_history(&self, damage: &str, progress: &Mending) -> String {
+    fn describe_history(&self, damage: &str, progress: &RepairProgress) -> String {
         if !progress.needs_snapshot {
             return format!("{damage}. The member is repairing it");
         }

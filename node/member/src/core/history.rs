@@ -25,7 +25,7 @@ const SUCCESSOR_ELECTIONS: u64 = 3;
 
 /// How far the driver has come with the repair.
 #[derive(Clone, Debug, Default)]
-pub struct Mending {
+pub struct RepairProgress {
     /// The number of missing values, and the revisions of the first ones.
     pub values: usize,
     pub revisions: BTreeSet<u64>,
@@ -46,11 +46,11 @@ pub struct Healing {
     /// Since when this leader has been waiting to rebuild its active segment.
     rebuild_ms: Option<u64>,
     pub(super) damage: String,
-    pub(super) progress: Mending,
+    pub(super) progress: RepairProgress,
 }
 
 impl Core {
-    pub fn maybe_heal(&mut self, progress: Mending) {
+    pub fn maybe_heal(&mut self, progress: RepairProgress) {
         if self.exchanging {
             return;
         }
@@ -68,7 +68,7 @@ impl Core {
             pause_ms: ASK_MS_MIN,
             rebuild_ms: None,
             damage: String::new(),
-            progress: Mending::default(),
+            progress: RepairProgress::default(),
         });
         healing.damage = damage;
         healing.progress = progress;

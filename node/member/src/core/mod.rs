@@ -69,7 +69,7 @@ pub use crate::core::failover::ElectionCause;
 use crate::core::failover::Failover;
 use crate::core::feature_level::FeatureLevels;
 use crate::core::history::Healing;
-pub use crate::core::history::Mending;
+pub use crate::core::history::RepairProgress;
 use crate::core::input::Input;
 use crate::core::leader::LeaderTracker;
 use crate::core::leases::Leases;

@@ -54,7 +54,7 @@ impl Core {
     pub fn begin_exchange(&mut self) -> impl Send + use<> {
         self.exchanging = true;
         if let Some(healing) = &mut self.healing {
-            healing.progress = super::Mending::default();
+            healing.progress = super::RepairProgress::default();
         }
         self.store.retire()
     }

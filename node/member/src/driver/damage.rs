@@ -13,7 +13,7 @@ impl Driver {
         self.core.maybe_heal(progress);
         if self.core.is_healing() {
             self.mailbox.lock().peers = self.core.value_sources();
-            self.wake_mender();
+            self.wake_repairer();
         }
         let in_wal = self.disk.scrubber.damage();
         if in_wal.is_some() && self.core.is_rebuild_blocked() {
@@ -43,9 +43,9 @@ impl Driver {
         self.check_history()
     }
 
-    pub(super) fn wake_mender(&self) {
-        if let Some(mender) = self.background.last() {
-            mender.wake();
+    pub(super) fn wake_repairer(&self) {
+        if let Some(repairer) = self.background.last() {
+            repairer.wake();
         }
     }
 

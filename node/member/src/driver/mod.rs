@@ -28,7 +28,6 @@ mod ended;
 pub mod event;
 pub mod history;
 pub mod inbox;
-mod mending;
 mod own_time;
 mod pace;
 mod peers;
@@ -43,6 +42,7 @@ mod snapshots;
 pub mod timed;
 mod transfers;
 pub mod turns;
+mod values;
 pub mod volume;
 
 use crate::core::effects::Effects;
@@ -105,7 +105,7 @@ pub struct Driver {
     exchange: Option<Exchange>,
     /// The thread that rebuilds the active segment, and the last entry that it replays.
     rebuild: Option<(EntryId, BackgroundThread)>,
-    mailbox: Arc<Mutex<mending::Mailbox>>,
+    mailbox: Arc<Mutex<values::Mailbox>>,
     pub transfers: Transfers,
     /// The snapshot that was sent last, cached for the next transfer.
     pub kept: Kept,
@@ -192,7 +192,7 @@ impl Driver {
         }
         let threads = [
             compaction::start(store.compactor(), store.reader(), shared, metrics),
-            mending::start(self),
+            values::start(self),
         ];
         let threads = threads.into_iter().collect::<std::io::Result<_>>();
         self.background = threads.map_err(|error| {
@@ -384,7 +384,7 @@ impl Driver {
         }
         if !values.is_empty() {
             self.mailbox.lock().deliver(values);
-            self.wake_mender();
+            self.wake_repairer();
         }
         if let Some(commit) = commit {
             self.disk.push(DiskJob::Commit(commit));

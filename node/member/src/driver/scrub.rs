@@ -1,6 +1,6 @@
 //! Slowly rereads everything that a start would read, to find damage while other copies are intact.
 //!
-//! It rewrites a damaged copy of a small file at once. `mending.rs` repairs the revision log, and
+//! It rewrites a damaged copy of a small file at once. `values.rs` repairs the revision log, and
 //! the disk thread releases a damaged segment of the write-ahead log.
 
 use crate::driver::Driver;

@@ -276,7 +276,7 @@ fn revision_log_is_not_truncated_before_the_start_of_the_wal() {
 }
 
 #[test]
-fn f10_damaged_wal_starts_after_the_state_or_keeps_the_entries_that_it_confirms() {
+fn f10_damaged_wal_starts_after_the_state_or_keeps_its_entries() {
     let new = member();
     // (damaged entry, start of the log, its last intact entry)
     for (damaged, base, last) in [

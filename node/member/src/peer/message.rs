@@ -312,6 +312,8 @@ pub(crate) enum PeerMessage {
     /// The requested puts that are intact on the sender, or the first of them.
     Values {
         records: Vec<Arc<[u8]>>,
+        /// Puts from the sender's WAL, if it has no such record. A checksum must prove each.
+        candidates: Vec<Arc<[u8]>>,
     },
 }
 

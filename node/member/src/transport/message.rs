@@ -42,7 +42,7 @@ codec! {
         28 = CheckForwards { term, first, last },
         29 = BackupSettings { settings },
         30 = FetchValues { heads },
-        31 = Values { records },
+        31 = Values { records, candidates },
     }
 
     enum ForwardRefusal {

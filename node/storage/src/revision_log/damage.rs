@@ -56,18 +56,24 @@ pub struct WantedValue {
 }
 
 impl WantedValue {
-    fn of(lost: &Arc<Lost>) -> Option<Self> {
-        match frame::decode_record(&lost.header, &lost.head)? {
+    /// Decodes the head of a put.
+    pub fn of_head(head: &Arc<[u8]>) -> Option<Self> {
+        match frame::decode_put(head)? {
             Record::Put {
                 key, mod_rev, made, ..
-            } if lost.is_wanted() => Some(Self {
+            } => Some(Self {
                 key: key.to_vec(),
                 revision: mod_rev,
                 stamp_ms: made >> 16,
-                head: Arc::clone(&lost.head),
+                head: Arc::clone(head),
             }),
             _ => None,
         }
+    }
+
+    fn of(lost: &Arc<Lost>) -> Option<Self> {
+        let is_wanted = lost.header.kind == frame::Kind::Put && lost.is_wanted();
+        is_wanted.then(|| Self::of_head(&lost.head))?
     }
 }
 

@@ -229,23 +229,7 @@ pub(super) fn encode_record(out: &mut Vec<u8>, nonce: u64, at: u64, record: &Rec
 /// Decodes the record in a verified frame. Returns `None` if the body is not a valid record.
 pub(super) fn decode_record<'a>(header: &Header, body: &'a [u8]) -> Option<Record<'a>> {
     match header.kind {
-        Kind::Put => {
-            let fixed = body.get(..PUT_FIXED_BYTES)?;
-            let rest = &body[PUT_FIXED_BYTES..];
-            let key_len = u32_at(fixed, 12) as usize;
-            Some(Record::Put {
-                key: rest.get(..key_len)?,
-                value: &rest[key_len..],
-                create: u64_at(fixed, 16),
-                mod_rev: Revision {
-                    main: u64_at(fixed, 0),
-                    sub: u32_at(fixed, 8),
-                },
-                version: u64_at(fixed, 24),
-                lease: u64_at(fixed, 32).cast_signed(),
-                made: u64_at(fixed, 40),
-            })
-        }
+        Kind::Put => decode_put(body),
         Kind::Delete => {
             let fixed = body.get(..DELETE_FIXED_BYTES)?;
             let mod_rev = Revision {
@@ -291,6 +275,24 @@ pub(super) fn decode_record<'a>(header: &Header, body: &'a [u8]) -> Option<Recor
         }
         Kind::Mark | Kind::Index | Kind::Chunks => None,
     }
+}
+
+pub(super) fn decode_put(body: &[u8]) -> Option<Record<'_>> {
+    let fixed = body.get(..PUT_FIXED_BYTES)?;
+    let rest = &body[PUT_FIXED_BYTES..];
+    let key_len = u32_at(fixed, 12) as usize;
+    Some(Record::Put {
+        key: rest.get(..key_len)?,
+        value: &rest[key_len..],
+        create: u64_at(fixed, 16),
+        mod_rev: Revision {
+            main: u64_at(fixed, 0),
+            sub: u32_at(fixed, 8),
+        },
+        version: u64_at(fixed, 24),
+        lease: u64_at(fixed, 32).cast_signed(),
+        made: u64_at(fixed, 40),
+    })
 }
 
 pub(super) fn encode_mark(out: &mut Vec<u8>, nonce: u64, at: u64, mark: &Mark) {

@@ -64,7 +64,7 @@ fn end_of_the_log_is_unknown_if_no_record_follows_the_damage() {
 }
 
 #[test]
-fn damage_that_may_hide_the_start_or_end_of_a_repair_makes_the_end_unknown() {
+fn damage_that_may_hide_a_repair_makes_the_end_unknown() {
     for byte in [20, 4096 + 20] {
         let (disk, _) = truncated();
         disk.flip(FIRST, 4096 + 60, 0);

@@ -182,6 +182,7 @@ fn messages_of_protocol_7() -> [PeerMessage; 6] {
         },
         PeerMessage::Values {
             records: vec![[1, 2].into()],
+            candidates: vec![[3].into()],
         },
         PeerMessage::BackupSettings {
             settings: [1, 2].into(),

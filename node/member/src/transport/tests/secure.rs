@@ -167,7 +167,7 @@ fn tls_member_dials_a_plaintext_url_only_after_that_peer_has_connected() {
 }
 
 #[test]
-fn tls_member_dials_a_plaintext_peer_that_connected_before_its_link_existed() {
+fn tls_member_dials_a_plaintext_peer_that_connected_first() {
     let ca = TestCa::new("ca");
     let (mut secure, mut plain) = (member(&ca, 1), Peer::start());
     plain.dialer.tls = Some(port(&ca.leaf("member", LOCAL), &ca).0);

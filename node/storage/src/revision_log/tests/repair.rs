@@ -71,7 +71,7 @@ fn flip(disk: &SimDisk, record: Location, byte: usize) {
 }
 
 #[test]
-fn n5_members_recover_if_each_value_has_a_copy_and_otherwise_name_its_revision() {
+fn n5_damaged_value_is_repaired_from_any_copy_or_reported() {
     let recovers = |case: &usize| {
         let mut members = [0, 1, 2].map(four_values);
         let disks = members.each_ref().map(|it| it.0.clone());

@@ -13,7 +13,7 @@ use crate::peer::PeerMessage;
 use crate::transport::Transport;
 use quorate_base::env::Disk;
 use quorate_base::env::locks::Mutex;
-use quorate_kv::supply_from_wal;
+use quorate_kv::{candidates_in_wal, supply_from_wal};
 use quorate_raft::mark;
 use quorate_storage::revision_log::{
     LogReader, Origin, Scrubbed, Scrubber, WantedValue, find_values,
@@ -40,7 +40,7 @@ pub struct Mailbox {
     messages: Vec<(u64, PeerMessage)>,
     /// The peers that can be asked for values.
     pub peers: Vec<u64>,
-    pub progress: crate::core::Mending,
+    pub progress: crate::core::RepairProgress,
 }
 
 impl Mailbox {
@@ -50,7 +50,7 @@ impl Mailbox {
     }
 }
 
-struct Mender {
+struct Repairer {
     log: LogReader,
     verifier: Scrubber,
     disk: Arc<dyn Disk>,
@@ -66,7 +66,7 @@ struct Mender {
 
 pub fn start(driver: &Driver) -> std::io::Result<BackgroundThread> {
     *driver.mailbox.lock() = Mailbox::default();
-    let mut mender = Mender {
+    let mut repairer = Repairer {
         log: driver.core.store().log().reader(),
         verifier: driver.core.store().log().scrubber(),
         disk: Arc::clone(&driver.history.disk),
@@ -81,35 +81,44 @@ pub fn start(driver: &Driver) -> std::io::Result<BackgroundThread> {
     let mut scrub = Scrub::new(driver);
     let shared = Arc::clone(&driver.shared);
     BackgroundThread::start("scrub", move || {
-        let messages = std::mem::take(&mut mender.mailbox.lock().messages);
+        let messages = std::mem::take(&mut repairer.mailbox.lock().messages);
         for (from, message) in messages {
-            mender.receive(from, message);
+            repairer.receive(from, message);
         }
-        if mender.is_due(shared.now_ms()) {
-            mender.attempt();
-            let pause_ms = PAUSE_MS_MIN.saturating_mul(2_u64.saturating_pow(mender.attempts));
-            mender.due_ms = shared.now_ms() + pause_ms.min(PAUSE_MS_MAX);
-            mender.attempts = mender.attempts.saturating_add(1);
+        if repairer.is_due(shared.now_ms()) {
+            repairer.attempt();
+            let pause_ms = PAUSE_MS_MIN.saturating_mul(2_u64.saturating_pow(repairer.attempts));
+            repairer.due_ms = shared.now_ms() + pause_ms.min(PAUSE_MS_MAX);
+            repairer.attempts = repairer.attempts.saturating_add(1);
         }
-        Some(scrub.run(!mender.segments.is_empty() || shared.damage.load().is_some()))
+        Some(scrub.run(!repairer.segments.is_empty() || shared.damage.load().is_some()))
     })
 }
 
-impl Mender {
+/// Returns the first records, up to the one that fills a message.
+fn one_message(records: impl Iterator<Item = Arc<[u8]>>) -> Vec<Arc<[u8]>> {
+    let mut bytes = 0;
+    let fits = |record: &Arc<[u8]>| {
+        let has_room = bytes < MESSAGE_BYTES;
+        bytes += record.len();
+        has_room
+    };
+    records.take_while(fits).collect()
+}
+
+impl Repairer {
     fn receive(&mut self, from: u64, message: PeerMessage) {
         if let PeerMessage::FetchValues { heads } = message {
-            let mut places = vec![HISTORY_DIR.to_owned()];
-            places.extend(leftovers(&*self.disk).unwrap_or_default());
-            let records = find_values(&*self.disk, &places, &heads, MESSAGE_BYTES);
-            self.send(from, &PeerMessage::Values { records });
-        } else if let PeerMessage::Values { records } = message {
-            if records
-                .iter()
-                .filter(|it| self.log.supply(it, Origin::Copy))
-                .count()
-                > 0
-            {
-                mark!("history: a peer supplies a value");
+            self.send(from, &self.find(&heads));
+        } else if let PeerMessage::Values {
+            records,
+            candidates,
+        } = message
+        {
+            let copied = self.supply(&records, Origin::Copy);
+            let proved = self.supply(&candidates, Origin::Candidate);
+            mark!("history: a peer supplies a value", copied > 0);
+            if copied + proved > 0 {
                 self.start_over();
             } else if records.is_empty() {
                 self.mailbox.lock().progress.lacking.insert(from);
@@ -117,10 +126,36 @@ impl Mender {
         }
     }
 
+    /// Looks for the values that a peer has requested. They can be in the WAL alone, if this member
+    /// cannot apply its entries until that peer has sent a snapshot.
+    fn find(&self, heads: &[Arc<[u8]>]) -> PeerMessage {
+        let mut places = vec![HISTORY_DIR.to_owned()];
+        places.extend(leftovers(&*self.disk).unwrap_or_default());
+        let records = find_values(&*self.disk, &places, heads, MESSAGE_BYTES);
+        let mut candidates = Vec::new();
+        if records.is_empty() {
+            let values = Vec::from_iter(heads.iter().filter_map(WantedValue::of_head));
+            let wal = remnants(&*self.disk, WAL_DIR, self.directory_id);
+            candidates = one_message(candidates_in_wal(&values, wal));
+        }
+        PeerMessage::Values {
+            records,
+            candidates,
+        }
+    }
+
+    /// Returns how many of the records were missing.
+    fn supply(&self, records: &[Arc<[u8]>], origin: Origin) -> usize {
+        records
+            .iter()
+            .filter(|record| self.log.supply(record, origin))
+            .count()
+    }
+
     fn start_over(&mut self) {
         self.attempts = 0;
         self.due_ms = 0;
-        self.mailbox.lock().progress = crate::core::Mending::default();
+        self.mailbox.lock().progress = crate::core::RepairProgress::default();
     }
 
     fn is_due(&mut self, now_ms: u64) -> bool {
@@ -179,15 +214,9 @@ impl Mender {
     }
 
     fn request(&self, values: &[WantedValue]) {
-        let mut bytes = 0;
-        let fits = |head: &Arc<[u8]>| {
-            let has_room = bytes < MESSAGE_BYTES;
-            bytes += head.len();
-            has_room
-        };
         let heads = values.iter().map(|value| Arc::clone(&value.head));
         let request = PeerMessage::FetchValues {
-            heads: heads.take_while(fits).collect(),
+            heads: one_message(heads),
         };
         for peer in self.peers.iter().filter(|_| !values.is_empty()) {
             self.send(*peer, &request);
