@@ -325,7 +325,7 @@ impl Node {
     /// Only the leader that requested the snapshot acts on it.
     pub fn snapshot_sent(&mut self, to: MemberId, outcome: Result<LogIndex, ()>, out: &mut Output) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.snapshot_sent(to, outcome);
+            leader.snapshot_sent(&self.common, to, outcome);
         }
         self.finish(Turn::Stay, out);
     }

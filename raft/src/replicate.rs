@@ -171,7 +171,7 @@ impl Leader {
     }
 
     /// Handles the result of a snapshot transfer to a peer: its last index, or a failure.
-    pub fn snapshot_sent(&mut self, to: MemberId, outcome: Result<LogIndex, ()>) {
+    pub fn snapshot_sent(&mut self, common: &Common, to: MemberId, outcome: Result<LogIndex, ()>) {
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
         };
@@ -181,7 +181,12 @@ impl Leader {
         mark!("snapshot: the transfer failed", outcome.is_err());
         // Wait for an acknowledgment or a heartbeat response before probing. The peer may still be
         // installing the snapshot, or it may be down.
-        let held = outcome.map_or(peer.matched, |last| last.max(peer.matched));
+        let held = match outcome {
+            Ok(last) => last.max(peer.matched),
+            // The peer may have fetched its entries from another member in the meantime.
+            Err(()) if peer.repairing => common.log.first_kept(),
+            Err(()) => peer.matched,
+        };
         peer.probe(held.next(), true);
     }
 
