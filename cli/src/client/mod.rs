@@ -213,9 +213,10 @@ fn is_loss(status: &Status) -> bool {
 
 /// Returns whether a member has responded that the data for the request is damaged.
 fn is_damage(status: &Status) -> bool {
-    status
+    let cause = status
         .message()
-        .starts_with("quorate: this member cannot read its revision log")
+        .strip_prefix("quorate: this member cannot read its revision log");
+    cause.is_some_and(|cause| cause.contains(" is damaged at byte "))
 }
 
 /// Returns a member's message, or the cause of a transport error.

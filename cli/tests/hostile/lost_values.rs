@@ -35,8 +35,7 @@ fn cli_and_readiness_probe_name_the_damage() {
         crate::guard::run(&args, input.as_bytes(), dir.path())
     };
     assert!(cli(&["put", "k", MARKER], "").status.success());
-    // A snapshot seals the segment, and the restart empties the member's caches.
-    assert!(cli(&["snapshot", "save", "saved"], "").status.success());
+    // The restart empties the member's caches.
     member.stop();
     member.spawn();
     assert_eq!(member.wait_settled(), None);

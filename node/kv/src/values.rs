@@ -6,7 +6,7 @@ use crate::state::Shared;
 use crate::txn::{self, needs_record};
 use crate::types::{Put, Txn, TxnOp};
 use crate::walk::View;
-use quorate_raft::{Payload, Remnant};
+use quorate_raft::Payload;
 use quorate_storage::revision_log::{LogReader, Origin, WantedValue};
 use std::sync::Arc;
 
@@ -16,7 +16,11 @@ pub fn reads_values(payload: &Payload) -> bool {
 }
 
 /// Supplies `values` to `log` from the commands that wrote them, if the WAL still has those.
-pub fn supply_from_wal(log: &LogReader, values: &[WantedValue], wal: Vec<Remnant>) {
+pub fn supply_from_wal(
+    log: &LogReader,
+    values: &[WantedValue],
+    wal: impl Iterator<Item = Payload>,
+) {
     for candidate in candidates_in_wal(values, wal) {
         log.supply(&candidate, Origin::Candidate);
     }
@@ -26,10 +30,9 @@ pub fn supply_from_wal(log: &LogReader, values: &[WantedValue], wal: Vec<Remnant
 /// say which entries and branches were executed, so each record is an [`Origin::Candidate`].
 pub fn candidates_in_wal(
     values: &[WantedValue],
-    wal: Vec<Remnant>,
+    wal: impl Iterator<Item = Payload>,
 ) -> impl Iterator<Item = Arc<[u8]>> {
-    let payloads = wal.into_iter().filter_map(|remnant| remnant.payload);
-    payloads.flat_map(move |payload| {
+    wal.flat_map(move |payload| {
         let command = ValueUse::of(&payload);
         let mut records = Vec::new();
         for value in values.iter().filter(|it| it.stamp_ms == command.stamp_ms) {

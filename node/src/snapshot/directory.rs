@@ -139,7 +139,7 @@ fn verify(store: &Store, stopped: &Stopped<'_>, wal: &RealDisk) -> Result<(), Er
     let log = store.log().reader();
     let values = log.survey_damage().values;
     if !values.is_empty() {
-        quorate_kv::supply_from_wal(&log, &values, stopped.remnants(wal, WAL_DIR));
+        quorate_kv::supply_from_wal(&log, &values, stopped.payloads(wal, WAL_DIR));
     }
     Ok(())
 }

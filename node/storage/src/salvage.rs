@@ -9,9 +9,9 @@ use crate::identity::{self, Copies};
 use crate::inspect::log_id_of_segments;
 use crate::lock::{self, Lock};
 use crate::recovery::Verdict;
-use crate::wal::{load, remains};
+use crate::wal::{load, payloads, remains};
 use quorate_base::env::{Disk, OpenMode, read_full};
-use quorate_raft::{Entry, EntryId, Remnant, entries_between};
+use quorate_raft::{Entry, EntryId, Payload, Remnant, entries_between};
 
 const COPY_BYTES: usize = 1 << 20;
 
@@ -100,10 +100,10 @@ impl<'d> Stopped<'d> {
         })
     }
 
-    /// Like [`remnants`], for the write-ahead log of this directory.
-    pub fn remnants(&self, wal: &dyn Disk, dir: &str) -> Vec<Remnant> {
-        self.log_id(wal, dir)
-            .map_or(Vec::new(), |id| remnants(wal, dir, id))
+    /// Like [`payloads`], for the write-ahead log of this directory.
+    pub fn payloads(&self, wal: &dyn Disk, dir: &str) -> impl Iterator<Item = Payload> {
+        let log_id = self.log_id(wal, dir).into_iter();
+        log_id.flat_map(move |id| payloads(wal, dir, id))
     }
 
     fn log_id(&self, wal: &dyn Disk, dir: &str) -> Result<[u8; 16], Error> {

@@ -18,12 +18,14 @@ use quorate_raft::mark;
 use quorate_storage::revision_log::{
     LogReader, Origin, Scrubbed, Scrubber, WantedValue, find_values,
 };
-use quorate_storage::salvage::remnants;
+use quorate_storage::wal::payloads;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A response ends with the value that reaches this size. A request has the same limit.
 const MESSAGE_BYTES: usize = 1 << 20;
+/// The same limit for puts from the WAL. Wrong ones from one transaction must not fill a response.
+const CANDIDATE_BYTES: usize = 4 << 20;
 /// Further messages are dropped, and their senders retry.
 const MESSAGES_MAX: usize = 8;
 /// The pause after the first attempt. It doubles with each one that brings no value.
@@ -95,11 +97,11 @@ pub fn start(driver: &Driver) -> std::io::Result<BackgroundThread> {
     })
 }
 
-/// Returns the first records, up to the one that fills a message.
-fn one_message(records: impl Iterator<Item = Arc<[u8]>>) -> Vec<Arc<[u8]>> {
+/// Returns the first records, up to the one that reaches `bytes_max`.
+fn take_bytes(records: impl Iterator<Item = Arc<[u8]>>, bytes_max: usize) -> Vec<Arc<[u8]>> {
     let mut bytes = 0;
     let fits = |record: &Arc<[u8]>| {
-        let has_room = bytes < MESSAGE_BYTES;
+        let has_room = bytes < bytes_max;
         bytes += record.len();
         has_room
     };
@@ -135,8 +137,8 @@ impl Repairer {
         let mut candidates = Vec::new();
         if records.is_empty() {
             let values = Vec::from_iter(heads.iter().filter_map(WantedValue::of_head));
-            let wal = remnants(&*self.disk, WAL_DIR, self.directory_id);
-            candidates = one_message(candidates_in_wal(&values, wal));
+            let wal = payloads(&*self.disk, WAL_DIR, self.directory_id);
+            candidates = take_bytes(candidates_in_wal(&values, wal), CANDIDATE_BYTES);
         }
         PeerMessage::Values {
             records,
@@ -181,7 +183,7 @@ impl Repairer {
         let reads_values = replay.map(|it| it.reads_values());
         let can_rebuild = reads_values.is_some_and(|reads| !reads || self.are_sealed_intact());
         if self.attempts == 1 && !needs.values.is_empty() {
-            let wal = remnants(&*self.disk, WAL_DIR, self.directory_id);
+            let wal = payloads(&*self.disk, WAL_DIR, self.directory_id);
             supply_from_wal(&self.log, &needs.values, wal);
         }
         let is_late = self.attempts >= ATTEMPTS_BEFORE_SNAPSHOT;
@@ -216,7 +218,7 @@ impl Repairer {
     fn request(&self, values: &[WantedValue]) {
         let heads = values.iter().map(|value| Arc::clone(&value.head));
         let request = PeerMessage::FetchValues {
-            heads: one_message(heads),
+            heads: take_bytes(heads, MESSAGE_BYTES),
         };
         for peer in self.peers.iter().filter(|_| !values.is_empty()) {
             self.send(*peer, &request);

@@ -176,7 +176,24 @@ impl Shared {
 
     pub fn note_unreadable(&self, error: &Error) {
         match error {
-            Error::Corrupt { segment, .. } => self.damage.note(*segment, error),
+            &Error::Corrupt {
+                segment,
+                offset,
+                what,
+                ..
+            } => {
+                // A snapshot reads the segment through a temporary link with another name.
+                let path = super::segment::path(&self.dir, segment);
+                self.damage.note(
+                    segment,
+                    &Error::Corrupt {
+                        path,
+                        segment,
+                        offset,
+                        what,
+                    },
+                );
+            }
             // A read error may be transient, so only ask the scrubber to check early.
             Error::Read { .. } => self.suspect_damage(),
             _ => {}

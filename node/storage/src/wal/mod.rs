@@ -36,6 +36,7 @@ pub(crate) mod remains;
 mod repair_tests;
 pub(crate) mod scan;
 mod scrub;
+mod search;
 pub(crate) mod segment;
 mod shape;
 pub(crate) mod survey;
@@ -48,6 +49,7 @@ pub use open::{Examined, Recovered};
 pub use record::{PAYLOAD_BYTES_MAX, Position};
 pub use remains::Remains;
 pub use scrub::WalScrubber;
+pub use search::payloads;
 
 pub(crate) use open::{Found, load};
 
@@ -230,16 +232,18 @@ impl Wal {
     pub fn note_idle(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {
             let synced = wal.context.synced;
-            if synced < wal.data_end || wal.marked >= wal.data_end {
+            // A `Release` record may still be waiting for a sync.
+            if wal.marked >= wal.data_end.min(synced) {
                 return Ok(());
             }
             wal.write_copy()?;
             wal.pad_to_block()?;
-            // If the segment is full, omit the `Mark`: the next segment's header has the position.
-            if wal.room() >= record_bytes(record::MARK_BYTES) as u32 {
-                wal.put_mark()?;
-                wal.write()?;
+            match wal.reserve(&[]) {
+                // The segment and the disk are full. The next segment's header has the same facts.
+                Err(Error::NoSpace { .. }) => {}
+                reserved => reserved.and_then(|()| wal.put_mark())?,
             }
+            wal.write()?;
             wal.marked = synced;
             Ok(())
         })

@@ -99,6 +99,46 @@ fn n8_scrub_finds_damage_and_its_segment_goes_once_the_state_covers_it() {
 }
 
 #[test]
+fn search_finds_payloads_after_damage_and_in_released_segments() {
+    let (disk, mut wal) = truncated();
+    let count = || super::payloads(&*disk.door(), "wal", options(1).log_id).count();
+    assert_eq!(count(), 7);
+    disk.flip(FIRST, 4096 + 20, 0);
+    assert_eq!(count(), 6);
+    wal.scrubber().step(u32::MAX);
+    assert_eq!(wal.release_damaged(LogIndex(4)).unwrap(), None);
+    assert!(!disk.files().contains(&FIRST.to_owned()));
+    assert_eq!(count(), 6);
+}
+
+#[test]
+fn end_of_the_log_survives_damage_to_the_last_entry_of_a_full_segment() {
+    let room = options(1).segment_bytes as usize - 4096;
+    for bytes in (room - 300..room).step_by(8) {
+        let disk = SimDisk::new(1);
+        let (mut wal, _) = Wal::open(disk.door(), "wal", options(1)).unwrap();
+        wal.append(&[persist(1, entries(1, 1..=1, bytes))]).unwrap();
+        wal.sync().unwrap();
+        let file = super::segment::file_name(wal.synced().segment);
+        wal.note_idle().unwrap();
+        disk.flip(&format!("wal/{file}"), 4096 + 20, 0);
+        assert_eq!(remains(&disk, 2).end, Some(id(1, 1)), "{bytes}");
+    }
+}
+
+#[test]
+fn end_of_the_log_survives_damage_to_the_last_entry_before_a_release() {
+    let (disk, mut wal) = truncated();
+    let bytes = options(1).segment_bytes as usize - 8000;
+    wal.append(&[persist(4, entries(2, 5..=5, bytes))]).unwrap();
+    wal.sync().unwrap();
+    wal.release(LogIndex(5)).unwrap();
+    wal.note_idle().unwrap();
+    disk.flip("wal/00000002.wal", 4096 + 20, 0);
+    assert_eq!(remains(&disk, 2).end, Some(id(2, 5)));
+}
+
+#[test]
 fn n8_scrub_rewrites_a_damaged_copy_of_the_vote() {
     let (disk, mut wal) = truncated();
     disk.flip("wal/vote", 20, 0);
