@@ -181,12 +181,8 @@ impl Leader {
         mark!("snapshot: the transfer failed", outcome.is_err());
         // Wait for an acknowledgment or a heartbeat response before probing. The peer may still be
         // installing the snapshot, or it may be down.
-        let held = match outcome {
-            Ok(last) => last.max(peer.matched),
-            // The peer may have fetched its entries from another member in the meantime.
-            Err(()) if peer.repairing => common.log.first_kept(),
-            Err(()) => peer.matched,
-        };
+        // After a failure, ask whether it still needs one: a repair can extend its log without us.
+        let held = outcome.unwrap_or(common.log.first_kept()).max(peer.matched);
         peer.probe(held.next(), true);
     }
 

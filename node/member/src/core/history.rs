@@ -99,15 +99,27 @@ impl Core {
 
     /// Returns whether there are other voters, and each is damaged or unreachable.
     pub(super) fn are_all_damaged(&self) -> bool {
-        let mut voters = self.raft.membership().all_voters();
-        !self.is_only_voter()
-            && voters.all(|id| !self.connected.contains_key(&id.0) || self.is_damaged(id.0))
+        !self.is_only_voter() && self.intact_voters().next().is_none()
+    }
+
+    fn intact_voters(&self) -> impl Iterator<Item = u64> {
+        let voters = self.raft.membership().all_voters().map(|id| id.0);
+        voters.filter(|id| self.connected.contains_key(id) && !self.is_damaged(*id))
     }
 
     /// Returns whether neither the WAL nor a snapshot can replace the damaged active segment.
     pub fn is_rebuild_blocked(&self) -> bool {
         let progress = self.healing.as_ref().map(|it| &it.progress);
-        progress.is_some_and(|it| it.needs_snapshot && it.lacks_entries) && self.are_all_damaged()
+        // Such a voter cannot take over, because this leader's snapshots fail.
+        let awaits_ours = |id| {
+            let peers = self.raft.status().peers;
+            peers
+                .iter()
+                .any(|peer| peer.id.0 == id && peer.snapshotting)
+        };
+        progress.is_some_and(|it| it.needs_snapshot && it.lacks_entries)
+            && !self.is_only_voter()
+            && self.intact_voters().all(awaits_ours)
     }
 
     /// Returns whether a `CORRUPT` alarm names a peer, whose values may then be wrong.
