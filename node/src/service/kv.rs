@@ -130,6 +130,7 @@ async fn range<T: Send + 'static>(
         return Err(errors::PERMISSION_DENIED);
     }
     let reader = client.reader(Request::Range(&request))?;
+    let scope = &scope.as_of(&reader);
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() && !scope.has_request_rate() {
@@ -331,6 +332,7 @@ async fn read_txn(
     service.before_read(txn.is_serializable()).await?;
     stopwatch.enter(Phase::Read);
     let reader = client.reader(Request::Txn(&txn))?;
+    let scope = &scope.as_of(&reader);
     let scanned = reader.check_scans(&txn)?;
     scope.charge_response(scanned.compared_bytes, Prepaid::default());
     let is_short = scanned.keys <= SHORT.keys && scanned.compared_bytes <= SHORT.bytes;

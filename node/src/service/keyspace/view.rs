@@ -38,6 +38,18 @@ impl Scope {
         self.outbound_prepaid(response, Prepaid::default())
     }
 
+    /// Returns this scope with the keyspace that `reader` has. While a lagging member catches up,
+    /// the keyspace can move away and back, which changes how its revisions are shown.
+    pub(in crate::service) fn as_of(&self, reader: &Reader) -> Self {
+        let mut scope = self.clone();
+        if let Some((keyspace, _)) = &mut scope.0
+            && let Some(current) = reader.keyspace().filter(|it| it.name == keyspace.name)
+        {
+            *keyspace = Arc::clone(current);
+        }
+        scope
+    }
+
     /// Returns the state as the keyspace's clients may see it.
     pub(in crate::service) fn confine(&self, reader: Arc<Reader>) -> Arc<Reader> {
         match self.keyspace() {
