@@ -8,8 +8,8 @@
 
 use crate::core::input::ProposeReply;
 use crate::types::RequestError;
-use quorate_kv::Applied;
 use quorate_kv::command::stamp;
+use quorate_kv::{Applied, Command, Op};
 use quorate_raft::{Term, mark};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -101,13 +101,25 @@ impl Proposals {
     /// Proposals that have since been resent in a later term are not affected.
     pub fn mark_unsent(&mut self, counters: impl IntoIterator<Item = u64>, term: Term) {
         for counter in counters {
-            if let Some(proposal) = self.all.get_mut(&counter)
-                && proposal.sent == Some(term)
-            {
-                proposal.sent = None;
-                self.unsent.insert(counter);
+            let proposal = self.all.get(&counter);
+            if proposal.is_some_and(|proposal| proposal.sent == Some(term)) {
+                self.repeat(counter);
             }
         }
+    }
+
+    /// Queues a lost proposal again. A backup record fails instead, because it would replace
+    /// whatever another leader has recorded in the meantime.
+    fn repeat(&mut self, counter: u64) {
+        let Some(proposal) = self.all.get_mut(&counter) else {
+            return;
+        };
+        let op = Command::decode_shared(&proposal.command).map(|command| command.op);
+        if matches!(op, Ok(Op::BackupRecord(_))) {
+            return self.answer(counter, Err(RequestError::LeaderChanged));
+        }
+        proposal.sent = None;
+        self.unsent.insert(counter);
     }
 
     pub fn refuse(&mut self, counters: Vec<u64>, term: Term, why: &RequestError) {
@@ -121,11 +133,11 @@ impl Proposals {
 
     /// Queues the proposals sent before `term` again, after an entry of `term` has been applied.
     pub fn term_applied(&mut self, term: Term) {
-        for (counter, proposal) in &mut self.all {
+        for counter in Vec::from_iter(self.all.keys().copied()) {
+            let proposal = &self.all[&counter];
             if proposal.sent.is_some_and(|sent| sent < term) {
                 mark!("proposal: repeated in a newer term");
-                proposal.sent = None;
-                self.unsent.insert(*counter);
+                self.repeat(counter);
             }
         }
     }
