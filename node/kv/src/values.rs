@@ -34,13 +34,16 @@ pub fn candidates_in_wal(
 ) -> impl Iterator<Item = Arc<[u8]>> {
     wal.flat_map(move |payload| {
         let command = ValueUse::of(&payload);
-        let mut records = Vec::new();
+        let mut parts = Vec::new();
         for value in values.iter().filter(|it| it.stamp_ms == command.stamp_ms) {
             for put in command.puts.iter().filter(|put| put.key == value.key) {
-                records.push([&value.head[..], &put.value[..]].concat().into());
+                parts.push((&value.head, put.value.clone()));
             }
         }
-        records
+        // Copy each value on demand, so that the caller's limit also bounds the memory.
+        parts
+            .into_iter()
+            .map(|(head, value)| [&head[..], &value[..]].concat().into())
     })
 }
 
