@@ -13,10 +13,6 @@ use std::path::{Path, PathBuf};
 /// which a static glibc lacks.
 const DROP_UNUSED: &str = "-Clink-arg=-Wl,--gc-sections";
 
-/// Link-time optimization inlines hot functions across crates. It is not set in the Cargo profile,
-/// because both builds need the same profile, and the first one would take longer.
-const ACROSS_CRATES: [&str; 2] = ["-Clto=thin", "-Copt-level=3"];
-
 /// Returns the path of the optimized static binary.
 pub fn compile() -> Result<PathBuf> {
     // Install the tools first, so that a missing one is reported before the long build.
@@ -30,8 +26,7 @@ pub fn compile() -> Result<PathBuf> {
         static_binary::compile_with(&[&format!("-Cprofile-generate={counts}")], &[DROP_UNUSED])?;
     bench::train(&counting, &tools, &dir.join("cluster")).context("the training run failed")?;
     shell::run(&text(&merger), &["merge", "--output", &profile, &counts])?;
-    let flags = [&format!("-Cprofile-use={profile}"), "-Cembed-bitcode=yes"];
-    static_binary::compile_with(&flags, &ACROSS_CRATES)
+    static_binary::compile_with(&[&format!("-Cprofile-use={profile}")], &[])
 }
 
 /// Installs the `llvm-profdata` that matches the compiler, and returns its path.
