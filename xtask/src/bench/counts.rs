@@ -2,12 +2,13 @@
 //! the members. They vary far less between runs than times do. It needs `perf` and root.
 
 use super::control::leader;
+use super::control_plane;
 use super::load::{Measured, Stage};
 use super::publish::number;
 use super::report::{Report, Table};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Cluster;
-use quorate_support::shell;
+use quorate_support::{etcd, shell};
 use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -20,51 +21,63 @@ const ALLOCATORS: [&str; 3] = [
     "mi_realloc_aligned",
 ];
 
+/// The name of a request, the generator that sends it, and the generator's arguments.
+type Load<'a> = (&'a str, &'a Path, &'a str);
+
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    let objects = format!("--objects={}", stage.scaled(20_000, 1));
-    let loads = [
-        (
-            "lone put",
-            &stage.tools.load,
-            "--clients=1 --connections=1 --keys=1000 --for=3s put".into(),
-        ),
-        (
-            "Kubernetes update",
-            &stage.tools.kubernetes,
-            format!("{objects} update"),
-        ),
-        (
-            "Kubernetes list",
-            &stage.tools.kubernetes,
-            format!("{objects} --lists=3 list"),
-        ),
+    let objects = stage.scaled(20_000, 1);
+    let put = "--clients=1 --connections=1 --keys=1000 --for=3s put";
+    let update = format!("--objects={objects} update");
+    let list = format!("--objects={objects} --lists=3 list");
+    let plain: [Load; 3] = [
+        ("lone put", &stage.tools.load, put),
+        ("Kubernetes update", &stage.tools.kubernetes, &update),
+        ("Kubernetes list", &stage.tools.kubernetes, &list),
     ];
     for (which, server) in (0..).zip(stage.servers) {
         if !stage.selects(&format!("counts: {}", server.name)) {
             continue;
         }
-        // Allocations get a cluster of their own, because counting them slows the members down.
-        let mut figures = vec![Vec::new(); loads.len()];
-        let offsets = allocator_offsets(&server.program)?;
-        for offsets in [None].into_iter().chain(offsets.iter().map(Some)) {
-            let cluster = stage.start(which)?;
-            // A lone client uses the first endpoint, so that must be the same role in every run.
-            let leader = leader(&stage.tools.etcdctl, &cluster)?;
-            let endpoints = [0, 1, 2].map(|it| cluster.endpoint((leader + it) % 3));
-            for ((_, program, args), figures) in loads.iter().zip(&mut figures) {
-                let args = format!("--endpoints={} {args}", endpoints.join(","));
-                figures.extend(count(&cluster, offsets, program, &args)?);
-            }
+        record(stage, which, false, &plain, report)?;
+        for rate in control_plane::RATES {
+            let name = format!("control plane, {rate} writes/s");
+            let load: Load = (&name, &etcd::large()?, &control_plane::arguments(rate));
+            record(stage, which, true, &[load], report)?;
         }
-        let heading = "per request: system calls, context switches, page faults, allocations";
-        report.print_heading(Table::Counts, heading);
-        for ((load, ..), figures) in loads.iter().zip(figures) {
-            let mut cells = Vec::from_iter(figures.iter().map(|figure| number(*figure, 1)));
-            cells.resize(4, "n/a".to_owned());
-            let title = format!("{load}, {}", server.name);
-            println!("{title:<30} {}", cells.join("  "));
-            report.add(Table::Counts, &title, cells, None);
+    }
+    Ok(())
+}
+
+/// Runs the loads in turn on a new cluster, and adds a row for each.
+fn record(
+    stage: &Stage,
+    which: u16,
+    is_tls: bool,
+    loads: &[Load],
+    report: &mut Report,
+) -> Result<()> {
+    let server = &stage.servers[usize::from(which)];
+    let mut figures = vec![Vec::new(); loads.len()];
+    let offsets = allocator_offsets(&server.program)?;
+    // Allocations get a cluster of their own, because counting them slows the members down.
+    for offsets in [None].into_iter().chain(offsets.iter().map(Some)) {
+        let cluster = stage.start_secured(which, is_tls)?;
+        // A lone client uses the first endpoint, so that must be the same role in every run.
+        let leader = leader(&stage.tools.etcdctl, &cluster)?;
+        let endpoints = [0, 1, 2].map(|it| cluster.endpoint((leader + it) % 3));
+        for ((_, program, args), figures) in loads.iter().zip(&mut figures) {
+            let args = format!("--endpoints={} {args}", endpoints.join(","));
+            figures.extend(count(&cluster, offsets, program, &args)?);
         }
+    }
+    let heading = "per request: system calls, context switches, page faults, allocations";
+    report.print_heading(Table::Counts, heading);
+    for ((load, ..), figures) in loads.iter().zip(figures) {
+        let mut cells = Vec::from_iter(figures.iter().map(|figure| number(*figure, 1)));
+        cells.resize(4, "n/a".to_owned());
+        let title = format!("{load}, {}", server.name);
+        println!("{title:<40} {}", cells.join("  "));
+        report.add(Table::Counts, &title, cells, None);
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Compares how long writes stall when the leader's process is killed or terminated.
 //!
-//! The writer is `xtask/support/src/failover.go`. The servers take turns after every kill.
+//! The writer is `xtask/support/src/failover.go`. The servers take turns.
 
 use super::control::leader;
 use super::load::{ETCD, QUORATE, Stage, figures};
@@ -12,10 +12,12 @@ use quorate_support::cluster::{Cluster, Layout};
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-const KILLS: u32 = 20;
+/// etcd is stopped this often, which is enough for its median.
+const ROUNDS: u32 = 20;
 /// After a SIGKILL, the median write outage may be at most this fraction of etcd's.
-const MEDIAN_GOAL: f64 = 0.10;
-const P90_GOAL: f64 = 0.25;
+const MEDIAN_GOAL: f64 = 0.03;
+/// The longest one may be at most this fraction of etcd's median.
+const WORST_GOAL: f64 = 0.20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Signal {
@@ -23,22 +25,24 @@ enum Signal {
     Terminate,
 }
 
-const ROWS: [(&str, usize, Signal); 3] = [
-    ("failover, SIGKILL, 3 members", 3, Signal::Kill),
-    ("failover, SIGKILL, 5 members", 5, Signal::Kill),
-    ("failover, SIGTERM, 3 members", 3, Signal::Terminate),
+/// Each row's title, members, signal, and how often Quorate's leader is stopped in each round. Rare
+/// slow failovers show only in hundreds of kills.
+const ROWS: [(&str, usize, Signal, usize); 3] = [
+    ("failover, SIGKILL, 3 members", 3, Signal::Kill, 15),
+    ("failover, SIGKILL, 5 members", 5, Signal::Kill, 1),
+    ("failover, SIGTERM, 3 members", 3, Signal::Terminate, 1),
 ];
 
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    for (title, members, signal) in ROWS.into_iter().filter(|row| stage.selects(row.0)) {
-        let gaps = measure(stage, members, signal).context(title)?;
+    for (title, members, signal, stops) in ROWS.into_iter().filter(|row| stage.selects(row.0)) {
+        let gaps = measure(stage, members, signal, stops).context(title)?;
         record(stage, title, signal, &gaps, report);
     }
     Ok(())
 }
 
 /// Returns the longest write outage after each kill of the leader in milliseconds, by server.
-fn measure(stage: &Stage, members: usize, signal: Signal) -> Result<Vec<Vec<f64>>> {
+fn measure(stage: &Stage, members: usize, signal: Signal, stops: usize) -> Result<Vec<Vec<f64>>> {
     let mut clusters = Vec::new();
     for (which, _) in (0..).zip(stage.servers) {
         let layout = Layout {
@@ -47,11 +51,16 @@ fn measure(stage: &Stage, members: usize, signal: Signal) -> Result<Vec<Vec<f64>
         };
         clusters.push((stage.start_as(which, "", layout)?, 0));
     }
-    stage.interleave(stage.scaled(KILLS, 1) as usize, |which| {
+    let rounds = stage.interleave(stage.scaled(ROUNDS, 1) as usize, |which| {
         let (cluster, kills) = &mut clusters[usize::from(which)];
-        *kills += 1;
-        fail_over(stage, cluster, signal, *kills)
-    })
+        let mut gaps = Vec::new();
+        for _ in 0..if which == ETCD { 1 } else { stops } {
+            *kills += 1;
+            gaps.push(fail_over(stage, cluster, signal, *kills)?);
+        }
+        Ok(gaps)
+    })?;
+    Ok(rounds.iter().map(|gaps| gaps.concat()).collect())
 }
 
 /// Stops the leader under writes, restarts it, and returns the longest write outage in ms.
@@ -139,13 +148,20 @@ fn record(stage: &Stage, title: &str, signal: Signal, gaps: &[Vec<f64>], report:
                 of_median.without_spread(),
                 MEDIAN_GOAL,
             );
-            report.judge(title, "the p90 gap", of_p90.without_spread(), P90_GOAL);
+            let worst = Ratio::of(&[percentile(ours, 100)], &[median(theirs)]);
+            report.judge(
+                title,
+                "the worst gap, next to the median,",
+                worst,
+                WORST_GOAL,
+            );
         }
         Signal::Terminate => report.judge(title, "the median gap", of_median, 1.0),
     }
     let cells = vec![
         pair(median(ours), median(theirs), 1),
         pair(p90(ours), p90(theirs), 1),
+        pair(percentile(ours, 100), percentile(theirs, 100), 1),
         of_median.to_string(),
         of_p90.to_string(),
     ];

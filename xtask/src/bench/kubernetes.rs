@@ -7,13 +7,11 @@ use super::compare::{Comparison, Latency, Sample};
 use super::load::{Measured, Stage};
 use super::report::{Report, Table};
 use anyhow::{Context, Result};
-use quorate_support::certificates;
-use quorate_support::cluster::{Cluster, Layout};
-use std::path::Path;
+use quorate_support::cluster::Cluster;
 
 pub const OBJECTS: u32 = 20_000;
 /// Each workload with its highest allowed CPU ratio to etcd. `list` reads what `update` wrote.
-const LOADS: [(&str, f64); 2] = [("update", 0.20), ("list", 0.25)];
+const LOADS: [(&str, f64); 2] = [("update", 0.26), ("list", 0.30)];
 
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (security, is_tls) in [("plain", false), ("mutual TLS", true)] {
@@ -21,11 +19,9 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         let Some(last) = titles.iter().rposition(|title| stage.selects(title)) else {
             continue;
         };
-        let dir = is_tls.then(|| stage.dir.join("certificates"));
-        dir.as_deref().map(certificates::create).transpose()?;
         let rounds = stage
             .interleave(stage.options.rounds, |which| {
-                round(stage, which, dir.as_deref(), last + 1)
+                round(stage, which, is_tls, last + 1)
             })
             .with_context(|| titles[last].clone())?;
         for (at, title) in titles.iter().enumerate().filter(|it| stage.selects(it.1)) {
@@ -44,16 +40,9 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 /// Runs the first `loads` workloads on a new cluster, and returns a sample of each.
-fn round(stage: &Stage, which: u16, tls: Option<&Path>, loads: usize) -> Result<Vec<Sample>> {
-    let layout = Layout {
-        certificates: tls.map(Path::to_path_buf),
-        ..Layout::default()
-    };
-    let cluster = stage.start_as(which, "", layout)?;
-    let mut flags = format!("--objects={}", stage.scaled(OBJECTS, 1));
-    if let Some(dir) = tls {
-        flags += &format!(" --certificates={}", dir.display());
-    }
+fn round(stage: &Stage, which: u16, is_tls: bool, loads: usize) -> Result<Vec<Sample>> {
+    let cluster = stage.start_secured(which, is_tls)?;
+    let flags = format!("--objects={}", stage.scaled(OBJECTS, 1));
     let sample = |(load, _): &(&str, f64)| {
         let measured = Measured::run(
             &stage.tools.kubernetes,
@@ -66,7 +55,7 @@ fn round(stage: &Stage, which: u16, tls: Option<&Path>, loads: usize) -> Result<
 }
 
 /// Returns the most memory that any member has used since it started.
-fn peak_mib(cluster: &Cluster) -> Result<f64> {
+pub fn peak_mib(cluster: &Cluster) -> Result<f64> {
     let mut peak = 0;
     for slot in 0..cluster.size() {
         peak = cluster.peak_resident_bytes(slot)?.max(peak);

@@ -26,7 +26,7 @@ const FIRST_RATE: f64 = 500.0;
 /// The search ends when a failed rate is at most this many times the best one.
 const PRECISION: f64 = 1.1;
 /// Quorate must sustain this many times etcd's rate.
-const RATE_GOAL: f64 = 3.0;
+const RATE_GOAL: f64 = 7.0;
 /// At twice its sustained rate, Quorate must still complete this share of that rate.
 const OVERLOAD_GOAL: f64 = 0.8;
 
@@ -108,7 +108,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 fn missed_goals(ours: Outcome, times: f64) -> impl Iterator<Item = &'static str> {
     let Outcome { best, overload, .. } = ours;
     let goals = [
-        (times >= RATE_GOAL, "the rate is below three times etcd's"),
+        (times >= RATE_GOAL, "the rate is below seven times etcd's"),
         (
             overload.completed >= OVERLOAD_GOAL * best.offered,
             "an overload completes less than 80% of the sustained rate",

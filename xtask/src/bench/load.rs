@@ -3,6 +3,7 @@
 
 use super::Options;
 use anyhow::{Context, Result, ensure};
+use quorate_support::certificates;
 use quorate_support::cluster::{Cluster, Layout, Server};
 use quorate_support::etcd::Tools;
 use std::io::{BufRead, BufReader};
@@ -81,6 +82,19 @@ impl Stage<'_> {
         self.start_as(which, flags, Layout::default())
     }
 
+    /// Starts a new cluster. With `is_tls`, its clients and peers use mutual TLS.
+    pub fn start_secured(&self, which: u16, is_tls: bool) -> Result<Cluster> {
+        let dir = self.dir.join("certificates");
+        if is_tls && !dir.exists() {
+            certificates::create(&dir)?;
+        }
+        let layout = Layout {
+            certificates: is_tls.then_some(dir),
+            ..Layout::default()
+        };
+        self.start_as(which, "", layout)
+    }
+
     pub fn start_as(&self, which: u16, flags: &str, layout: Layout) -> Result<Cluster> {
         let server = Server {
             more: &["--quota-backend-bytes=8000000000"],
@@ -118,8 +132,10 @@ impl Measured {
             Ok(each.sum::<Result<u64>>()? as f64)
         };
         let idle_bytes = resident()?;
+        let tls = cluster.certificates();
         let mut child = Command::new(program)
             .arg(format!("--endpoints={}", cluster.endpoints()))
+            .args(tls.map(|dir| format!("--certificates={}", dir.display())))
             .args(args.split(' '))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

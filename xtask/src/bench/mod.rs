@@ -10,6 +10,7 @@ mod cgroup;
 mod chart;
 mod compare;
 mod control;
+mod control_plane;
 mod counts;
 mod disks;
 mod failover;
@@ -149,6 +150,7 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
     }
     requests::run(stage, report)?;
     kubernetes::run(stage, report)?;
+    control_plane::run(stage, report)?;
     failover::run(stage, report)?;
     if stage.options.million {
         let quorate = &stage.servers[usize::from(QUORATE)];

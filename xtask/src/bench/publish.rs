@@ -18,6 +18,7 @@ fn columns(table: Table) -> &'static [&'static str] {
         Table::Failover => &[
             "Median gap (ms)",
             "p90 gap (ms)",
+            "Worst gap (ms)",
             "Median ratio",
             "p90 ratio",
         ],
@@ -117,15 +118,15 @@ mod tests {
     #[test]
     fn benchmark_results_of_the_same_kind_share_a_markdown_table() {
         let mut report = Report::default();
-        let cells = || ["1", "2", "3", "4"].map(String::from).to_vec();
-        report.add(Table::Failover, "kill", cells(), None);
-        report.add(Table::Failover, "stop", cells(), None);
-        report.add(Table::Trials, "watch", cells(), None);
+        let cells = |count: u8| Vec::from_iter((1..=count).map(|cell| cell.to_string()));
+        report.add(Table::Failover, "kill", cells(5), None);
+        report.add(Table::Failover, "stop", cells(5), None);
+        report.add(Table::Trials, "watch", cells(4), None);
         let expected = "
-| Workload | Median gap (ms) | p90 gap (ms) | Median ratio | p90 ratio |
-|---|--:|--:|--:|--:|
-| Kill | 1 | 2 | 3 | 4 |
-| Stop | 1 | 2 | 3 | 4 |
+| Workload | Median gap (ms) | p90 gap (ms) | Worst gap (ms) | Median ratio | p90 ratio |
+|---|--:|--:|--:|--:|--:|
+| Kill | 1 | 2 | 3 | 4 | 5 |
+| Stop | 1 | 2 | 3 | 4 | 5 |
 
 | Workload | p99 (ms) | CPU (µs) | CPU ratio | Memory |
 |---|--:|--:|--:|--:|

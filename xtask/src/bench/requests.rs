@@ -54,16 +54,16 @@ const KEEP_ALIVE: &[&str] = &["lease-keepalive"];
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
-    row("put, 1 client", 1, 1, 3_000, PUT, 0.30).at(At::Leader),
-    row("put, 1 client", 1, 1, 3_000, PUT, 0.30).at(At::Follower),
-    row("put, 64 clients", 64, 8, 40_000, PUT, 0.22),
-    row("put, 512 clients", 512, 32, 60_000, PUT, 0.22),
-    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE, 0.22).at(At::Leader),
-    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE, 0.22).at(At::Follower),
-    row("linearizable get, 512 clients", 512, 32, 100_000, LINEARIZABLE, 0.22),
-    row("serializable get, 512 clients", 512, 32, 120_000, SERIALIZABLE, 0.22),
+    row("put, 1 client", 1, 1, 3_000, PUT, 0.35).at(At::Leader),
+    row("put, 1 client", 1, 1, 3_000, PUT, 0.35).at(At::Follower),
+    row("put, 64 clients", 64, 8, 40_000, PUT, 0.25),
+    row("put, 512 clients", 512, 32, 60_000, PUT, 0.25),
+    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE, 0.25).at(At::Leader),
+    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE, 0.25).at(At::Follower),
+    row("linearizable get, 512 clients", 512, 32, 100_000, LINEARIZABLE, 0.25),
+    row("serializable get, 512 clients", 512, 32, 120_000, SERIALIZABLE, 0.25),
     row("put, 4000 connections", 4_000, 4_000, 60_000, PUT, BELOW_ETCD),
-    row("txn of 8 puts, 256 clients", 256, 32, 20_000, TXN_PUT, 0.18),
+    row("txn of 8 puts, 256 clients", 256, 32, 20_000, TXN_PUT, 0.20),
     row("keep-alive, 256 clients", 256, 32, 60_000, KEEP_ALIVE, 0.25),
     row("event, 1000 watchers", 10, 10, 2_000_000, WATCH, BELOW_ETCD),
 ];

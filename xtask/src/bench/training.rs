@@ -5,10 +5,10 @@
 
 use super::control::{call, control, integer};
 use super::load::Measured;
-use super::requests;
+use super::{control_plane, requests};
 use anyhow::Result;
 use quorate_support::cluster::{Cluster, Layout, Server};
-use quorate_support::etcd::Tools;
+use quorate_support::etcd::{self, Tools};
 use quorate_support::{certificates, shell};
 use serde_json::json;
 use std::path::Path;
@@ -29,20 +29,26 @@ const LOADS: [&str; 5] = [
 /// Runs the workloads on three members of `program`. A member writes its counts when it exits.
 pub fn train(program: &Path, tools: &Tools, dir: &Path) -> Result<()> {
     let server = Server::quorate(program.to_path_buf());
-    let kubernetes = |cluster: &Cluster, flags: &str| {
-        let run = |load| Measured::run(&tools.kubernetes, cluster, &format!("{flags} {load}"));
+    let kubernetes = |cluster: &Cluster| {
+        let run = |load| {
+            Measured::run(
+                &tools.kubernetes,
+                cluster,
+                &format!("--objects=5000 {load}"),
+            )
+        };
         run("update").and_then(|_| run("list"))
     };
 
     let certificates = dir.join("certificates");
     certificates::create(&certificates)?;
-    let flags = format!("--objects=5000 --certificates={}", certificates.display());
     let layout = Layout {
         certificates: Some(certificates),
         ..Layout::default()
     };
     let mut cluster = Cluster::start_as(&server, &dir.join("tls"), BASE_PORT, "", layout)?;
-    kubernetes(&cluster, &flags)?;
+    kubernetes(&cluster)?;
+    Measured::run(&etcd::large()?, &cluster, &control_plane::arguments(1000))?;
     stop(&mut cluster)?;
 
     let backup = format!("--backup-url=file://{}", dir.join("archive").display());
@@ -50,7 +56,7 @@ pub fn train(program: &Path, tools: &Tools, dir: &Path) -> Result<()> {
     for args in LOADS {
         Measured::run(&tools.load, &cluster, args)?;
     }
-    kubernetes(&cluster, "--objects=5000")?;
+    kubernetes(&cluster)?;
     requests::send_all(tools, &cluster, SCALE)?;
     for _ in 0..GATEWAY_CALLS {
         call(

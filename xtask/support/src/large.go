@@ -3,6 +3,7 @@
 // It creates the nodes' Lease objects and the pods, and prints "begin". It then reads lines of the
 // form "RATE SECONDS", offers that many writes per second, and prints
 // "end COMPLETED_PER_SECOND P99_MS FAILURES TERM EXPIRED_LEASES". It exits when its input is closed.
+// With --rate, it offers only that rate, and prints "end COUNT SECONDS P50_MS P99_MS".
 //
 // Of 16 writes, 13 update a Lease object, one updates a pod, and two create an event with a TTL.
 // Each member has a watcher of the Lease objects and one of the pods. Every second, a client lists
@@ -19,6 +20,7 @@ import (
 	"log"
 	"math"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -26,7 +28,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
@@ -41,10 +45,13 @@ const (
 )
 
 var (
-	endpoints = flag.String("endpoints", "", "comma-separated members")
-	nodes     = flag.Int("nodes", 130000, "number of Lease objects")
-	podCount  = flag.Int("pods", 10000, "number of pods")
-	compacts  = flag.Bool("compact", false, "compact the history in each step")
+	endpoints    = flag.String("endpoints", "", "comma-separated members")
+	nodes        = flag.Int("nodes", 130000, "number of Lease objects")
+	podCount     = flag.Int("pods", 10000, "number of pods")
+	compacts     = flag.Bool("compact", false, "compact the history in each step")
+	fixedRate    = flag.Float64("rate", 0, "writes per second of a single step, in which nothing may fail")
+	duration     = flag.Duration("for", 10*time.Second, "duration of that step")
+	certificates = flag.String("certificates", "", "directory with ca.crt, client.crt and client.key")
 
 	ctx = context.Background()
 	// members has one connection to each member.
@@ -91,10 +98,19 @@ func main() {
 		go renew(grant(renewedTTL))
 	}
 	fmt.Println("begin")
+	if *fixedRate > 0 {
+		result := step(*fixedRate, duration.Seconds())
+		if failed := int64(len(result.latencies)) - result.completed + failures.Load() + expired.Load(); failed > 0 {
+			log.Fatalf("%d requests or leases have failed at %v writes per second", failed, *fixedRate)
+		}
+		fmt.Println("end", result.completed, result.seconds, result.ms(50), result.ms(99))
+	}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		var rate, seconds float64
 		must(fmt.Sscan(input.Text(), &rate, &seconds))
-		step(rate, seconds)
+		result := step(rate, seconds)
+		perSecond := float64(result.completed) / result.seconds
+		fmt.Println("end", perSecond, result.ms(99), failures.Swap(0), term.Load(), expired.Load())
 	}
 }
 
@@ -107,10 +123,15 @@ func must[T any](value T, err error) T {
 }
 
 func connect() (connections []*grpc.ClientConn) {
-	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
+	security := insecure.NewCredentials()
+	if *certificates != "" {
+		file := func(name string) string { return filepath.Join(*certificates, name) }
+		files := transport.TLSInfo{TrustedCAFile: file("ca.crt"), CertFile: file("client.crt"), KeyFile: file("client.key")}
+		security = credentials.NewTLS(must(files.ClientConfig()))
+	}
 	large := grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	for endpoint := range strings.SplitSeq(*endpoints, ",") {
-		connections = append(connections, must(grpc.NewClient(endpoint, plain, large)))
+		connections = append(connections, must(grpc.NewClient(endpoint, grpc.WithTransportCredentials(security), large)))
 	}
 	return connections
 }
@@ -294,9 +315,22 @@ func listPods() {
 	}
 }
 
-// step offers a rate, and prints the result. A write's latency counts from when it was due. The
-// completed rate includes the time until every watcher has caught up.
-func step(rate, seconds float64) {
+// outcome is the result of offering a rate.
+type outcome struct {
+	// latencies is sorted. A write's latency counts from when it was due.
+	latencies []time.Duration
+	completed int64
+	// seconds includes the time until every watcher has caught up.
+	seconds float64
+}
+
+// ms returns a percentile of the latencies in milliseconds.
+func (o outcome) ms(percent int) float64 {
+	return o.latencies[len(o.latencies)*percent/100].Seconds() * 1e3
+}
+
+// step offers a rate.
+func step(rate, seconds float64) outcome {
 	latencies := slices.Repeat([]time.Duration{writeTimeout}, int(rate*seconds))
 	var all sync.WaitGroup
 	var completed atomic.Int64
@@ -330,8 +364,7 @@ func step(rate, seconds float64) {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	perSecond := float64(completed.Load()) / time.Since(start).Seconds()
+	took := time.Since(start)
 	slices.Sort(latencies)
-	p99 := latencies[len(latencies)*99/100].Seconds() * 1e3
-	fmt.Println("end", perSecond, p99, failures.Swap(0), term.Load(), expired.Load())
+	return outcome{latencies, completed.Load(), took.Seconds()}
 }
