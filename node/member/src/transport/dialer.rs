@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// The connect timeout for one address. It is too short for a SYN retransmission, because the next
 /// attempt sends a new SYN anyway and also resolves the peer's name again.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection is closed if its data stays unacknowledged for this long.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -184,7 +184,7 @@ impl Dialer {
         hello: &Hello,
     ) -> Result<(PeerStream, HelloReply), ConnectError> {
         let attempt = |capabilities| {
-            let stream = self.connect(place)?;
+            let stream = self.connect(place, CONNECT_TIMEOUT)?;
             let hello = Hello {
                 capabilities,
                 ..hello.clone()
@@ -219,12 +219,16 @@ impl Dialer {
     }
 
     /// Asks the node at `place` for the replicated membership, encoded, and for its epoch.
-    pub(super) fn query_membership(&self, place: &Place) -> Result<(Vec<u8>, u64), ConnectError> {
-        self.negotiate(|capabilities| query(&self.connect(place)?, capabilities))
+    pub(super) fn query_membership(
+        &self,
+        place: &Place,
+        connect_timeout: Duration,
+    ) -> Result<(Vec<u8>, u64), ConnectError> {
+        self.negotiate(|capabilities| query(&self.connect(place, connect_timeout)?, capabilities))
     }
 
     /// Connects to an address, and starts TLS for an `https://` URL.
-    fn connect(&self, place: &Place) -> Result<PeerStream, ConnectError> {
+    fn connect(&self, place: &Place, timeout: Duration) -> Result<PeerStream, ConnectError> {
         let tls = match (place.secure, &self.tls) {
             (false, Some(_)) if !self.allows_plaintext => {
                 return Err(ConnectError::Scheme(
@@ -241,7 +245,7 @@ impl Dialer {
                 ));
             }
         };
-        let socket = self.network.connect(place.address, CONNECT_TIMEOUT);
+        let socket = self.network.connect(place.address, timeout);
         let socket = socket.map_err(ConnectError::Io)?;
         let limited = socket.set_silence_max(SILENCE_MAX);
         limited.map_err(ConnectError::Io)?;
