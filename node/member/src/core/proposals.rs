@@ -292,6 +292,25 @@ mod tests {
     }
 
     #[test]
+    fn backup_record_of_an_older_term_fails_instead_of_being_repeated() {
+        let mut proposals = Proposals::default();
+        let (reply, mut answer) = Reply::channel();
+        let request = quorate_kv::RequestId {
+            member: 1,
+            counter: 1,
+        };
+        let command = Command::new(request, Op::BackupRecord("timeline".to_owned()));
+        proposals.add(1, command.encode(), Waiter::Client(reply), 0);
+        proposals.mark_sent([1].into_iter(), Term(3));
+        proposals.term_applied(Term(4));
+        assert!(counters(&mut proposals).is_empty());
+        assert!(matches!(
+            answer.try_recv(),
+            Ok(Err(RequestError::LeaderChanged))
+        ));
+    }
+
+    #[test]
     fn unapplied_proposal_of_an_older_term_is_proposed_again() {
         let mut proposals = Proposals::default();
         let mut first = proposal(&mut proposals, 1, 0);
