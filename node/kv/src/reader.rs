@@ -287,7 +287,10 @@ impl Reader {
                 succeeded,
                 responses,
             });
-            Ok((Revision(current), Unread::new(outline, reads, pin)))
+            Ok((
+                Revision(current),
+                Unread::new(outline, reads, pin, self.keyspace()),
+            ))
         })
     }
 
@@ -307,6 +310,7 @@ impl Reader {
                 outline,
                 vec![read],
                 ResponsePin::new(&self.shared, revision),
+                self.keyspace(),
             ))
         })
     }

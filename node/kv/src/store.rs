@@ -387,7 +387,7 @@ impl Store {
             Identity::Node => None,
             _ => authorize(&self.shared, credentials, Access::of(&command.op))?,
         };
-        let keyspace = keyspace.as_deref();
+        let keyspace = keyspace.as_ref();
         let level = self.feature_level();
         check_alarms(&self.shared.state.read().alarms, &command.op, level)?;
         self.check_not_moving(&command.op).map_err(Error::from)?;
@@ -410,7 +410,7 @@ impl Store {
             Op::Put(put) => self.put(put, command, answer, keyspace),
             Op::DeleteRange(delete) => {
                 let made = self.made(command);
-                self.delete(delete, made, answer)
+                self.delete(delete, made, answer, keyspace)
             }
             Op::Txn(txn) => self.txn(txn, command, answer, keyspace),
             Op::Compact(compact) => {
@@ -428,7 +428,7 @@ impl Store {
                 Ok((self.revision(), Response::LoggedIn(self.applied.index.0)))
             }
             Op::Lease(op) => {
-                let response = self.execute_lease(op, command, keyspace)?;
+                let response = self.execute_lease(op, command, keyspace.map(Arc::as_ref))?;
                 Ok((self.revision(), response))
             }
             Op::Keyspace(op) => {

@@ -6,7 +6,7 @@
 
 use super::command::Response;
 use super::error::Error;
-use super::keyspace::Origins;
+use super::keyspace::{Keyspace, Origins};
 use super::listing::Pairs;
 use super::range;
 use super::state::{ResponsePin, Shared};
@@ -45,16 +45,28 @@ pub struct Unread {
     outline: TxnOpResult,
     reads: Vec<Read>,
     pin: Arc<ResponsePin>,
+    keyspace: Option<Arc<Keyspace>>,
 }
 
 impl Unread {
-    pub(super) fn new(outline: TxnOpResult, reads: Vec<Read>, pin: ResponsePin) -> Self {
+    pub(super) fn new(
+        outline: TxnOpResult,
+        reads: Vec<Read>,
+        pin: ResponsePin,
+        keyspace: Option<&Arc<Keyspace>>,
+    ) -> Self {
         let pin = Arc::new(pin);
         Self {
             outline,
             reads,
             pin,
+            keyspace: keyspace.cloned(),
         }
+    }
+
+    /// Returns the caller's keyspace, as it was when the request was executed.
+    pub fn keyspace(&self) -> Option<&Arc<Keyspace>> {
+        self.keyspace.as_ref()
     }
 
     /// Estimates the cost of the reads. It stops counting soon after that exceeds `enough`.

@@ -60,8 +60,9 @@ impl Call<'_> {
         entered.scope.inbound(&mut browse);
         let reader = self.client.fresh_reader(Request::Children).await?;
         let visible = reader.granted(self.client.credentials.as_ref())?.reads;
+        let scope = entered.scope.as_of(reader.keyspace());
         let list = move || Ok(reader.children(&browse, &delimiter, &visible)?);
-        entered.scope.outbound(self.client.offload(list).await?)
+        scope.outbound(self.client.offload(list).await?)
     }
 
     /// Returns one page of the keys that contain `text`. With `in_values`, values match too.

@@ -130,12 +130,13 @@ async fn range<T: Send + 'static>(
         return Err(errors::PERMISSION_DENIED);
     }
     let reader = client.reader(Request::Range(&request))?;
-    let scope = &scope.as_of(&reader);
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() && !scope.has_request_rate() {
         stopwatch.enter(Phase::Read);
-        let result = scope.outbound(reader.range(&request)?)?;
+        let result = scope
+            .as_of(reader.keyspace())
+            .outbound(reader.range(&request)?)?;
         if let Some(found) = result.kvs.first() {
             let weight = Weight {
                 keys: 1,
@@ -332,7 +333,6 @@ async fn read_txn(
     service.before_read(txn.is_serializable()).await?;
     stopwatch.enter(Phase::Read);
     let reader = client.reader(Request::Txn(&txn))?;
-    let scope = &scope.as_of(&reader);
     let scanned = reader.check_scans(&txn)?;
     scope.charge_response(scanned.compared_bytes, Prepaid::default());
     let is_short = scanned.keys <= SHORT.keys && scanned.compared_bytes <= SHORT.bytes;

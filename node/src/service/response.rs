@@ -177,7 +177,8 @@ impl<'a> Call<'a> {
             }
         };
         stopwatch.enter(Phase::Read);
-        let (scope, is_in_pieces) = (scope.clone(), self.is_in_pieces(weight));
+        let scope = scope.as_of(unread.keyspace());
+        let is_in_pieces = self.is_in_pieces(weight);
         let whole_bytes_max = client.service.config.whole_bytes_max;
         // The memory stays reserved until the work ends, even if the client leaves.
         let work = move || {

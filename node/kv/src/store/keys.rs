@@ -11,6 +11,7 @@ use crate::types::{DeleteRange, Put, Revision, Txn, TxnOpResult};
 use crate::unread::Unread;
 use crate::walk::View;
 use quorate_storage::revision_log::Record;
+use std::sync::Arc;
 
 impl Store {
     pub(super) fn put(
@@ -18,12 +19,12 @@ impl Store {
         put: &Put,
         command: &Command,
         answer: bool,
-        keyspace: Option<&Keyspace>,
+        keyspace: Option<&Arc<Keyspace>>,
     ) -> Result<(i64, Response), Stop> {
         txn::read_kept(&self.shared, put).map_err(Stop::Unreadable)?;
         let made = self.made(command);
-        Check::new(&self.shared, keyspace).put(put)?;
-        self.run(made, answer, |run| run.put(put))
+        Check::new(&self.shared, keyspace.map(Arc::as_ref)).put(put)?;
+        self.run(made, answer, keyspace, |run| run.put(put))
     }
 
     pub(super) fn delete(
@@ -31,8 +32,9 @@ impl Store {
         delete: &DeleteRange,
         made: Made,
         answer: bool,
+        keyspace: Option<&Arc<Keyspace>>,
     ) -> Result<(i64, Response), Stop> {
-        self.run(made, answer, |run| Ok(run.delete(delete)))
+        self.run(made, answer, keyspace, |run| Ok(run.delete(delete)))
     }
 
     pub(super) fn txn(
@@ -40,15 +42,15 @@ impl Store {
         txn: &Txn,
         command: &Command,
         answer: bool,
-        keyspace: Option<&Keyspace>,
+        keyspace: Option<&Arc<Keyspace>>,
     ) -> Result<(i64, Response), Stop> {
-        let origins = Origins::of(keyspace);
+        let origins = Origins::of(keyspace.map(Arc::as_ref));
         let path = txn::choose(&self.shared, txn, View::Own, &origins).map_err(Stop::Unreadable)?;
         path.read_kept(&self.shared, txn)
             .map_err(Stop::Unreadable)?;
         let made = self.made(command);
-        Check::new(&self.shared, keyspace).txn(txn, &path)?;
-        self.run(made, answer, |run| {
+        Check::new(&self.shared, keyspace.map(Arc::as_ref)).txn(txn, &path)?;
+        self.run(made, answer, keyspace, |run| {
             run.origins = origins;
             run.txn(txn, &path).map(TxnOpResult::Txn)
         })
@@ -59,6 +61,7 @@ impl Store {
         &mut self,
         made: Made,
         answer: bool,
+        keyspace: Option<&Arc<Keyspace>>,
         write: impl FnOnce(&mut Run<'_>) -> Result<TxnOpResult, Fatal>,
     ) -> Result<(i64, Response), Stop> {
         let (result, revision, reads) = {
@@ -77,7 +80,12 @@ impl Store {
         let Some(oldest) = reads.iter().map(|read| read.view.oldest_revision()).min() else {
             return Ok((revision, Response::of_write(result)));
         };
-        let unread = Unread::new(result, reads, ResponsePin::new(&self.shared, oldest));
+        let unread = Unread::new(
+            result,
+            reads,
+            ResponsePin::new(&self.shared, oldest),
+            keyspace,
+        );
         Ok((revision, Response::Unread(Box::new(unread))))
     }
 

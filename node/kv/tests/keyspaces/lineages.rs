@@ -101,6 +101,41 @@ fn keyspace_moved_twice_keeps_its_identity_and_mod_revisions() {
 }
 
 #[test]
+fn response_knows_the_original_revisions_even_after_its_keyspace_is_gone() {
+    let mut source = with_tenants();
+    source.apply("a", put("keyspaces/a/k", 0)).unwrap();
+    let original = source.store.reader().revision();
+    let key = Interval::Key("keyspaces/a/k".into());
+    let replace = Put {
+        prev_kv: true,
+        ..Put::new("keyspaces/a/k", "new")
+    };
+    let delete = quorate_kv::DeleteRange {
+        interval: key.clone(),
+        prev_kv: true,
+    };
+    let txn = Txn {
+        compare: Vec::new(),
+        success: vec![TxnOp::Put(replace.clone())],
+        failure: Vec::new(),
+    };
+    let range = RangeRequest::new(key);
+    for op in [Op::Put(replace), Op::DeleteRange(delete), Op::Txn(txn)] {
+        let mut target = moved(&source);
+        let stored = target.reader("a").range(&range).unwrap().kvs[0].mod_revision;
+        let read = target.reader("a").begin_range(&range).unwrap();
+        let Ok(Response::Unread(written)) = target.apply("a", op) else {
+            panic!("the response lacks the previous value");
+        };
+        target.remove("a", true).unwrap();
+        for response in [read, *written] {
+            let origins = &response.keyspace().unwrap().lineage.origins;
+            assert_eq!(origins.shown(stored.0), original.0);
+        }
+    }
+}
+
+#[test]
 fn user_removed_from_a_keyspace_does_not_regain_its_roles() {
     let mut cluster = with_tenants();
     let become_root = |cluster: &mut Cluster, user: &str| {

@@ -38,12 +38,12 @@ impl Scope {
         self.outbound_prepaid(response, Prepaid::default())
     }
 
-    /// Returns this scope with the keyspace that `reader` has. While a lagging member catches up,
-    /// the keyspace can move away and back, which changes how its revisions are shown.
-    pub(in crate::service) fn as_of(&self, reader: &Reader) -> Self {
+    /// Returns this scope with the keyspace in which the request was executed. While a request
+    /// waits, the keyspace can move away and back, which changes how its revisions are shown.
+    pub(in crate::service) fn as_of(&self, executed: Option<&Arc<Keyspace>>) -> Self {
         let mut scope = self.clone();
         if let Some((keyspace, _)) = &mut scope.0
-            && let Some(current) = reader.keyspace().filter(|it| it.name == keyspace.name)
+            && let Some(current) = executed.filter(|it| it.name == keyspace.name)
         {
             *keyspace = Arc::clone(current);
         }
