@@ -5,6 +5,7 @@ mod fairness;
 mod grpc;
 mod http;
 mod limits;
+mod moves;
 mod pieces;
 mod resources;
 mod serving;
