@@ -282,7 +282,9 @@ impl Sink for PeerSink {
     }
 
     fn leader_down(&self, peer: u64) {
-        self.push(Event::Input(Input::PeerDown { peer }));
+        // Nothing repeats this report, so a full inbox must take it. Only a closed one rejects it.
+        let event = Event::Input(Input::PeerDown { peer });
+        let _ = self.shared.turns.inbox.push_always(event);
     }
 
     fn membership(&self) -> Option<Vec<u8>> {
