@@ -6,15 +6,16 @@ use super::kubernetes::peak_mib;
 use super::load::{Measured, Stage};
 use super::report::{Report, Table};
 use anyhow::{Context, Result};
-use quorate_support::etcd;
 
 /// The rates, in writes per second.
 pub const RATES: [u32; 2] = [200, 1000];
+const SECONDS: u32 = 10;
 const CPU_GOAL: f64 = 0.50;
 
 /// Returns the arguments of the load generator.
-pub fn arguments(rate: u32) -> String {
-    format!("--nodes=5000 --pods=2000 --rate={rate}")
+pub fn arguments(rate: u32, scale: f64) -> String {
+    let seconds = (f64::from(SECONDS) * scale).ceil();
+    format!("--nodes=5000 --pods=2000 --rate={rate} --for={seconds}s")
 }
 
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
@@ -23,10 +24,13 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         if !stage.selects(&title) {
             continue;
         }
-        let generator = etcd::large()?;
         let samples = stage.interleave(stage.options.rounds, |which| {
             let cluster = stage.start_secured(which, true)?;
-            let measured = Measured::run(&generator, &cluster, &arguments(rate))?;
+            let measured = Measured::run(
+                &stage.tools.large,
+                &cluster,
+                &arguments(rate, stage.options.scale),
+            )?;
             Ok(Sample::new(&measured, peak_mib(&cluster)?))
         });
         let comparison = Comparison {

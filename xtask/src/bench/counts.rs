@@ -8,7 +8,7 @@ use super::publish::number;
 use super::report::{Report, Table};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Cluster;
-use quorate_support::{etcd, shell};
+use quorate_support::shell;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -41,7 +41,8 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         record(stage, which, false, &plain, report)?;
         for rate in control_plane::RATES {
             let name = format!("control plane, {rate} writes/s");
-            let load: Load = (&name, &etcd::large()?, &control_plane::arguments(rate));
+            let args = control_plane::arguments(rate, stage.options.scale);
+            let load: Load = (&name, &stage.tools.large, &args);
             record(stage, which, true, &[load], report)?;
         }
     }

@@ -7,7 +7,7 @@ use super::publish::number;
 use super::report::{Report, Table};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{self, Cluster};
-use quorate_support::{etcd, http};
+use quorate_support::http;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
@@ -167,7 +167,7 @@ struct Load<'a> {
 impl<'a> Load<'a> {
     /// Starts the generator, and waits until it has created the objects.
     fn start(stage: &'a Stage, cluster: &'a Cluster, compacts: bool) -> Result<Self> {
-        let mut child = Command::new(etcd::large()?)
+        let mut child = Command::new(&stage.tools.large)
             .arg(format!("--endpoints={}", cluster.endpoints()))
             .arg(format!("--nodes={}", stage.scaled(NODES, 5_000)))
             .arg(format!("--pods={}", stage.scaled(PODS, 500)))

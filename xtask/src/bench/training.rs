@@ -8,7 +8,7 @@ use super::load::Measured;
 use super::{control_plane, requests};
 use anyhow::Result;
 use quorate_support::cluster::{Cluster, Layout, Server};
-use quorate_support::etcd::{self, Tools};
+use quorate_support::etcd::Tools;
 use quorate_support::{certificates, shell};
 use serde_json::json;
 use std::path::Path;
@@ -48,7 +48,7 @@ pub fn train(program: &Path, tools: &Tools, dir: &Path) -> Result<()> {
     };
     let mut cluster = Cluster::start_as(&server, &dir.join("tls"), BASE_PORT, "", layout)?;
     kubernetes(&cluster)?;
-    Measured::run(&etcd::large()?, &cluster, &control_plane::arguments(1000))?;
+    Measured::run(&tools.large, &cluster, &control_plane::arguments(200, 1.0))?;
     stop(&mut cluster)?;
 
     let backup = format!("--backup-url=file://{}", dir.join("archive").display());

@@ -48,6 +48,12 @@ const LOADS: &[(&str, &str, Option<Memory>)] = &[
         "--clients=8 --keys=1000000 --value-bytes=64 replay",
         Some(GROWTH),
     ),
+    // etcd's own tool starts its clock before it has connected, which decides its p99.
+    (
+        "put: 4,000 open connections",
+        "--connections=4000 --clients=4000 --keys=100000 connected-put",
+        None,
+    ),
     (
         "txn: read, then compare and set",
         "--clients=256 --keys=10000 mixed",

@@ -38,6 +38,8 @@ pub struct Tools {
     pub load: PathBuf,
     /// The load that imitates kube-apiserver.
     pub kubernetes: PathBuf,
+    /// The load that imitates a whole control plane at a given rate.
+    pub large: PathBuf,
     /// The writer that measures a failover.
     pub failover: PathBuf,
     /// The load generator that simulates many tenants.
@@ -124,6 +126,7 @@ pub fn tools() -> Result<Tools> {
         benchmark: build(&go::cache()?, &benchmark)?,
         load: build(&go::cache()?, &load)?,
         kubernetes: client("etcd-kubernetes", include_str!("kubernetes.go"))?,
+        large: client("etcd-large", include_str!("large.go"))?,
         failover: client("etcd-failover", include_str!("failover.go"))?,
         tenants: client("etcd-tenants", include_str!("tenants.go"))?,
     })
@@ -152,11 +155,6 @@ pub fn outage() -> Result<PathBuf> {
 /// Builds the client that `contender.go` describes if it is missing, and returns its path.
 pub fn contender() -> Result<PathBuf> {
     client("etcd-contender", include_str!("contender.go"))
-}
-
-/// Builds the client that `large.go` describes if it is missing, and returns its path.
-pub fn large() -> Result<PathBuf> {
-    client("etcd-large", include_str!("large.go"))
 }
 
 /// Builds the Go module `xtask/flood` if it has changed, and returns the path of its program.

@@ -16,6 +16,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -50,7 +51,7 @@ var (
 )
 
 var loads = map[string]func(){
-	"put": put, "fill": fill, "mixed": mixed, "watch": func() { watch(false) },
+	"put": put, "connected-put": connectedPut, "fill": fill, "mixed": mixed, "watch": func() { watch(false) },
 	"stalled": func() { watch(true) }, "replay": replay, "keep-alive": keepAlive, "expire": expire,
 }
 
@@ -183,6 +184,14 @@ func put() {
 	m.end()
 }
 
+// connectedPut opens all connections before the clock starts, and then runs put.
+func connectedPut() {
+	times(*connections, func(_, n int) {
+		must(kv(n).Range(ctx, &pb.RangeRequest{Key: key(n), Serializable: true}))
+	})
+	put()
+}
+
 // Writes every key once, a batch to a transaction.
 func writeAll(m *measurement) {
 	times(*keys / *stride / *batch, func(client, n int) {
@@ -266,6 +275,9 @@ func watch(withStalled bool) {
 	writes := cmp.Or(*writes, int(math.Round(*rate*duration.Seconds())))
 	var awaited sync.WaitGroup
 	awaited.Add(writes * *watchers / *keys)
+	// Each garbage collection here delays the events by tens of milliseconds, and would set the p99.
+	debug.SetGCPercent(-1)
+	debug.SetMemoryLimit(1 << 30)
 	m := begin()
 	for _, stream := range streams {
 		go func() {
