@@ -14,7 +14,8 @@ use quorate_base::env::locks::Mutex;
 use quorate_base::env::real::{RealDisk, SystemClock};
 use quorate_base::env::sim::SimDisk;
 use quorate_base::env::{Clock, Disk};
-use quorate_kv::{Compactor, Member, Store};
+use quorate_base::feature_level::FeatureLevel;
+use quorate_kv::{Command, Compactor, Member, Op, RequestId, Store};
 use quorate_raft::{EntryId, LogIndex, Term};
 use quorate_storage::revision_log::Options;
 use std::sync::Arc;
@@ -60,6 +61,17 @@ impl Solo {
         let mut status = MemberStatus::clone(&self.handle.status());
         change(&mut status);
         self.handle.shared.publish(status);
+    }
+
+    /// Raises the store's feature level, which no client may propose.
+    pub async fn raise_feature_level(&self, level: FeatureLevel) {
+        let request = RequestId {
+            member: 1,
+            counter: 0,
+        };
+        let command = Command::new(request, Op::RaiseFeatureLevel(level)).encode();
+        let applied = self.handle.submit(request.counter, command, None).await;
+        applied.expect("the member is running");
     }
 
     /// Makes the member report that it has just lost its leader.

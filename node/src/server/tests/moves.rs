@@ -71,9 +71,9 @@ async fn arrive(solo: &Solo, move_id: u64) {
 #[tokio::test]
 async fn waiting_reads_show_the_original_revision_after_their_keyspace_returns() {
     let solo = Solo::joined();
+    solo.raise_feature_level(FeatureLevel::LINEAGES).await;
     let root = || "root".to_owned();
     for op in [
-        Op::RaiseFeatureLevel(FeatureLevel::LINEAGES),
         Op::Auth(AuthOp::AddUser {
             user: root(),
             hash: None,
