@@ -45,7 +45,10 @@ const PARTS: &[Part] = &[
     Part {
         name: "search",
         about: "Searches every state of small Raft clusters, with the large budgets",
-        commands: &["QUORATE_SEARCH=large cargo test --release --locked -p quorate-raft search::"],
+        commands: &[
+            "QUORATE_SEARCH=large cargo test --config=.cargo/simulator.toml --locked \
+             -p quorate-raft search::",
+        ],
     },
     Part {
         name: "nodes",
