@@ -119,8 +119,8 @@ enum Command {
     },
     /// Builds the archive, the Debian package, the chart archive and their checksums.
     ///
-    /// It compiles the binary twice for profile-guided optimization, which needs Go and takes about
-    /// 20 minutes on two cores.
+    /// It compiles the binary twice for profile-guided optimization, which needs Go and can take
+    /// over an hour on two cores.
     Dist(dist::Options),
     /// Packs `kubectl quorate` for krew.
     Krew {
