@@ -660,7 +660,7 @@ fn strict_check_rejects_voter_removal_while_connections_are_new() {
     let voter = cluster.id((leader + 1) % 3);
     cluster.wait_for("every member to publish its name", || {
         let members = cluster.handle(leader).status().members.clone();
-        members.iter().all(|member| !member.name.is_empty())
+        members.len() == 3 && members.iter().all(|member| !member.name.is_empty())
     });
     let removed = cluster.block_on(cluster.handle(leader).member_remove(voter, None));
     assert_eq!(removed.unwrap_err(), AdminError::Unhealthy);
