@@ -105,6 +105,15 @@ pub mod inspect {
     }
 }
 
+/// The live switch from etcd, on the admin port.
+pub mod switch {
+    /// The `quorate.switch.v1` package.
+    #[expect(clippy::too_many_lines, reason = "generated")]
+    pub mod v1 {
+        include!("gen/quorate.switch.v1.rs");
+    }
+}
+
 /// The OTLP messages for exporting spans to an OpenTelemetry collector.
 pub mod otlp {
     include!("gen/otlp.rs");

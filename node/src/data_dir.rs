@@ -38,6 +38,11 @@ pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
     if let Some(why) = crate::snapshot::unfinished(dir) {
         return Err(RunError::Replica(LifecycleError::Failed(why)));
     }
+    crate::snapshot::restored_by_etcd::import(config).map_err(|error| {
+        LifecycleError::Failed(format!(
+            "cannot import etcd's restored data in {dir:?}: {error}"
+        ))
+    })?;
     guard::check(&disk).map_err(LifecycleError::from)?;
     // A `create_dir` error is ignored here: the member reports it when it opens the directory.
     if disk.create_dir("").is_ok() && lacks_hard_links(dir, |from, to| fs::hard_link(from, to)) {

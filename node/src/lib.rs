@@ -43,12 +43,14 @@ mod service;
 mod settings;
 pub mod snapshot;
 mod stop_signal;
+mod switch;
 mod watchdog;
 
 pub use config::NodeConfig;
 pub use error::RunError;
 pub use options::NodeOptions;
 pub use quorate_member::config;
+pub use switch::remote::SwitchFrom;
 
 use backup::Backups;
 use config::Tokens;
@@ -69,6 +71,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use stop_signal::StopSignal;
+use switch::remote::Prepared;
 use tokio_util::sync::CancellationToken;
 
 /// The in-process client API of an embedded node. See [`Node::client`].
@@ -95,6 +98,10 @@ pub mod sim {
         WatchPayload, WatchResponse, errors,
     };
     pub use crate::settings::Settings;
+    /// The live switch, without its connection to a real etcd.
+    pub mod switch {
+        pub use crate::switch::{Changes, Etcd, Fault, Gauges, Head, Route, Setup, Switcher};
+    }
 }
 
 /// The highest feature level that this version supports.
@@ -139,19 +146,15 @@ impl Node {
         let tls = tls::Ports::open(&config.tls, &clock, &metrics.tls)?;
         let mut service_config = service_config(&config, limits)?;
         service_config.snapshot_format = options.snapshot_format;
-        let settings = Settings::open(
-            config.hot.clone(),
-            config.settings_file.clone(),
-            &metrics.server,
-        )?;
-        warn_about_plaintext(&tls, &settings);
+        let settings = open_settings(&config, &tls, &metrics)?;
         let auto_compaction = settings.auto_compaction();
         let peer_tls = (tls.peer.clone())
             .or_else(|| peer_port::dialing_tls(options.peer_dial_tls, &clock, &metrics));
         let plaintext = &options.listen_peer_plaintext;
         let (peers, peer_addrs) = peer_port::listen(&mut config, plaintext, peer_tls)?;
-        let disk = Arc::new(data_dir::open(&config)?);
         let mut rng = SystemRng::open().map_err(RunError::Random)?;
+        let switch = Prepared::open(options.switch_from, &mut config, &tls, &mut rng)?;
+        let disk = Arc::new(data_dir::open(&config)?);
         data_dir::migrate(&config, &(Arc::clone(&disk) as _), &mut rng)?;
         discovery::resolve(&mut config, &RealNetwork, &*disk).map_err(RunError::Discovery)?;
         let environment = Environment {
@@ -163,9 +166,10 @@ impl Node {
         disk.link_outlier().map_err(RunError::WalDir)?;
         data_dir::guard(&*disk);
         data_dir::restrict(&config.data_dir);
-        let (shutdown, settings) = (CancellationToken::new(), Arc::new(settings));
+        let shutdown = CancellationToken::new();
         let rng = Box::new(SystemRng::open().map_err(RunError::Random)?);
         let handle = member.handle();
+        service_config.switcher = switch.map(|switch| switch.attach(&handle, &clock, disk.clone()));
         let backups = Backups::start(&config, &handle, disk, &clock, &metrics, &settings)?;
         service_config.backups = backups.clone();
         let service = Service::new(
@@ -184,8 +188,9 @@ impl Node {
         server_config.redirects_clients = options.redirects_clients;
         let server = server::serve(server_config, Arc::clone(&service), tls, &shutdown)
             .inspect_err(|_| backups.abort())?;
-        let compactor = AutoCompactor::new(auto_compaction, member.handle(), clock)
-            .start(shutdown.clone())
+        let compactor = AutoCompactor::new(auto_compaction, member.handle(), clock);
+        let compactor = switch::remote::start(&service, &shutdown)
+            .and_then(|()| compactor.start(shutdown.clone()))
             .map_err(|error| {
                 shutdown.cancel();
                 backups.abort();
@@ -349,13 +354,23 @@ pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>
     }
 }
 
-fn warn_about_plaintext(tls: &tls::Ports, settings: &Settings) {
+fn open_settings(
+    config: &NodeConfig,
+    tls: &tls::Ports,
+    metrics: &Metrics,
+) -> Result<Arc<Settings>, RunError> {
+    let settings = Settings::open(
+        config.hot.clone(),
+        config.settings_file.clone(),
+        &metrics.server,
+    )?;
     if tls.client.is_some() && *settings.client_plaintext().borrow() {
         tracing::warn!(
             "client-plaintext is on: the client port also accepts clients without TLS, which \
              bypass all client certificate checks. Turn it off once all clients use TLS"
         );
     }
+    Ok(Arc::new(settings))
 }
 
 fn service_config(config: &NodeConfig, limits: Limits) -> Result<service::Config, RunError> {

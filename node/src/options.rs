@@ -39,6 +39,8 @@ pub struct NodeOptions {
     /// Whether the node has the process to itself. It then measures the process's memory, and
     /// admits less when that is close to the limit.
     pub owns_process: bool,
+    /// The etcd cluster from which this node takes over in a live switch.
+    pub switch_from: Option<crate::SwitchFrom>,
 }
 
 impl From<NodeConfig> for NodeOptions {
@@ -52,6 +54,7 @@ impl From<NodeConfig> for NodeOptions {
             peer_dial_tls: None,
             redirects_clients: true,
             owns_process: false,
+            switch_from: None,
         }
     }
 }

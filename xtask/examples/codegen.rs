@@ -12,7 +12,7 @@ use std::fs;
 use std::path::Path;
 
 /// The files to compile, relative to `api/proto`. Their imports are included automatically.
-const PROTOS: [&str; 12] = [
+const PROTOS: [&str; 13] = [
     "mvccpb/kv.proto",
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
@@ -24,11 +24,12 @@ const PROTOS: [&str; 12] = [
     "quorate/keyspace/v1/keyspace.proto",
     "quorate/upgrade/v1/upgrade.proto",
     "quorate/inspect/v1/inspect.proto",
+    "quorate/switch/v1/switch.proto",
     "otlp/trace.proto",
 ];
 
 /// Packages that need server traits. etcd's services are routed by `node/src/server/grpc/mod.rs`.
-const SERVED_BY_TONIC: [&str; 1] = ["quorate.admin.v1"];
+const SERVED_BY_TONIC: [&str; 2] = ["quorate.admin.v1", "quorate.switch.v1"];
 
 /// Fields whose etcd spelling gives an unreadable Rust name, and their Rust names. The wire format
 /// uses field numbers, and the descriptors keep the original names for reflection and JSON.
@@ -66,8 +67,11 @@ fn generate(protos: &Path, out: &Path) -> Result<()> {
     let set = compiler.file_descriptor_set();
 
     let mut descriptors = set.clone();
-    // Members serve no OTLP service, so its descriptors are not needed.
-    descriptors.file.retain(|file| file.package() != "otlp");
+    // The client port, which uses the descriptors, serves neither of these.
+    let unserved = ["otlp", "quorate.switch.v1"];
+    descriptors
+        .file
+        .retain(|file| !unserved.contains(&file.package()));
     for file in &mut descriptors.file {
         file.source_code_info = None;
     }

@@ -50,7 +50,7 @@ pub use scan::Scan;
 pub use session::Session;
 pub use stubs::{
     admin, auth, backup, cluster, election, history, inspect, keyspaces, kv, lease, maintenance,
-    upgrade, watch,
+    switch, upgrade, watch,
 };
 pub use watch::{Watch, requiring_leader};
 

@@ -12,6 +12,7 @@ use crate::history::v1::history_client::HistoryClient;
 use crate::inspect::v1::inspect_client::InspectClient;
 use crate::keyspace::v1::keyspaces_client::KeyspacesClient;
 use crate::limits::RESPONSE_BYTES_MAX;
+use crate::switch::v1::switch_client::SwitchClient;
 use crate::upgrade::v1::upgrade_client::UpgradeClient;
 use crate::v3electionpb::election_client::ElectionClient;
 use tonic::client::GrpcService;
@@ -44,6 +45,7 @@ stubs! {
     upgrade: UpgradeClient,
     backup: BackupClient,
     keyspaces: KeyspacesClient,
+    switch: SwitchClient,
 }
 
 pub fn admin(channel: Channel) -> AdminClient<Channel> {

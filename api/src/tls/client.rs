@@ -19,6 +19,7 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -116,12 +117,21 @@ impl ClientTls {
     /// Connects to `host` and `port` and completes the TLS handshake, without sending a request.
     pub async fn dial(self, host: String, port: u16) -> io::Result<TlsStream<TcpStream>> {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
-        let name = match &self.server_name {
-            Some(name) => name.clone(),
-            None => ServerName::try_from(bare.to_owned()).map_err(io::Error::other)?,
-        };
         let stream = TcpStream::connect((bare, port)).await?;
         stream.set_nodelay(true)?;
+        self.handshake(bare, stream).await
+    }
+
+    /// Completes the TLS handshake with `host` on an open connection.
+    pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+        self,
+        host: &str,
+        stream: S,
+    ) -> io::Result<TlsStream<S>> {
+        let name = match &self.server_name {
+            Some(name) => name.clone(),
+            None => ServerName::try_from(host.to_owned()).map_err(io::Error::other)?,
+        };
         TlsConnector::from(self.config)
             .connect(name, stream)
             .await

@@ -33,6 +33,8 @@ impl FeatureLevel {
     pub const GUARDED_UPDATES: Self = Self(5);
     /// A compaction frees the numbers of the authors that the history no longer has.
     pub const REUSED_AUTHORS: Self = Self(5);
+    /// The store can mirror etcd, and take over from it.
+    pub const LIVE_SWITCH: Self = Self(5);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::BOUNDED_COPIES;
 }

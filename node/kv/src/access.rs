@@ -69,6 +69,7 @@ impl<'a> Access<'a> {
             | Op::CorrectTime
             | Op::RaiseRevision(_)
             | Op::TrustAuthorities(_)
+            | Op::Switch(_)
             | Op::BackupRecord(_) => Self::Root,
             // Membership changes take effect before they are applied, so their caller is checked
             // only when the request arrives.

@@ -3,11 +3,15 @@
 use super::auth::{AuthStatus, Permission, Row, User};
 use super::error::{Error, Fatal};
 use super::leases::Lease;
+use super::membership::Members;
 use super::provenance::{Made, TIME_ROW};
 use super::reader::Reader;
+use super::rebuild::MEMBERS_ROW;
+use super::switch::{SWITCH_ROW, Switch};
 use super::types::{KeyValue, LeaseId};
 use quorate_base::codec::{Codec, encoded};
 use quorate_base::env::Disk;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{LogIndex, SnapshotMeta};
 use quorate_storage::archive::Archive;
 use quorate_storage::revision_log::{
@@ -169,6 +173,24 @@ impl Import {
             self.flush()?;
         }
         Ok(())
+    }
+
+    /// Makes the data the seed of a live switch from the etcd with the cluster ID `source`.
+    pub fn seed_switch(&mut self, source: u64) {
+        let members = Members {
+            feature_level: FeatureLevel::LIVE_SWITCH,
+            ..Members::default()
+        };
+        let switch = Switch {
+            source,
+            ..Switch::default()
+        };
+        for (kind, key, bytes) in [
+            (MetaKind::Membership, MEMBERS_ROW, &members.encode()),
+            (MetaKind::Cluster, SWITCH_ROW, &switch.encode()),
+        ] {
+            self.log.append(&Record::Meta { kind, key, bytes });
+        }
     }
 
     /// Makes all items added so far durable. Call it after the last item.

@@ -10,6 +10,7 @@ use super::error::Error;
 use super::keyspace::{Keyspace, KeyspaceOp};
 use super::leases::LeaseOp;
 use super::membership::{ClusterInfo, Member};
+use super::switch::SwitchOp;
 use super::types::{
     Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeResult, Interval, LeaseId, Put,
     PutResult, RangeRequest, Revision, SortOrder, SortTarget, Txn, TxnOp, TxnResult,
@@ -109,6 +110,8 @@ pub enum Op {
     Login(Login),
     /// Creates, changes, removes or compacts a keyspace. It needs feature level 3.
     Keyspace(KeyspaceOp),
+    /// Advances a live switch from etcd.
+    Switch(Arc<SwitchOp>),
     /// Raises or disarms an alarm.
     Alarm {
         /// The alarm's kind and the affected member.
@@ -206,6 +209,7 @@ impl Op {
             | Self::Auth(_)
             | Self::Alarm { .. }
             | Self::Keyspace(_)
+            | Self::Switch(_)
             | Self::Login(_) => OpKind::Internal,
             Self::Put(_) => OpKind::Put,
             Self::DeleteRange(_) => OpKind::DeleteRange,
@@ -326,7 +330,7 @@ impl Command {
         match Self::decode_shared(input).map(|command| command.op) {
             Ok(Op::Keyspace(KeyspaceOp::Compact { .. })) => false,
             Ok(Op::Keyspace(KeyspaceOp::Move { step, .. })) => step.entries().is_empty(),
-            Ok(Op::Auth(_) | Op::Keyspace(_)) => true,
+            Ok(Op::Auth(_) | Op::Keyspace(_) | Op::Switch(_)) => true,
             Ok(_) | Err(_) => false,
         }
     }
@@ -372,6 +376,7 @@ codec! {
         13 = CorrectTime,
         14 = RaiseRevision(revision),
         15 = TrustAuthorities(trusted),
+        16 = Switch(op),
     }
 
     struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }

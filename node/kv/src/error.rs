@@ -4,6 +4,7 @@
 
 use super::auth::AuthError;
 use super::keyspace::KeyspaceError;
+use super::switch::SwitchError;
 use super::types::Revision;
 use quorate_base::codec::DecodeError;
 use quorate_base::feature_level::FeatureLevel;
@@ -85,6 +86,9 @@ pub enum Error {
     /// A keyspace command failed, or the caller's keyspace rejects its requests.
     #[error(transparent)]
     Keyspace(#[from] KeyspaceError),
+    /// A live switch rejects the command.
+    #[error(transparent)]
+    Switch(#[from] SwitchError),
     /// The request exceeds the quota or the alarm limit, or a `NOSPACE` alarm blocks it.
     #[error("database space exceeded")]
     NoSpace,

@@ -77,6 +77,7 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
         | Op::Txn(_)
         | Op::RaiseRevision(_)
         | Op::TrustAuthorities(_)
+        | Op::Switch(_)
         | Op::Compact(_) => Ok(cost(&op)),
         Op::Member(MemberOp::Publish { .. }) if bytes > PUBLISHED_BYTES_MAX => {
             let bytes_max = PUBLISHED_BYTES_MAX;

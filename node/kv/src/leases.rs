@@ -157,6 +157,19 @@ impl Leases {
         self.leases.range(from..).map(|(id, _)| *id)
     }
 
+    /// Returns the IDs to which keys are attached. A mirror of etcd can lack those leases.
+    pub(super) fn used(&self) -> Vec<LeaseId> {
+        let first_from = |id| {
+            Some(
+                self.by_lease
+                    .range((LeaseId(id), Arc::default())..)
+                    .next()?
+                    .0,
+            )
+        };
+        std::iter::successors(first_from(i64::MIN), |id| first_from(id.0.checked_add(1)?)).collect()
+    }
+
     /// Returns the keys from `from` on that are attached to a lease, in order.
     pub(super) fn attached(&self, from: &Bytes) -> impl Iterator<Item = (Bytes, LeaseId)> {
         self.attached_from(from)

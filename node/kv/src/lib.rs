@@ -77,6 +77,7 @@ mod rebuild;
 mod scans;
 mod state;
 mod store;
+pub mod switch;
 mod txn;
 pub mod types;
 mod unread;

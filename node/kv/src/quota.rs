@@ -43,6 +43,7 @@ pub fn cost(op: &Op) -> u64 {
         | Op::RaiseRevision(_)
         | Op::CorrectTime
         | Op::TrustAuthorities(_)
+        | Op::Switch(_)
         | Op::BackupRecord(_) => 0,
     }
 }
@@ -147,6 +148,7 @@ fn is_forbidden_when_corrupt(op: &Op) -> bool {
         | Op::Member(_)
         | Op::CorrectTime
         | Op::TrustAuthorities(_)
+        | Op::Switch(_)
         | Op::BackupRecord(_)
         | Op::RaiseFeatureLevel(_)
         | Op::Auth(_)

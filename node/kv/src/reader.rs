@@ -57,6 +57,16 @@ impl Reader {
         self.shared.state.read().pending_leap.is_some()
     }
 
+    /// Returns the record of the live switch with which this cluster began, if it did.
+    pub fn switch(&self) -> Option<Arc<crate::switch::Switch>> {
+        self.shared.switch.load_full()
+    }
+
+    /// Returns whether this store has the truth. During a live switch, etcd may have it instead.
+    pub fn is_open(&self) -> bool {
+        self.shared.is_open()
+    }
+
     /// Returns the CAs that the operator has declared, and those that were dropped.
     pub fn authorities(&self) -> Arc<crate::Authorities> {
         Arc::clone(&self.shared.state.read().authorities)

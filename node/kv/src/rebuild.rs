@@ -21,6 +21,7 @@ use super::membership::Members;
 use super::provenance::{CORRECTION_ROW, Made, RESTORED_AT_ROW, RESTORED_ROW, Timeline};
 use super::state::{CHUNK_ENTRIES, State, Tables};
 use super::store::PendingLeap;
+use super::switch::{self, SWITCH_ROW};
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
 use quorate_base::codec::{Codec, DecodeError, Reader};
@@ -51,6 +52,7 @@ pub(super) struct Rebuild {
     alarms: BTreeSet<Alarm>,
     auth: Auth,
     keyspaces: Rows,
+    pub(super) switch: switch::Rows,
     leaps_at_first_command: bool,
     /// The compacted revision that the last restore has left.
     restored_at: Option<i64>,
@@ -122,6 +124,7 @@ impl Rebuild {
             alarms: BTreeSet::new(),
             auth: Auth::default(),
             keyspaces: Rows::default(),
+            switch: switch::Rows::default(),
             leaps_at_first_command: false,
             restored_at: None,
             authorities: Authorities::default(),
@@ -240,6 +243,7 @@ impl Rebuild {
                 self.restored_at = Some(i64::from_le_bytes(decode_row(bytes)?));
             }
             (MetaKind::Cluster, AUTHORITIES_ROW) => self.authorities = decode_row(bytes)?,
+            (MetaKind::Cluster, _) if key.starts_with(SWITCH_ROW) => self.switch.add(key, bytes)?,
             // Unknown metadata records stay in the log, and are ignored here.
             _ => {}
         }
@@ -382,6 +386,7 @@ impl Rebuild {
             authors,
             auth: Arc::new(self.auth),
             keyspaces: Arc::new(self.keyspaces.finish()),
+            switch: self.switch.switch.map(Arc::new),
         };
         Ok((state, tables))
     }

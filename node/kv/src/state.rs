@@ -18,8 +18,9 @@ use super::keyspace::Keyspaces;
 use super::leases::Leases;
 use super::membership::Members;
 use super::provenance::Timeline;
+use super::switch::Switch;
 use super::types::Interval;
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_base::env::locks::{Mutex, RwLock};
 use quorate_storage::revision_log::{LogReader, Pin};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +65,7 @@ pub(super) struct Shared {
     pub(super) members: ArcSwap<Members>,
     pub(super) auth: ArcSwap<Auth>,
     pub(super) keyspaces: ArcSwap<Keyspaces>,
+    pub(super) switch: ArcSwapOption<Switch>,
     pub(super) sessions: Mutex<Sessions>,
     pub(super) authors: RwLock<Authors>,
     pub(super) counts: Counts,
@@ -80,6 +82,7 @@ pub(super) struct Tables {
     pub(super) authors: Authors,
     pub(super) auth: Arc<Auth>,
     pub(super) keyspaces: Arc<Keyspaces>,
+    pub(super) switch: Option<Arc<Switch>>,
 }
 
 impl State {
@@ -122,12 +125,20 @@ impl Shared {
             authors: RwLock::new(tables.authors),
             auth: ArcSwap::new(tables.auth),
             keyspaces: ArcSwap::new(tables.keyspaces),
+            switch: ArcSwapOption::new(tables.switch),
             sessions: Mutex::default(),
             counts: Counts::default(),
             batch_end: AtomicU64::new(0),
             pins: Pins::default(),
             response_pins: Pins::default(),
         }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.switch
+            .load()
+            .as_ref()
+            .is_none_or(|switch| switch.stage.is_open())
     }
 
     /// Protects the versions visible at `revision` from pruning until the pin is dropped. Call it

@@ -13,6 +13,7 @@ mod leases;
 mod lineages;
 mod moves;
 mod provenance;
+mod switch;
 
 pub use leaps::{PendingLeap, Raise};
 
@@ -35,6 +36,7 @@ use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
 use super::state::{Shared, Tables};
 use super::types::{LeaseId, Revision};
+use bytes::Bytes;
 use quorate_base::caller::Identity;
 use quorate_base::codec::{Codec, DecodeError, encoded};
 use quorate_base::env::Disk;
@@ -43,6 +45,7 @@ use quorate_raft::{Entry, EntryId, LogIndex, Membership, Payload, SnapshotMeta};
 use quorate_storage::revision_log::{
     self, AppliedMark, MetaKind, Opened, Options, Record, RevisionLog,
 };
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -62,16 +65,20 @@ pub struct Store {
     session_time: SessionTime,
     /// A copy of `State::pending_leap`, so that a command can check it without the lock.
     pending_leap: Option<PendingLeap>,
+    /// The first parts of a large command of a switch.
+    switch_parts: BTreeMap<u32, Bytes>,
 }
 
 impl Store {
     /// Opens the revision log in `dir` and rebuilds the index from it. The state is that of the
     /// last complete batch, and the caller replays the WAL from there.
     pub fn open(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<(Self, Opened), Fatal> {
-        let (rebuild, log, opened) = rebuild::Rebuild::open(&disk, dir, options)?;
+        let (mut rebuild, log, opened) = rebuild::Rebuild::open(&disk, dir, options)?;
+        let switch_parts = std::mem::take(&mut rebuild.switch.parts);
         let (state, tables) = rebuild.finish(&log.reader())?;
         let store = Self {
             pending_leap: state.pending_leap,
+            switch_parts,
             shared: Arc::new(Shared::new(state, log.reader(), tables)),
             log,
             digest: Digest(opened.mark.digest),
@@ -143,6 +150,7 @@ impl Store {
             authors: Authors::default(),
             auth: self.shared.auth.load_full(),
             keyspaces: self.shared.keyspaces.load_full(),
+            switch: self.shared.switch.load_full(),
         };
         let rest = Arc::new(Shared::new(state, self.log.reader(), tables));
         self.log.stop();
@@ -316,6 +324,7 @@ impl Store {
         for alarm in self.reader().alarms() {
             self.set_alarm(alarm, false);
         }
+        self.hand_over_switch();
         self.raise_restored(raise);
         self.end_batch();
         Ok(self.log.flush_all()?)
@@ -382,6 +391,7 @@ impl Store {
         if self.pending_leap == Some(PendingLeap::AtFirstCommand) {
             self.leap_at_first_command(command);
         }
+        self.check_open(&command.op)?;
         let credentials = command.credentials.as_ref();
         let keyspace = match command.caller.identity {
             Identity::Node => None,
@@ -435,6 +445,10 @@ impl Store {
                 let response = self.execute_keyspace(op, command)?;
                 self.save_time(command);
                 Ok((self.revision(), response))
+            }
+            Op::Switch(op) => {
+                self.execute_switch(op, command)?;
+                Ok((self.revision(), Response::Done))
             }
             Op::Member(_) | Op::RaiseFeatureLevel(_) | Op::BackupRecord(_) => {
                 let response = self.change_members(&command.op)?;

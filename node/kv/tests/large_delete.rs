@@ -28,6 +28,10 @@ pub fn open(directory: &Path) -> Store {
 
 /// Applies a command as the next entry, and returns its response.
 pub fn apply(store: &mut Store, op: Op) -> Response {
+    try_apply(store, op).expect("nothing refuses it")
+}
+
+pub fn try_apply(store: &mut Store, op: Op) -> Result<Response, quorate_kv::Error> {
     let counter = store.applied().index.0 + 1;
     let entry = EntryId {
         term: Term(1),
@@ -36,7 +40,7 @@ pub fn apply(store: &mut Store, op: Op) -> Response {
     let command = Command::new(RequestId { member: 1, counter }, op).encode();
     let (_, applied) = store.apply(entry, &command).expect("no trouble in a test");
     store.end_batch();
-    applied.result.expect("nothing refuses it")
+    applied.result
 }
 
 fn put(key: impl Into<Bytes>) -> Put {

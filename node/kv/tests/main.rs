@@ -10,3 +10,4 @@ mod model;
 mod property;
 mod readers;
 mod scripts;
+mod switch;

@@ -36,6 +36,7 @@ mod own_host;
 mod read;
 mod settings;
 mod short;
+mod switch;
 mod table;
 mod tls;
 mod tokens;
@@ -143,6 +144,7 @@ pub fn parse(
                 disk_timeout_ms,
                 listen_peer_plaintext,
                 redirects_clients,
+                switch_from,
                 // `has_format` checks the format. `peer_dial_tls` is dropped without an error.
                 snapshot_format: _,
                 peer_dial_tls: _,
@@ -153,10 +155,11 @@ pub fn parse(
                 || !listen_peer_plaintext.is_empty()
                 || has_format
                 || !redirects_clients
+                || switch_from.is_some()
             {
                 let message = "this program does not support --memory-limit, --disk-timeout, \
-                               --snapshot-format, --redirect-clients and mixed --listen-peer-urls. \
-                               Remove them, or make it call `parse_options`";
+                               --snapshot-format, --redirect-clients, --switch-from and mixed \
+                               --listen-peer-urls. Remove them, or make it call `parse_options`";
                 return Err(UsageError::unknown(message.to_owned()));
             }
             Request::Run(Box::new(config), log)
@@ -220,6 +223,7 @@ pub fn parse_options(
             name => Format::of_name(name)
                 .ok_or_else(|| raw.invalid("snapshot-format", "is neither etcd nor quorate"))?,
         },
+        switch_from: switch::settings(&raw, &config)?,
         config,
         memory_limit: memory_limit(&raw)?,
         disk_timeout_ms: disk_timeout_ms(&raw)?,

@@ -196,6 +196,15 @@ const FLAGS: &[Flag] = &[
     flag("history-authors", "true", Bool, Served,
         "record the author of each write through this member: user or certificate name, and \
          address"),
+    // The live switch from etcd.
+    flag("switch-from", "", Text, Served,
+        "client URLs of all members of the etcd to mirror, nearest first; clients pass through to \
+         it until `quorate switch finish`"),
+    flag("switch-cacert", "", Text, Served, "CA with which etcd's clients verify it"),
+    flag("switch-cert", "", Text, Served, "client certificate for --switch-from"),
+    flag("switch-key", "", Text, Served, "private key for --switch-cert"),
+    flag("switch-user", "", Text, Served, "etcd user with the role root, if etcd has auth enabled"),
+    flag("switch-password-file", "", Text, Served, "file with the password of --switch-user"),
     // Continuous backup.
     flag("backup-url", "", Text, Served,
         "archive for continuous backup: s3://, gs://, az://, or file:// on a volume that all \

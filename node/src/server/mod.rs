@@ -36,7 +36,7 @@ pub use conn::listeners::ServeError;
 use conn::listeners::{ClientPort, Listeners};
 use conn::secure::{self, Accepted};
 use conn::socket::ClientSocket;
-use conn::{admin_port, monitor_port};
+use conn::{admin_port, monitor_port, pass};
 pub use context::{Config, Context};
 #[cfg(feature = "sim")]
 pub use grpc::admin::admin_server;
@@ -104,7 +104,9 @@ pub fn serve(
         stopped: Vec::new(),
     };
     let threads = service.limits().threads;
-    let connections_max = config.connections_max.min(service.limits().connections);
+    // A connection that passes through to etcd has two file descriptors.
+    let descriptors = 1 + usize::from(service.switcher().is_some());
+    let connections_max = (config.connections_max / descriptors).min(service.limits().connections);
     let evictions = service.metrics().server.evicted_connections.clone();
     let permits = ConnectionLimit::new(connections_max, evictions, shutdown.clone());
     let context = Arc::new(Context::new(config, service, tls, shutdown.clone()));
@@ -227,11 +229,7 @@ impl Worker {
             };
             // A connection that cannot be registered with the runtime is dropped.
             if let Ok(stream) = stream {
-                let context = Arc::clone(&self.context);
-                match self.context.tls.client.clone() {
-                    None => tasks.spawn(serve_client(context, Either::Left(stream), grant)),
-                    Some(port) => tasks.spawn(serve_secure(context, port, stream, grant)),
-                };
+                spawn_client(&tasks, Arc::clone(&self.context), stream, grant);
             }
         }
         self.shutdown.cancelled().await;
@@ -342,6 +340,23 @@ fn prepared(stream: TcpStream) -> io::Result<std::net::TcpStream> {
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
     quorate_base::env::real::set_user_timeout(&socket, TCP_USER_TIMEOUT)?;
     stream.into_std()
+}
+
+fn spawn_client(tasks: &TaskTracker, context: Arc<Context>, stream: ClientSocket, grant: Grant) {
+    match (context.service.switcher(), context.tls.client.clone()) {
+        (None, None) => tasks.spawn(serve_client(context, Either::Left(stream), grant)),
+        (None, Some(tls)) => tasks.spawn(serve_secure(context, tls, stream, grant)),
+        (Some(switcher), tls) => {
+            let port = Arc::clone(&switcher.port);
+            let closing = grant.permit.closing().clone();
+            tasks.spawn(pass::route(port, stream, closing, |stream| async move {
+                match tls {
+                    None => serve_client(context, Either::Left(stream), grant).await,
+                    Some(tls) => serve_secure(context, tls, stream, grant).await,
+                }
+            }))
+        }
+    };
 }
 
 async fn serve_client(context: Arc<Context>, stream: Accepted<ClientSocket>, grant: Grant) {

@@ -49,6 +49,12 @@ impl Call<'_> {
     pub async fn bootstrap(self, bootstrap: Bootstrap) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(bootstrap.cluster_uuid, bootstrap.member_id);
+        if let Some(switcher) = service.switcher()
+            && service.member().phase == Phase::Unjoined
+        {
+            switcher.request_seed(bootstrap);
+            return Ok(false);
+        }
         service.discard_restore().await?;
         service.handle.bootstrap(bootstrap).await?;
         Ok(already)

@@ -163,7 +163,12 @@ impl Service {
     }
 
     fn restorer(&self) -> Option<&Arc<Restorer>> {
-        let restorer = self.config.backups.restorer.as_ref();
+        let restorer = self
+            .config
+            .backups
+            .restorer
+            .as_ref()
+            .filter(|_| self.switcher().is_none());
         restorer
             .filter(|_| self.member().phase == Phase::Unjoined && !self.config.starts_from_flags)
     }
@@ -184,6 +189,7 @@ fn invalid(error: quorate_backup::Error) -> AdminError {
 }
 
 fn not_unjoined() -> AdminError {
-    let why = "only an unjoined node with --managed restores a backup. Nothing was changed";
+    let why = "only an unjoined node with --managed restores a backup, and not with \
+               --switch-from. Nothing was changed";
     AdminError::Invalid(why.to_owned())
 }

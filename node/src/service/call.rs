@@ -86,10 +86,12 @@ pub struct Config {
     pub snapshot_format: Format,
     /// The node's continuous backup and restore.
     pub backups: Backups,
+    /// The node's part in a live switch from etcd.
+    pub switcher: Option<Arc<crate::switch::Switcher>>,
 }
 
 impl Config {
-    /// Derives the service settings from `node`. The caller sets `jwt` and `backups`.
+    /// Derives the service settings from `node`. The caller sets `jwt`, `backups` and `switcher`.
     pub fn of(node: &NodeConfig, mut limits: Limits) -> Self {
         // The largest request must fit even as JSON, and a connection may hold only half the
         // budget.
@@ -117,6 +119,7 @@ impl Config {
             starts_from_flags: node.start != Start::Managed,
             snapshot_format: Format::default(),
             backups: Backups::default(),
+            switcher: None,
         }
     }
 }
@@ -300,7 +303,13 @@ impl Service {
     }
 
     fn state_error(&self) -> Status {
-        let obstacle = self.start_obstacle();
+        let is_closed = self
+            .handle
+            .reader_for_status()
+            .is_some_and(|reader| !reader.is_open());
+        let obstacle = self
+            .start_obstacle()
+            .or(is_closed.then_some(errors::SWITCHING));
         obstacle.unwrap_or_else(|| self.phase_error(&self.member()))
     }
 

@@ -184,6 +184,13 @@ pub const QUARANTINED: Status = Status::fixed(
     "quorate: this cluster was restored, and rejects requests until the operator has checked it",
 );
 
+/// The error of a store whose clients belong to etcd, before or after a live switch.
+pub const SWITCHING: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this cluster is switching from or to etcd, and does not serve its own data now; \
+     every member needs --switch-from",
+);
+
 /// The error for a write through a read-only console.
 pub const READ_ONLY: Status = Status::fixed(
     Code::PermissionDenied,
@@ -328,6 +335,7 @@ impl From<kv::Error> for Status {
             kv::Error::LeaseExists => LEASE_EXISTS,
             kv::Error::Auth(error) => (*error).into(),
             kv::Error::Keyspace(error) => error.into(),
+            kv::Error::Switch(_) => SWITCHING,
             kv::Error::NoSpace => NO_SPACE,
             kv::Error::Corrupt => CORRUPT,
             kv::Error::MemberIdExists => MEMBER_EXISTS,

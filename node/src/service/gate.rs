@@ -36,9 +36,11 @@ impl GatedHandle {
         Self(handle)
     }
 
-    /// Returns the state, unless it is not open or must not be served yet.
+    /// Returns the state, unless it is not open, must not be served yet, or is a copy of etcd.
     pub(super) fn reader(&self) -> Option<Arc<Reader>> {
-        self.0.reader().filter(|_| self.catch_up().may_serve())
+        self.0
+            .reader()
+            .filter(|reader| self.catch_up().may_serve() && reader.is_open())
     }
 
     /// Returns the state even if it must not be served. Use it only for sizes, alarms and the like,

@@ -100,7 +100,7 @@ impl Service {
             // Liveness always passes, because restarting a node that waits to be joined would not
             // help.
             Check::SerializableRead if probe == Probe::Live => Ok(()),
-            Check::SerializableRead => succeeds(self.reader()),
+            Check::SerializableRead => self.has_data_for_clients(),
             Check::DataCorruption => self.is_intact(),
             Check::LinearizableRead => self.has_quorum().await,
             Check::NonLearner if self.handle.status().role == Role::Learner => {
@@ -214,7 +214,7 @@ impl Service {
         succeeds(self.reader_for_status())?;
         self.check_serving()?;
         match within(&*self.clock, QUORUM_TIMEOUT, self.handle.read_barrier()).await {
-            Some(Ok(())) => succeeds(self.reader()),
+            Some(Ok(())) => self.has_data_for_clients(),
             Some(Err(error)) => Err(error.to_string()),
             None => Err("request timed out".to_owned()),
         }

@@ -53,6 +53,7 @@ mod samples;
 mod serving;
 mod snapshot;
 mod space;
+mod switch;
 mod timers;
 mod watch;
 mod write_window;

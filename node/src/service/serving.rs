@@ -39,6 +39,7 @@ impl Service {
     pub fn why_not_serving(&self, member: &MemberStatus) -> Option<Status> {
         match member.phase {
             Phase::Joined if self.is_quarantined() => Some(errors::QUARANTINED),
+            Phase::Joined if self.lacks_switcher() => Some(errors::SWITCHING),
             Phase::Joined => obstacle(member.serving),
             _ => Some(self.phase_error(member)),
         }

@@ -59,6 +59,15 @@ impl Extras {
         Some(Self::find(&Database::open(file).ok()?).ok()??.0)
     }
 
+    /// Returns whether a file had keyspaces when Quorate wrote it, even if etcd has changed it.
+    pub(super) fn had_keyspaces(file: File) -> Result<bool, Error> {
+        let database = Database::open(file)?;
+        let Some(mut rows) = database.rows(EXTRAS)? else {
+            return Ok(false);
+        };
+        Ok(decode::<Self>(rows.next()?.ok_or(BAD_ROW)?.1)?.keyspaces > 0)
+    }
+
     fn find(database: &Database) -> Result<Option<(Self, Rows<'_>)>, Error> {
         let Some(mut rows) = database.rows(EXTRAS)?.filter(|_| database.is_unchanged()) else {
             return Ok(None);
@@ -187,7 +196,7 @@ fn version(name: &[u8], row: Bytes) -> Result<(KeyValue, u32), Error> {
     Ok((kv, sub.ok_or(BAD_ROW)?))
 }
 
-fn read_auth(database: &Database, take: Take<'_>) -> Result<(), Error> {
+pub(super) fn read_auth(database: &Database, take: Take<'_>) -> Result<(), Error> {
     let mut status = AuthStatus::default();
     database.each("auth", &mut |name, row| {
         match &name[..] {

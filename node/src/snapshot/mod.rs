@@ -8,6 +8,7 @@ mod directory;
 mod error;
 mod etcd;
 mod export;
+pub(crate) mod restored_by_etcd;
 mod spool;
 mod staging;
 
@@ -27,12 +28,14 @@ pub use {
 use crate::config::NodeConfig;
 use quorate_backup::restore::{Destination, Raise, handover};
 use quorate_base::env::real::RealDisk;
-use quorate_kv::{Import, Revision};
+use quorate_kv::switch::AccessRules;
+use quorate_kv::{Import, Imported, Revision};
 use quorate_member::HISTORY_DIR;
 use quorate_storage::archive::{ARCHIVE_ALIGN_BYTES, ARCHIVE_MAGIC, unpack_archive};
 use ring::digest::{Context, SHA256};
 use std::fs::File;
 use std::io::{Read, Seek};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -106,7 +109,11 @@ impl Snapshot {
     /// # Errors
     /// The file cannot be read, or its checksum is wrong, or is required and missing.
     pub fn open(path: &Path, needs_checksum: bool) -> Result<Self, Error> {
-        let mut file = File::open(path)?;
+        Self::verify(File::open(path)?, needs_checksum)
+    }
+
+    pub(crate) fn verify(mut file: File, needs_checksum: bool) -> Result<Self, Error> {
+        file.rewind()?;
         let bytes = file.metadata()?.len();
         let has_checksum = bytes % ARCHIVE_ALIGN_BYTES == DIGEST_BYTES;
         if needs_checksum && !has_checksum {
@@ -179,6 +186,32 @@ impl Snapshot {
         let mut import = Import::begin(Arc::clone(&to.disk), to.dir, to.options)?;
         etcd::read(self.file, &mut |imported| Ok(import.add(imported)?))?;
         Ok(import.flush()?)
+    }
+
+    /// Like [`Snapshot::unpack`], but rejects a file that Quorate has written, in either format.
+    pub(crate) fn unpack_etcd_only(self, to: &Destination) -> Result<(), Error> {
+        let mut start = [0; ARCHIVE_MAGIC.len()];
+        self.file.read_exact_at(&mut start, 0)?;
+        if start == ARCHIVE_MAGIC || Extras::read(self.file.try_clone()?).is_some() {
+            let why = "that cluster already runs Quorate. To move it, add and remove members";
+            return Err(std::io::Error::other(why).into());
+        }
+        self.unpack(to)
+    }
+
+    /// Reads only the users and roles of an etcd snapshot.
+    pub(crate) fn access_rules(self) -> Result<AccessRules, Error> {
+        let mut rules = AccessRules::default();
+        etcd::read_auth(&bolt::Database::open(self.file)?, &mut |imported| {
+            match imported {
+                Imported::Auth(status) => rules.status = status,
+                Imported::User(name, user) => _ = rules.users.insert(name, user),
+                Imported::Role(name, role) => _ = rules.roles.insert(name, role),
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(rules)
     }
 }
 

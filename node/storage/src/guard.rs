@@ -46,7 +46,9 @@ pub(crate) fn check_for_etcd(disk: &dyn Disk) -> Result<(), Error> {
         (true, false) => Err(foreign(
             disk,
             "is an etcd data directory",
-            "Use an empty directory, and import the etcd data from a snapshot (docs/migrate.md).",
+            "Only a directory that `etcdutl snapshot restore` has just written can be imported, \
+             without --wal-dir, --managed and --switch-from. Use an empty directory, and import \
+             the etcd data from a snapshot (docs/migrate.md).",
         )),
         (true, true) => Err(foreign(
             disk,

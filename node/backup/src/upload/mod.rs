@@ -499,13 +499,16 @@ impl Shared {
         }
     }
 
-    /// Returns the member's state, unless it has none or a CORRUPT alarm names this member.
+    /// Returns the member's state, unless it has none, mirrors etcd, or has a CORRUPT alarm.
     fn trusted_reader(&self) -> Result<Arc<Reader>, Error> {
         let corrupt = Alarm {
             kind: AlarmKind::Corrupt,
             member: self.handle.status().member_id,
         };
         let why = match self.handle.reader() {
+            Some(reader) if reader.switch().is_some_and(|switch| switch.stage.mirrors()) => {
+                "the backup starts after `quorate switch finish`. Until then, keep backing up etcd"
+            }
             Some(reader) if !reader.alarms().contains(&corrupt) => return Ok(reader),
             Some(_) => "a CORRUPT alarm names this member, so it uploads nothing. Replace it",
             None => NO_DATA,

@@ -109,7 +109,9 @@ impl AutoCompactor {
 
     fn facts(&self) -> Facts {
         let status = self.handle.status();
-        let store = self.handle.reader().zip(status.cluster_uuid);
+        // A live switch compacts its copy itself.
+        let reader = self.handle.reader().filter(|reader| reader.is_open());
+        let store = reader.zip(status.cluster_uuid);
         Facts {
             now_ms: self.now_ms(),
             leads: status.role == Role::Leader,

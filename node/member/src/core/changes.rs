@@ -8,6 +8,7 @@ use crate::core::Core;
 use crate::core::calls::Step;
 use crate::peer::{CallRefusal, MemberChange, MemberRequest};
 use quorate_base::codec::MEMBERSHIP_IDS_MAX;
+use quorate_kv::switch::Stage;
 use quorate_kv::{self as kv, Caller, Member, MemberOp, Op};
 use quorate_raft::{Change, ChangeError, InvalidChange, LogIndex, MemberId, PeerStatus};
 
@@ -33,6 +34,11 @@ impl Core {
     pub(super) fn start(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
         // The checks below read the applied state, so it must include earlier leaders' entries.
         if self.applying.term() != self.raft.term() {
+            return Err(Held::Later);
+        }
+        // Removing a member must not stand in for its report that it holds its clients.
+        let stage = self.store().reader().switch().map(|switch| switch.stage);
+        if matches!(stage, Some(Stage::Holding | Stage::Draining)) {
             return Err(Held::Later);
         }
         let MemberRequest { caller, change } = request;

@@ -286,7 +286,9 @@ impl Core {
             .propose(&mut vec![command.encode()], &mut self.out)
         {
             (self.leases.proposed, self.leases.has_backlog) = (entry, work >= CHECKPOINT_WORK_MAX);
-            self.counts.leases_expired += due.iter().filter(|(_, ms)| *ms == 0).count() as u64;
+            // The mirror of a live switch rejects the entry.
+            let expired = due.iter().filter(|(_, ms)| *ms == 0 && reader.is_open());
+            self.counts.leases_expired += expired.count() as u64;
         } else if let Some(timers) = &mut self.leases.timers {
             mark!("lease: a checkpoint cannot be proposed");
             due.into_iter().for_each(|(id, _)| timers.put_back(id));

@@ -10,6 +10,7 @@ use super::connection_limit::{ConnectionLimit, Permit};
 use super::secure::{self, Accepted};
 use crate::server::context::Context;
 use crate::server::grpc::admin::admin_server;
+use crate::server::grpc::switch::switch_server;
 use crate::service::Client;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use std::io;
@@ -38,8 +39,11 @@ pub async fn serve(
     let (ready, accepted) = mpsc::channel(CONNECTIONS_MAX);
     let accepting = accept(&context, listener, ready, &shutdown);
     let (name, tls) = (context.config.name.clone(), context.tls.clone());
+    let switcher = context.service.switcher().cloned();
+    let switch = switcher.map(|switcher| switch_server(switcher, tls.client.is_some()));
     let serving = tonic::transport::Server::builder()
         .add_service(admin_server(Arc::clone(&context.service), name, tls))
+        .add_optional_service(switch)
         .serve_with_incoming_shutdown(ReceiverStream::new(accepted), shutdown.cancelled());
     let ((), served) = tokio::join!(accepting, serving);
     if let Err(error) = served {

@@ -17,6 +17,7 @@ mod incomplete;
 mod inflow;
 pub mod listeners;
 pub mod monitor_port;
+pub mod pass;
 pub mod read_ahead;
 pub mod receive;
 pub mod secure;

@@ -25,6 +25,7 @@ pub mod reflection;
 pub mod refusal;
 pub mod spans;
 pub mod streams;
+pub mod switch;
 pub mod txn_wire;
 mod upgrade;
 pub mod watch_wire;

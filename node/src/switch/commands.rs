@@ -1,0 +1,266 @@
+//! The administrator's commands. Any member accepts them.
+
+use super::checks::Findings;
+use super::fence::{fence_base, is_from_earlier_epoch};
+use super::seed::SEEDING;
+use super::{Fault, INTERVAL, Switcher};
+use quorate_kv::switch::{Plan, Stage, Step, Switch};
+use quorate_kv::{Export, Revision};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// A gRPC client gives up a connection that is held for 20 s.
+const DEADLINE_MS: RangeInclusive<u64> = 100..=15_000;
+const REQUEST_BYTES_MAX: usize = 256;
+
+/// The state of a switch, as one member sees it.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// The stage of the record, or `Seeding`, `Done` or `Unknown`.
+    pub stage: String,
+    /// The current record, unless the stage is `Seeding` or `Unknown`.
+    pub switch: Option<Arc<Switch>>,
+    /// The revision of this member's data.
+    pub revision: Revision,
+    /// The result of the checks.
+    pub findings: Findings,
+    /// The connections that pass through this member, by client address.
+    pub passing: BTreeMap<String, u32>,
+}
+
+fn require(switch: &Switch, stage: Stage) -> Result<(), Fault> {
+    match switch.stage == stage {
+        true => Ok(()),
+        false => Err(Fault::Other(format!(
+            "this needs the stage {stage:?}, but the stage is {:?}",
+            switch.stage
+        ))),
+    }
+}
+
+impl Switcher {
+    /// Describes the switch. If `is_cached`, it does not wait for etcd.
+    pub async fn report(&self, is_cached: bool) -> Report {
+        let mut report = Report {
+            passing: self.port.passing(),
+            ..Report::default()
+        };
+        let mut problems = self.local.lock().problems.clone();
+        if self.is_seeding() {
+            report.stage = "Seeding".to_owned();
+            report.findings.blockers.extend(problems.remove(SEEDING));
+            return report;
+        }
+        let current = self.within(INTERVAL, self.current()).await;
+        match current.unwrap_or(Err(quorate_member::RequestError::Timeout.into())) {
+            Ok(switch) => {
+                report.stage = match switch.stage {
+                    Stage::Active if switch.is_done => "Done".to_owned(),
+                    stage => format!("{stage:?}"),
+                };
+                report.findings = self.findings_in(&switch, is_cached).await;
+                let failed = problems
+                    .iter()
+                    .map(|(task, why)| format!("{task} has failed: {why}"));
+                report.findings.warnings.extend(failed);
+                report.switch = Some(switch);
+            }
+            Err(fault) => {
+                report.stage = "Unknown".to_owned();
+                report.findings.blockers.push(fault.to_string());
+            }
+        }
+        report.revision = self
+            .reader()
+            .map(|ours| ours.revision())
+            .unwrap_or_default();
+        report
+    }
+
+    async fn findings_in(&self, switch: &Switch, is_cached: bool) -> Findings {
+        let blocked = |why: &str| Findings {
+            blockers: vec![why.to_owned()],
+            ..Findings::default()
+        };
+        match switch.stage {
+            Stage::Mirroring if is_cached => {
+                let mut local = self.local.lock();
+                local.wants_findings = true;
+                local
+                    .findings
+                    .clone()
+                    .unwrap_or_else(|| blocked("the first checks are running"))
+            }
+            Stage::Mirroring => self.findings(switch).await,
+            Stage::Checking | Stage::Holding
+                if is_from_earlier_epoch(switch, &self.setup.handle.status()) =>
+            {
+                blocked(
+                    "the quorum was recovered during an attempt, and the lost members may have \
+                 accepted writes. To continue with etcd's data, run `quorate switch abort`",
+                )
+            }
+            _ => Findings {
+                warnings: switch
+                    .divergence
+                    .clone()
+                    .into_iter()
+                    .chain(self.obstacle())
+                    .collect(),
+                ..Findings::default()
+            },
+        }
+    }
+
+    /// Starts an attempt to take over, unless one is running or has succeeded. Returns its number.
+    pub async fn finish(&self, mut plan: Plan) -> Result<u64, Fault> {
+        if !DEADLINE_MS.contains(&plan.deadline_ms) {
+            return Err(Fault::other("the deadline must be between 100ms and 15s"));
+        }
+        if !(1..=REQUEST_BYTES_MAX).contains(&plan.request.len()) {
+            return Err(Fault::Other(format!(
+                "the request ID must have 1 to {REQUEST_BYTES_MAX} bytes"
+            )));
+        }
+        let switch = self.current_after_seed().await?;
+        let is_under_way = matches!(
+            switch.stage,
+            Stage::Checking | Stage::Holding | Stage::Active
+        );
+        if is_under_way || switch.plan.request == plan.request {
+            return Ok(switch.attempt);
+        }
+        require(&switch, Stage::Mirroring)?;
+        plan.fence_base = fence_base(&self.setup.handle.status());
+        self.step(&switch, Step::Check(plan)).await?;
+        Ok(switch.attempt + 1)
+    }
+
+    /// Ends the running attempt. Fails if the other store has already taken over.
+    pub async fn abort(&self) -> Result<u64, Fault> {
+        let switch = self.current_after_seed().await?;
+        match switch.stage {
+            Stage::Mirroring | Stage::Aborting => {}
+            Stage::Active if switch.failure.is_some() => {}
+            Stage::Active => {
+                return Err(Fault::other(
+                    "this cluster has taken over, and etcd lacks its writes. To return to etcd, run \
+                 `quorate switch back`",
+                ));
+            }
+            Stage::Returned => {
+                return Err(Fault::other(
+                    "the new etcd has taken over, and this cluster lacks its writes",
+                ));
+            }
+            _ => {
+                self.step(
+                    &switch,
+                    Step::Abort("an administrator has aborted it".to_owned()),
+                )
+                .await?
+            }
+        }
+        Ok(switch.attempt)
+    }
+
+    /// Stops guarding the fence, if no member of the old etcd accepts connections.
+    pub async fn done(&self) -> Result<u64, Fault> {
+        let switch = self.current_after_seed().await?;
+        require(&switch, Stage::Active)?;
+        let probes = Vec::from_iter(self.setup.urls.iter().map(|url| self.head(&switch, url)));
+        let probes = futures_util::future::join_all(probes).await;
+        for (url, probe) in self.setup.urls.iter().zip(probes) {
+            if !switch.is_done
+                && !matches!(probe, Err(Fault::Unreachable(_) | Fault::OtherCluster(_)))
+            {
+                return Err(Fault::Other(format!(
+                    "etcd still runs at {url}. Stop it first"
+                )));
+            }
+        }
+        self.step(&switch, Step::Done).await?;
+        Ok(switch.attempt)
+    }
+
+    /// Starts the way back, unless it has begun. Returns the number of that attempt.
+    pub async fn leave(&self) -> Result<u64, Fault> {
+        let switch = self.current_after_seed().await?;
+        if matches!(switch.stage, Stage::Draining | Stage::Leaving) {
+            return Ok(switch.attempt);
+        }
+        require(&switch, Stage::Active)?;
+        if let Some(absent) = self.absent_members().pop() {
+            return Err(Fault::Other(absent));
+        }
+        self.step(&switch, Step::Drain).await?;
+        Ok(switch.attempt + 1)
+    }
+
+    /// Returns the final data of a cluster that is leaving.
+    pub async fn export(&self) -> Result<Export, Fault> {
+        require(&*self.current_after_seed().await?, Stage::Leaving)?;
+        Ok(self.reader()?.export())
+    }
+
+    /// Sends the clients to a new etcd, if each of its members has this cluster's final data.
+    pub async fn return_to(&self, urls: Vec<String>) -> Result<u64, Fault> {
+        let switch = self.current_after_seed().await?;
+        if switch.stage == Stage::Returned && switch.targets == urls {
+            return Ok(switch.attempt);
+        }
+        require(&switch, Stage::Leaving)?;
+        let first = urls
+            .first()
+            .ok_or_else(|| Fault::other("specify the URLs of the new etcd"))?;
+        let cluster = self.etcd().head(first).await?.cluster;
+        for url in &urls {
+            let remedy = "Restore the exported file on every member, without --bump-revision";
+            self.check_target(url, cluster)
+                .await
+                .map_err(|fault| match fault {
+                    Fault::Compacted => {
+                        Fault::Other(format!("{url} has compacted our revision. {remedy}"))
+                    }
+                    Fault::Diverged(how) => Fault::Other(format!("{how}. {remedy}")),
+                    other => other,
+                })?;
+        }
+        self.etcd().check_its_tls(first, &self.port.names()).await?;
+        self.step(&switch, Step::Return(cluster, urls)).await?;
+        Ok(switch.attempt)
+    }
+
+    async fn check_target(&self, url: &str, cluster: u64) -> Result<(), Fault> {
+        let differs = |how: &str| Err(Fault::Diverged(format!("{url} {how}")));
+        let ours = self.reader()?;
+        let auth = ours.auth().status;
+        let head = self.etcd().head(url).await?;
+        if head.cluster != cluster {
+            return differs("belongs to another cluster than the first URL");
+        }
+        if !self.etcd().alarms(url).await?.is_empty() {
+            return differs("has an alarm, and may be the old etcd");
+        }
+        // The new etcd can be ahead, because its leases have started to expire.
+        if head.revision < ours.revision() {
+            return differs(&format!(
+                "is at revision {}, instead of {}",
+                head.revision,
+                ours.revision()
+            ));
+        }
+        if self.etcd().auth_status(url).await? != (auth.enabled, auth.revision) {
+            return differs("has other users or roles");
+        }
+        self.compare(url, ours.revision()).await
+    }
+
+    async fn current_after_seed(&self) -> Result<Arc<Switch>, Fault> {
+        if self.is_seeding() {
+            return Err(Fault::other("this node is still importing etcd's snapshot"));
+        }
+        self.current().await
+    }
+}

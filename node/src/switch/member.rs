@@ -1,0 +1,224 @@
+//! What every member does during a switch: it routes its clients, and reports in each stage.
+
+use super::{Fault, Head, INTERVAL, POLL, Room, Route, Switcher};
+use futures_util::future::{join_all, select_ok};
+use quorate_kv::switch::{Stage, Step, Switch};
+use quorate_member::{CatchUp, Phase};
+use std::collections::BTreeMap;
+
+/// Decides where the clients go in a stage. A member that has not caught up since its start may
+/// have forgotten that it has promised to hold them. It can serve, because the service checks
+/// again.
+fn route(stage: Stage, catch_up: CatchUp, urls: Vec<String>) -> Route {
+    let may_pass = catch_up == CatchUp::Complete;
+    match stage {
+        Stage::Active => Route::Serve,
+        Stage::Mirroring | Stage::Checking | Stage::Returned if may_pass && !urls.is_empty() => {
+            Route::Pass(urls)
+        }
+        _ => Route::Hold,
+    }
+}
+
+/// Returns the URLs that have passed their probe. If all have failed, our own credentials may be
+/// the cause, so clients may try any that is not known to be another cluster.
+fn usable(urls: &[String], probes: &BTreeMap<String, Result<Head, Fault>>) -> Vec<String> {
+    let all_fail = urls
+        .iter()
+        .all(|url| probes.get(url).is_some_and(Result::is_err));
+    let is_usable = |url: &&String| match probes.get(*url) {
+        None | Some(Err(Fault::OtherCluster(_))) => false,
+        Some(probe) => probe.is_ok() || all_fail,
+    };
+    // A client may trust only the preferred member, so a slower probe must not be overtaken.
+    let probed = urls.iter().take_while(|url| probes.contains_key(*url));
+    probed.filter(is_usable).cloned().collect()
+}
+
+impl Switcher {
+    /// Returns the URLs of the etcd that `switch` refers to.
+    pub(super) fn urls<'a>(&'a self, switch: &'a Switch) -> &'a [String] {
+        match switch.stage {
+            Stage::Returned => &switch.targets,
+            _ => &self.setup.urls,
+        }
+    }
+
+    /// Reads the revision at one URL, which must belong to the cluster of `switch`.
+    pub(super) async fn head(&self, switch: &Switch, url: &str) -> Result<Head, Fault> {
+        let head = self.etcd().head(url).await?;
+        match head.cluster == switch.source {
+            true => Ok(head),
+            false => Err(Fault::OtherCluster(url.to_owned())),
+        }
+    }
+
+    /// Returns the etcd member that serves a linearizable read first, and its response.
+    pub(super) async fn source(&self, switch: &Switch) -> Result<(String, Head), Fault> {
+        let mut reads = Vec::new();
+        for url in self.urls(switch) {
+            reads.push(Box::pin(async {
+                Ok::<_, Fault>((url.clone(), self.head(switch, url).await?))
+            }));
+        }
+        Ok(select_ok(reads).await?.0)
+    }
+
+    /// Returns why a client of this node would not reach the store that has the truth.
+    pub fn obstacle(&self) -> Option<String> {
+        let switch = match self.record() {
+            Ok(switch) => switch,
+            Err(fault) => return Some(fault.to_string()),
+        };
+        // A member stays ready during a hold, because load balancers would return to it too late.
+        if !matches!(
+            switch.stage,
+            Stage::Mirroring | Stage::Checking | Stage::Returned
+        ) {
+            return None;
+        }
+        let probes = &self.local.lock().probes;
+        let mut cause = "it has not responded yet".to_owned();
+        for probe in probes.values() {
+            cause = probe.as_ref().err()?.to_string();
+        }
+        Some(format!(
+            "this member passes its clients through to etcd, which fails: {cause}"
+        ))
+    }
+
+    pub(super) async fn steer_port(&self, room: impl Fn() -> Room) {
+        let mut logged = None;
+        loop {
+            let room = room();
+            self.local.lock().room = room;
+            self.steer();
+            let is_complete = self.setup.handle.catch_up() == CatchUp::Complete;
+            match self.record() {
+                Ok(switch) if logged != Some(switch.stage) => {
+                    logged = Some(switch.stage);
+                    let Switch {
+                        stage,
+                        attempt,
+                        failure,
+                        ..
+                    } = &*switch;
+                    tracing::info!(?stage, attempt, failure, "the switch has a new stage");
+                }
+                record if is_complete => self.note("routing", record.map(drop)),
+                _ => {}
+            }
+            self.poll().await;
+        }
+    }
+
+    fn steer(&self) {
+        // Read the status first, so that the record is at least as recent as its read barrier.
+        let status = self.setup.handle.status();
+        let switch = self.setup.handle.reader().map(|reader| reader.switch());
+        self.port.set_route(match (status.phase, switch) {
+            // The service tells the clients why such a node is not a member.
+            (Phase::Removed | Phase::Stale | Phase::Fenced, _) => Route::Serve,
+            (_, Some(Some(switch))) => {
+                let urls = usable(self.urls(&switch), &self.local.lock().probes);
+                route(switch.stage, status.catch_up, urls)
+            }
+            (_, Some(None)) => Route::Hold,
+            // A snapshot replaces the state. No other store can take over without our report.
+            (_, None) => return,
+        });
+    }
+
+    pub(super) async fn probe_etcd(&self) {
+        loop {
+            let needs_etcd = |stage: Stage| stage.mirrors() || stage == Stage::Returned;
+            let Some(switch) = self.record().ok().filter(|switch| needs_etcd(switch.stage)) else {
+                self.sleep(POLL).await;
+                continue;
+            };
+            let probe = async |url: &String| loop {
+                let head = self.head(&switch, url).await;
+                self.local.lock().probes.insert(url.clone(), head);
+                self.sleep(INTERVAL).await;
+            };
+            let is_same = || {
+                self.record()
+                    .ok()
+                    .is_none_or(|now| now.stage.mirrors() == switch.stage.mirrors())
+            };
+            self.as_long_as(is_same, join_all(self.urls(&switch).iter().map(probe)))
+                .await;
+            self.local.lock().probes.clear();
+        }
+    }
+
+    pub(super) async fn report_stages(&self) {
+        loop {
+            self.poll().await;
+            let id = self.setup.handle.status().member_id;
+            let is_due =
+                |switch: &Switch| switch.stage.collects_reports() && !switch.reported.contains(&id);
+            let Some(switch) = self.record().ok().filter(|switch| is_due(switch)) else {
+                continue;
+            };
+            let is_current = || {
+                self.record()
+                    .is_ok_and(|now| (now.attempt, now.stage) == (switch.attempt, switch.stage))
+            };
+            if let Some(Err(_)) = self
+                .as_long_as(is_current, self.report_stage(&switch, id))
+                .await
+            {
+                // The leader names a member whose report does not arrive.
+                self.sleep(POLL).await;
+            }
+        }
+    }
+
+    async fn report_stage(&self, switch: &Switch, id: u64) -> Result<(), Fault> {
+        if switch.stage != Stage::Checking {
+            self.until(|| self.port.holds_all()).await;
+        } else if let Some(blocker) = self.own_blockers(switch).await.first() {
+            return self
+                .step(switch, Step::Abort(format!("member {id:x}: {blocker}")))
+                .await;
+        }
+        self.step(switch, Step::Report(id, switch.stage)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restarted_member_passes_nothing_through_before_a_read_barrier() {
+        let urls = vec!["a".to_owned()];
+        for catch_up in [CatchUp::Pending, CatchUp::Blocked, CatchUp::LocalOnly] {
+            assert_eq!(route(Stage::Mirroring, catch_up, urls.clone()), Route::Hold);
+        }
+        assert_eq!(
+            route(Stage::Mirroring, CatchUp::Complete, urls.clone()),
+            Route::Pass(urls)
+        );
+    }
+
+    #[test]
+    fn clients_avoid_failed_members_and_never_reach_another_cluster() {
+        let urls = ["a", "b"].map(String::from);
+        let usable =
+            |probes: &[_]| usable(&urls, &urls.iter().cloned().zip(probes.to_vec()).collect());
+        let works = Ok(Head {
+            cluster: 1,
+            member: 1,
+            revision: Default::default(),
+        });
+        let fails = Err(Fault::other("denied"));
+        assert_eq!(usable(&[fails.clone(), works]), ["b"]);
+        assert_eq!(
+            usable(&[Err(Fault::OtherCluster("a".into())), fails]),
+            ["b"]
+        );
+        assert!(usable(&[]).is_empty());
+    }
+}
