@@ -77,6 +77,8 @@ named! {
         Standby,
         /// A standby has data, but cannot apply new changes.
         StandbyBehind,
+        /// A live switch from etcd is importing, making an attempt, or waiting for etcd.
+        Switching,
         ScalingUp,
         ScalingDown,
         Repairing,

@@ -14,6 +14,7 @@ pub struct Desired {
     pub replicas: u32,
     pub version: String,
     pub bootstrap: Bootstrap,
+    pub switch: Option<Switch>,
     /// Size of a new volume, in bytes.
     pub storage_bytes: u64,
     pub when_deleted: VolumePolicy,
@@ -67,6 +68,15 @@ impl Desired {
         let mut all = self.once.iter();
         all.any(|request| request.asks == Asks::Abort && request.text == id)
     }
+}
+
+/// The settings for taking over from etcd.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Switch {
+    /// Identifies the attempt that the user has requested.
+    pub finish: Option<String>,
+    pub deadline_ms: u64,
+    pub ignores_direct_clients: bool,
 }
 
 /// The sizes that a spec asks for, in bytes.

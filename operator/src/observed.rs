@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::certificates::Encryption;
-use crate::crd::{BackupStatus, RestoreState, VerificationStatus};
+use crate::crd::{BackupStatus, RestoreState, SwitchStatus, VerificationStatus};
 use crate::ids::{
     ClusterId, ClusterUuid, DirectoryId, MemberId, ObjectUid, Slot, SlotUid, UnixMs, VolumeUid,
 };
@@ -47,6 +47,7 @@ pub struct Observed {
     /// The keyspaces that revoked certificates can open. Read only while a member is quarantined.
     pub strays: Seen<Vec<String>>,
     pub restore: RestoreSource,
+    pub switch: Option<SwitchView>,
     pub verification: Seen<Verification>,
     pub now: UnixMs,
     pub entropy: Entropy,
@@ -76,6 +77,21 @@ pub struct ObjectView {
     /// The error, with file, line and field, if the latest spec cannot be parsed. The pass then
     /// uses the last valid spec.
     pub unreadable: Option<String>,
+}
+
+/// The live switch of a cluster whose spec or status has one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SwitchView {
+    pub status: SwitchStatus,
+    /// Whether this pass has read the stage. Otherwise, it is the last known one.
+    pub is_current: bool,
+}
+
+impl SwitchView {
+    /// Returns whether the data is a copy, to which users, keyspaces and backups do not apply.
+    pub fn is_copy(view: Option<&SwitchView>) -> bool {
+        view.is_some_and(|view| !view.status.has_taken_over())
+    }
 }
 
 /// How the cluster's users and roles compare with the spec.

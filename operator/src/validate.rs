@@ -10,6 +10,7 @@ mod backup;
 mod flags;
 mod network;
 mod pods;
+mod switch;
 mod tls;
 
 use crate::crd::{
@@ -73,6 +74,7 @@ pub fn validate(
     let replicas = replicas(spec, record, &mut found);
     check_version(resource, &mut found);
     let bootstrap = bootstrap(spec.bootstrap.as_ref(), record, &mut found);
+    let switch = switch::check(resource, record, &mut found);
     let storage_bytes = storage(resource, &mut found);
     check_texts(spec, &mut found);
     pods::check_labels(spec, &mut found);
@@ -83,11 +85,7 @@ pub fn validate(
     flags::check_env(spec, &mut found);
     tls::check_security(spec, &mut found);
     tls::check_extra_names(spec, &mut found);
-    tls::check_shared_authority(
-        resource.metadata.name.as_deref().unwrap_or_default(),
-        spec,
-        &mut found,
-    );
+    tls::check_shared_authority(&name, spec, &mut found);
     auth::check(spec, &mut found);
     auth::check_client_secrets(&name, spec, &mut found);
     tls::check_certificates(resource, record, &mut found);
@@ -109,6 +107,7 @@ pub fn validate(
         replicas,
         version: spec.version.clone(),
         bootstrap,
+        switch,
         storage_bytes,
         when_deleted: policy(spec.storage.when_deleted),
         when_scaled: policy(spec.storage.when_scaled),
@@ -137,6 +136,13 @@ pub fn without_tls(spec: &KvClusterSpec, settings: SettingsCheck) -> Result<(), 
     spec.tls.client.mode = TlsMode::Disabled;
     spec.env.clear();
     let mut found = Findings::default();
+    if spec.switch().is_some() {
+        found.refuse(
+            switch::PATH,
+            "needs Kubernetes; elsewhere, run `quorate node --switch-from`",
+        );
+        return Err(Invalid(found.errors));
+    }
     flags::check(&spec, settings, &mut found);
     match found.errors.is_empty() {
         true => Ok(()),
@@ -252,22 +258,11 @@ fn bootstrap(spec: Option<&BootstrapSpec>, record: &Record, found: &mut Findings
     let Some(spec) = spec else {
         return Bootstrap::New;
     };
-    match spec {
-        BootstrapSpec {
-            new: Some(_),
-            restore: None,
-            adopt: None,
-        } => Bootstrap::New,
-        BootstrapSpec {
-            new: None,
-            restore: Some(restore),
-            adopt: None,
-        } => Bootstrap::Restore(backup::restore(restore, found)),
-        BootstrapSpec {
-            new: None,
-            restore: None,
-            adopt: Some(adopt),
-        } => {
+    match (&spec.new, &spec.switch, &spec.restore, &spec.adopt) {
+        // With a switch, the first member itself fills the new cluster.
+        (Some(_), None, None, None) | (None, Some(_), None, None) => Bootstrap::New,
+        (None, None, Some(restore), None) => Bootstrap::Restore(backup::restore(restore, found)),
+        (None, None, None, Some(adopt)) => {
             let path = "spec.bootstrap.adopt.clusterUUID";
             let Some(text) = &adopt.cluster_uuid else {
                 return Bootstrap::Adopt(None);
@@ -297,7 +292,7 @@ fn bootstrap(spec: Option<&BootstrapSpec>, record: &Record, found: &mut Findings
             }
         }
         _ => {
-            found.refuse(path, "set exactly one of new, adopt, restore");
+            found.refuse(path, "set exactly one of new, adopt, restore, switch");
             Bootstrap::New
         }
     }

@@ -519,10 +519,62 @@ spec:
                       rule: >-
                         self.ifEmpty != 'New' || !(self.follow || has(self.at) || has(self.timeline) ||
                         has(self.minRevision))
+                  switch:
+                    description: |-
+                      Create the cluster as a mirror of a running etcd, and then take over its clients. Remove it
+                      after that, once etcd is stopped.
+                    nullable: true
+                    properties:
+                      deadline:
+                        default: 2s
+                        description: "Longest time for which the clients wait during an attempt, from `100ms` to `15s`. Default: `2s`."
+                        maxLength: 16
+                        type: string
+                      endpoints:
+                        description: |-
+                          Client URL of each etcd member. Do not name a load-balanced Service, because a fenced etcd
+                          is not ready.
+                        items:
+                          maxLength: 512
+                          type: string
+                        maxItems: 32
+                        minItems: 1
+                        type: array
+                      finish:
+                        description: >-
+                          Each new value makes one attempt to take over. Set it when all clients use this
+                          cluster.
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      ignoreDirectClients:
+                        default: false
+                        description: >-
+                          Take over although clients are connected to etcd directly, or that cannot be
+                          checked.
+                        type: boolean
+                      secretName:
+                        description: |-
+                          Secret with the credentials for etcd: `ca.crt` with TLS, `tls.crt` and `tls.key` if
+                          `tls.client.clientAuth` is `Required`, and `password` with `user`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      user:
+                        description: etcd user with the role `root`. Needed only if etcd has auth enabled.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - endpoints
+                    type: object
                 type: object
                 x-kubernetes-validations:
-                - message: set exactly one of new, adopt, restore
-                  rule: "[has(self.new), has(self.restore), has(self.adopt)].filter(x, x).size() == 1"
+                - message: set exactly one of new, adopt, restore, switch
+                  rule: "[has(self.new), has(self.restore), has(self.adopt), has(self.switch)].filter(x, x).size() == 1"
               clientSecrets:
                 description: |-
                   Copies of the Secret `<name>-client-credentials` in the formats that hosted control planes
@@ -576,7 +628,7 @@ spec:
                 - message: contains a flag that is set by the operator; remove it
                   rule: "!self.exists(k, k.matches('^(experimental-)?(admin-cert-allowed-cn|admin-cert-file|admin-key-file|admin-trusted-ca-file|admin-url|advertise-client-urls|cert-file|client-cert-auth|client-cert-optional|client-plaintext|data-dir|epoch|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|key-file|listen-admin|listen-client-urls|listen-metrics-urls|listen-peer-urls|name|peer-cert-allowed-cn|peer-cert-file|peer-key-file|peer-trusted-ca-file|settings-file|trusted-ca-file)$'))"
                 - message: use spec.autoCompaction, spec.quotaBackendBytes, spec.console or spec.backup
-                  rule: "!self.exists(k, k.matches('^(experimental-)?(auto-compaction-mode|auto-compaction-retention|backup-ambient-credentials|backup-ca-file|backup-credentials|backup-endpoint|backup-interval|backup-key-file|backup-region|backup-retention|backup-url|console|quota-backend-bytes)$'))"
+                  rule: "!self.exists(k, k.matches('^(experimental-)?(auto-compaction-mode|auto-compaction-retention|backup-ambient-credentials|backup-ca-file|backup-credentials|backup-endpoint|backup-interval|backup-key-file|backup-region|backup-retention|backup-url|console|quota-backend-bytes|switch-from)$'))"
               console:
                 default: Enabled
                 description: |-
@@ -772,7 +824,7 @@ spec:
                 - message: >-
                     the operator reserves POD_NAME, the prefix QUORATE_, and the ETCD_ variables of
                     the flags that it sets
-                  rule: "!self.exists(v, v.name.matches('^(POD_NAME$|QUORATE_|ETCD_(EXPERIMENTAL_)?(ADMIN_CERT_ALLOWED_CN|ADMIN_CERT_FILE|ADMIN_KEY_FILE|ADMIN_TRUSTED_CA_FILE|ADMIN_URL|ADVERTISE_CLIENT_URLS|CERT_FILE|CLIENT_CERT_AUTH|CLIENT_CERT_OPTIONAL|CLIENT_PLAINTEXT|DATA_DIR|EPOCH|INITIAL_ADVERTISE_PEER_URLS|INITIAL_CLUSTER|INITIAL_CLUSTER_STATE|KEY_FILE|LISTEN_ADMIN|LISTEN_CLIENT_URLS|LISTEN_METRICS_URLS|LISTEN_PEER_URLS|NAME|PEER_CERT_ALLOWED_CN|PEER_CERT_FILE|PEER_KEY_FILE|PEER_TRUSTED_CA_FILE|SETTINGS_FILE|TRUSTED_CA_FILE|AUTO_COMPACTION_MODE|AUTO_COMPACTION_RETENTION|BACKUP_AMBIENT_CREDENTIALS|BACKUP_CA_FILE|BACKUP_CREDENTIALS|BACKUP_ENDPOINT|BACKUP_INTERVAL|BACKUP_KEY_FILE|BACKUP_REGION|BACKUP_RETENTION|BACKUP_URL|CONSOLE|QUOTA_BACKEND_BYTES|LOG_FORMAT|MANAGED)$)'))"
+                  rule: "!self.exists(v, v.name.matches('^(POD_NAME$|QUORATE_|ETCD_(EXPERIMENTAL_)?(ADMIN_CERT_ALLOWED_CN|ADMIN_CERT_FILE|ADMIN_KEY_FILE|ADMIN_TRUSTED_CA_FILE|ADMIN_URL|ADVERTISE_CLIENT_URLS|CERT_FILE|CLIENT_CERT_AUTH|CLIENT_CERT_OPTIONAL|CLIENT_PLAINTEXT|DATA_DIR|EPOCH|INITIAL_ADVERTISE_PEER_URLS|INITIAL_CLUSTER|INITIAL_CLUSTER_STATE|KEY_FILE|LISTEN_ADMIN|LISTEN_CLIENT_URLS|LISTEN_METRICS_URLS|LISTEN_PEER_URLS|NAME|PEER_CERT_ALLOWED_CN|PEER_CERT_FILE|PEER_KEY_FILE|PEER_TRUSTED_CA_FILE|SETTINGS_FILE|TRUSTED_CA_FILE|AUTO_COMPACTION_MODE|AUTO_COMPACTION_RETENTION|BACKUP_AMBIENT_CREDENTIALS|BACKUP_CA_FILE|BACKUP_CREDENTIALS|BACKUP_ENDPOINT|BACKUP_INTERVAL|BACKUP_KEY_FILE|BACKUP_REGION|BACKUP_RETENTION|BACKUP_URL|CONSOLE|QUOTA_BACKEND_BYTES|SWITCH_FROM|LOG_FORMAT|MANAGED)$)'))"
               extraVolumes:
                 description: Additional volumes of the members' pods.
                 items:
@@ -6024,6 +6076,68 @@ spec:
                     description: Whether volumes are being resized.
                     type: boolean
                 type: object
+              switch:
+                description: The live switch from etcd, until `spec.bootstrap.switch` is removed.
+                nullable: true
+                properties:
+                  blockers:
+                    description: What prevents the next step, each with its remedy.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 64
+                    type: array
+                  lag:
+                    description: Number of revisions that this cluster is behind etcd.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  lastAttempt:
+                    description: The last attempt, in either direction.
+                    nullable: true
+                    properties:
+                      failure:
+                        description: Why it was aborted, if it was.
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                      number:
+                        default: 0
+                        description: Number of the attempt.
+                        format: int64
+                        type: integer
+                    type: object
+                  observedFinish:
+                    description: Last value of `finish` for which an attempt was made.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  revision:
+                    default: 0
+                    description: Revision of this cluster's data.
+                    format: int64
+                    type: integer
+                  stage:
+                    default: ""
+                    description: "`Pending`, or a stage of `quorate switch status`. This cluster serves in `Active` and `Done`."
+                    maxLength: 32
+                    type: string
+                  updateTime:
+                    description: >-
+                      Time at which these fields last changed. `revision` and `lag` change at most
+                      once a minute.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  warnings:
+                    description: What deserves attention, but prevents nothing.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 64
+                    type: array
+                type: object
               updatedReplicas:
                 description: Number of voting members that run `spec.version`.
                 format: int32
@@ -6112,7 +6226,11 @@ spec:
         - message: >-
             bootstrap cannot be changed once the cluster exists; to restore a backup,
             create another KvCluster
-          rule: "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || (has(self.spec.bootstrap.restore) && has(self.status.bootstrap) && (self.status.bootstrap.state == 'Pending' ? has(self.status.bootstrap.fromBackup) : self.status.bootstrap.state == 'Done' && !has(self.spec.bootstrap.restore.at) && !has(self.spec.bootstrap.restore.timeline) && !self.spec.bootstrap.restore.follow && (has(self.status.bootstrap.fromBackup) || self.spec.bootstrap.restore.ifEmpty == 'New')))"
+          rule: "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || (has(self.spec.bootstrap.switch) && has(self.status.switch)) || (has(self.spec.bootstrap.restore) && has(self.status.bootstrap) && (self.status.bootstrap.state == 'Pending' ? has(self.status.bootstrap.fromBackup) : self.status.bootstrap.state == 'Done' && !has(self.spec.bootstrap.restore.at) && !has(self.spec.bootstrap.restore.timeline) && !self.spec.bootstrap.restore.follow && (has(self.status.bootstrap.fromBackup) || self.spec.bootstrap.restore.ifEmpty == 'New')))"
+        - message: >-
+            spec.bootstrap.switch cannot be removed while etcd serves the clients; finish
+            the switch, or point the clients at etcd and delete the KvCluster
+          rule: "!has(oldSelf.spec.bootstrap) || !has(oldSelf.spec.bootstrap.switch) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.switch)) || !has(self.status) || !has(self.status.clusterUUID) || !has(self.status.switch) || self.status.switch.stage in ['Active','Done']"
         - message: spec.clientSecrets names one of the operator's own Secrets; choose another name
           optionalOldSelf: true
           rule: >-

@@ -3,6 +3,7 @@
 //! The pod template and the validation of a spec both use it, so they cannot disagree.
 
 pub mod backup;
+pub mod switch;
 pub mod tls;
 
 use crate::certificates::ClusterNames;
@@ -51,6 +52,7 @@ pub fn of_pod(spec: &KvClusterSpec, names: &ClusterNames, domain: &str, epoch: u
     ];
     arguments.extend(tls::arguments(spec, names));
     arguments.extend(backup::member_flags(spec, backup::ROOT));
+    arguments.extend(switch::flags(spec));
     arguments
 }
 

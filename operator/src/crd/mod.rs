@@ -19,6 +19,7 @@ mod rules;
 mod schema;
 mod spec;
 mod status;
+mod switch;
 mod workload;
 
 pub use access::*;
@@ -30,6 +31,7 @@ pub use rules::{HOST_NAME, OWN_FOLDERS, TLS_OFF, TLS_ON};
 pub use schema::*;
 pub use spec::*;
 pub use status::*;
+pub use switch::*;
 pub use workload::*;
 
 pub const API_VERSION: &str = "quorate.dev/v1alpha1";
@@ -118,7 +120,7 @@ pub const RESERVED_CONFIG: [&str; 27] = [
     "trusted-ca-file",
 ];
 /// Node flags that have a dedicated spec field, each with the path of that field.
-pub const CONFIG_WITH_FIELD: [(&str, &str); 13] = [
+pub const CONFIG_WITH_FIELD: [(&str, &str); 14] = [
     ("auto-compaction-mode", "spec.autoCompaction.mode"),
     ("auto-compaction-retention", "spec.autoCompaction.retention"),
     ("backup-ambient-credentials", "spec.backup.credentials"),
@@ -132,6 +134,7 @@ pub const CONFIG_WITH_FIELD: [(&str, &str); 13] = [
     ("backup-url", "spec.backup.url"),
     ("console", "spec.console"),
     ("quota-backend-bytes", "spec.quotaBackendBytes"),
+    ("switch-from", "spec.bootstrap.switch"),
 ];
 /// The maximum length of a cluster name. A CronJob name is limited to 52 characters, and adds
 /// `-verify` to the cluster name. A pod's revision label is limited to 63, and adds 18.

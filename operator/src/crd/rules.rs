@@ -74,8 +74,13 @@ pub(super) const RULES: &[CelRule] = &[
     // disaster, so a change that looks like a request to restore this cluster is rejected.
     rule(
         &[],
-        "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || (has(self.spec.bootstrap.restore) && has(self.status.bootstrap) && (self.status.bootstrap.state == 'Pending' ? has(self.status.bootstrap.fromBackup) : self.status.bootstrap.state == 'Done' && !has(self.spec.bootstrap.restore.at) && !has(self.spec.bootstrap.restore.timeline) && !self.spec.bootstrap.restore.follow && (has(self.status.bootstrap.fromBackup) || self.spec.bootstrap.restore.ifEmpty == 'New')))",
+        "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || (has(self.spec.bootstrap.switch) && has(self.status.switch)) || (has(self.spec.bootstrap.restore) && has(self.status.bootstrap) && (self.status.bootstrap.state == 'Pending' ? has(self.status.bootstrap.fromBackup) : self.status.bootstrap.state == 'Done' && !has(self.spec.bootstrap.restore.at) && !has(self.spec.bootstrap.restore.timeline) && !self.spec.bootstrap.restore.follow && (has(self.status.bootstrap.fromBackup) || self.spec.bootstrap.restore.ifEmpty == 'New')))",
         "bootstrap cannot be changed once the cluster exists; to restore a backup, create another KvCluster",
+    ),
+    rule(
+        &[],
+        "!has(oldSelf.spec.bootstrap) || !has(oldSelf.spec.bootstrap.switch) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.switch)) || !has(self.status) || !has(self.status.clusterUUID) || !has(self.status.switch) || self.status.switch.stage in ['Active','Done']",
+        super::SWITCH_UNFINISHED,
     ),
     rule(
         &["spec"],
@@ -84,8 +89,8 @@ pub(super) const RULES: &[CelRule] = &[
     ),
     rule(
         &["spec", "bootstrap"],
-        "[has(self.new), has(self.restore), has(self.adopt)].filter(x, x).size() == 1",
-        "set exactly one of new, adopt, restore",
+        "[has(self.new), has(self.restore), has(self.adopt), has(self.switch)].filter(x, x).size() == 1",
+        "set exactly one of new, adopt, restore, switch",
     ),
     rule(
         &["spec", "storage"],

@@ -24,6 +24,7 @@ use super::auth::AuthSpec;
 use super::backup::{BackupSpec, RestoreSpec};
 use super::schema;
 use super::status::KvClusterStatus;
+use super::switch::SwitchSpec;
 use super::workload::{
     DisruptionBudgetSpec, ExtraVolume, ImageSpec, PodMetadata, SchedulingSpec, UpdateSpec,
 };
@@ -263,6 +264,10 @@ pub struct BootstrapSpec {
     /// Create the cluster from the retained volumes of a deleted one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt: Option<AdoptSpec>,
+    /// Create the cluster as a mirror of a running etcd, and then take over its clients. Remove it
+    /// after that, once etcd is stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub switch: Option<SwitchSpec>,
 }
 
 /// A new, empty cluster. It has no fields.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup_status::{BackupStatus, RestoreStatus};
 pub use super::operation::OperationStatus;
+use super::switch::SwitchStatus;
 use crate::condition::{Truth, Type};
 use crate::ids::{ClusterId, ClusterUuid, MemberId, Slot, UnixMs};
 use crate::record::{
@@ -106,6 +107,9 @@ pub struct KvClusterStatus {
     /// The restore that creates the cluster. It stays after the cluster has been created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreStatus>,
+    /// The live switch from etcd, until `spec.bootstrap.switch` is removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub switch: Option<SwitchStatus>,
     /// Latest completed requests that were made through annotations.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]

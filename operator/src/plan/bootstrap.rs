@@ -6,7 +6,7 @@
 //! one acknowledged writes. It then stops and leaves the decision to the user.
 
 use super::restore::{self, Data};
-use super::{Decision, Facts, Latch, Note, Reason, Step, Verdict, adopt, note};
+use super::{Decision, Facts, Latch, Note, Reason, Step, Verdict, adopt, note, switch};
 use crate::desired::Bootstrap;
 use crate::ids::{ClusterUuid, Slot};
 use crate::observed::{LifeState, MembershipView, NodeState, NodeView, Seen, Stamp, VolumeView};
@@ -203,6 +203,9 @@ fn instruct(
     let issued = latch.state == BootstrapState::Issued;
     if issued && latch.directory != node.directory {
         return Err(lost("its data directory was replaced"));
+    }
+    if let Some(seeding) = switch::seeding(facts).filter(|_| issued) {
+        return Err(seeding);
     }
     let restored = match restore::data(facts, latch, node)? {
         Data::Needs(step) => return Ok(step),

@@ -54,6 +54,7 @@ mod scale_up;
 mod settings;
 mod step;
 mod storage_class;
+mod switch;
 mod transfer;
 mod update;
 mod volumes;
@@ -147,6 +148,7 @@ const RULES: &[Rule] = &[
     rule("operation", RunWhen::Idle, operation::decide),
     rule("requests", RunWhen::Idle, requests::decide),
     rule("certificates", RunWhen::Waiting, certificates::decide),
+    rule("switch", RunWhen::Waiting, switch::forget),
     rule("objects", RunWhen::Waiting, objects::decide),
     rule("bootstrap", RunWhen::Idle, bootstrap::decide),
     rule("slots", RunWhen::Waiting, objects::raise_slots),
@@ -166,6 +168,7 @@ const RULES: &[Rule] = &[
     rule("volumes", RunWhen::Idle, expand::decide),
     rule("settings", RunWhen::Idle, settings::decide),
     rule("transfer-leader", RunWhen::Idle, requests::lead),
+    rule("switch", RunWhen::Idle, switch::finish),
 ];
 
 /// Decides the next step. `failed` are the steps that failed in earlier passes of the same spec.
@@ -185,7 +188,9 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
         let decision = match (rule.decide)(&facts, &mut verdicts) {
             Decision::Act(step) => match facts.postponed(&step) {
                 Some(failed) => beside(&facts, rule, failed),
-                None => damage::hold(&facts, &step).map_or(Decision::Act(step), Decision::Wait),
+                None => damage::hold(&facts, &step)
+                    .or_else(|| switch::hold(&facts, &step))
+                    .map_or(Decision::Act(step), Decision::Wait),
             },
             other => other,
         };

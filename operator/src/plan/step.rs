@@ -8,6 +8,7 @@
 
 use crate::certificates::{self, Use};
 use crate::crd::{ANNOTATION_ADOPT_COPIES, ANNOTATION_RECOVER_QUORUM};
+use crate::desired::Switch;
 use crate::ids::{ClusterId, ClusterUuid, MemberId, Slot, SlotUid, UnixMs, VolumeUid};
 use crate::observed::{Role, Stamp};
 use crate::record::{Backoff, BootstrapRecord, Copies, Operation, Record, Recovery};
@@ -165,6 +166,10 @@ pub enum Step {
     TrustAuthorities {
         trusted: Vec<String>,
     },
+    /// Start one attempt to take over from etcd. Repeating the request starts no other.
+    FinishSwitch(Switch),
+    /// Stop guarding the fence of the old etcd. The cluster rejects this while that etcd runs.
+    ForgetEtcd,
     /// Add a learner with the peer address of this pod ordinal.
     MemberAdd {
         slot: Slot,
@@ -338,6 +343,8 @@ impl Step {
             Step::RevokeStrays { .. } => "revoke-strays",
             Step::AdmitClients { .. } => "admit-clients",
             Step::TrustAuthorities { .. } => "trust-authorities",
+            Step::FinishSwitch(_) => "finish-switch",
+            Step::ForgetEtcd => "forget-etcd",
             Step::NoteRequest { .. } => "note-request",
             Step::DropRequest { .. } => "drop-request",
             Step::Recover { .. } => "recover",

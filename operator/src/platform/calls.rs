@@ -46,7 +46,7 @@ pub(super) fn who_can_say(
 }
 
 /// Returns the pod ordinal to send membership changes to: the leader's, or else any member's.
-fn through(membership: &Seen<MembershipView>) -> Result<Slot, Error> {
+pub(super) fn through(membership: &Seen<MembershipView>) -> Result<Slot, Error> {
     let view = membership.known();
     view.and_then(|view| {
         leader_slot(view).or_else(|| view.members.values().find_map(|member| member.slot))
@@ -62,6 +62,7 @@ impl<A: Addresses> Members<A> {
         step: &Step,
         name: impl Fn(Slot) -> String,
     ) -> Result<(), Error> {
+        let leader = through(&observed.membership);
         match step {
             Step::Restore { slot, token, mode } => self.send_restore(*slot, token, *mode).await,
             Step::Bootstrap {
@@ -119,13 +120,10 @@ impl<A: Addresses> Members<A> {
                 let declared = self.declare_auth(&observed.membership, false);
                 declared.await.map(drop)
             }
-            Step::TrustAuthorities { trusted } => {
-                self.trust(through(&observed.membership)?, trusted).await
-            }
-            change => {
-                self.change(through(&observed.membership)?, change, name)
-                    .await
-            }
+            Step::TrustAuthorities { trusted } => self.trust(leader?, trusted).await,
+            Step::FinishSwitch(wanted) => self.finish_switch(leader?, wanted).await,
+            Step::ForgetEtcd => self.forget_etcd(leader?).await,
+            change => self.change(leader?, change, name).await,
         }
     }
 

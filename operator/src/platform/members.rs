@@ -144,16 +144,20 @@ impl<A: Addresses> Members<A> {
     }
 
     fn client(&mut self, slot: Slot) -> Result<Client, Status> {
+        self.connection(slot).map(AdminClient::new)
+    }
+
+    fn connection(&mut self, slot: Slot) -> Result<Connection, Status> {
         let url = self
             .addresses
             .admin_url(slot)
             .ok_or_else(|| Status::unavailable("it has no address yet"))?;
         if let Some(connection) = self.channels.get(&url) {
-            return Ok(AdminClient::new(connection.clone()));
+            return Ok(connection.clone());
         }
         let connection = io::connect(&url, || self.channel(slot, &url))?;
         self.channels.insert(url, connection.clone());
-        Ok(AdminClient::new(connection))
+        Ok(connection)
     }
 
     fn channel(&self, slot: Slot, url: &str) -> Result<Channel, Status> {
@@ -182,8 +186,19 @@ impl<A: Addresses> Members<A> {
         limit: Duration,
         call: impl AsyncFnOnce(Client) -> Result<Response<T>, Status>,
     ) -> Result<T, Error> {
-        let answer = match self.client(slot) {
-            Ok(client) => limited(limit, call(client)).await,
+        self.ask_over(slot, limit, async |to| call(AdminClient::new(to)).await)
+            .await
+    }
+
+    /// Like [`Members::ask`], for any service of the admin port.
+    pub async fn ask_over<T>(
+        &mut self,
+        slot: Slot,
+        limit: Duration,
+        call: impl AsyncFnOnce(Connection) -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        let answer = match self.connection(slot) {
+            Ok(connection) => limited(limit, call(connection)).await,
             Err(status) => Err(status),
         };
         answer.map_err(|status| failed(slot, &status, &self.security))

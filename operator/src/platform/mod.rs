@@ -12,3 +12,4 @@ mod members;
 pub(crate) mod mover;
 mod reports;
 mod restore;
+mod switch;

@@ -25,7 +25,7 @@ use crate::certificates::{Encryption, Use, UseView};
 use crate::condition::{Truth, Type};
 use crate::crd::{
     CertificateStatus, CertificatesStatus, ConditionStatus, KvCluster, KvClusterStatus,
-    LeaderStatus, MemberStatus, QuorumStatus, StorageStatus, VersionStatus,
+    LeaderStatus, MemberStatus, QuorumStatus, StorageStatus, SwitchStatus, VersionStatus,
 };
 use crate::desired::Desired;
 use crate::ids::UnixMs;
@@ -116,6 +116,7 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
     }
     status.backup = backup::status(inputs);
     status.restore = restore::status(inputs);
+    status.switch = switch(inputs, previous.switch.as_ref());
     status.conditions = conditions::render(&facts, inputs, &previous);
     let mut conditions = status.conditions.iter();
     let stalled = conditions.any(|row| row.is(Type::Stalled, Truth::True));
@@ -125,6 +126,24 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
         operation.message = inputs.plan.notes.first().map(|note| note.message.clone());
     }
     status
+}
+
+/// Returns the switch. It keeps the last one for a while if only the numbers have changed.
+fn switch(inputs: &Inputs, last: Option<&SwitchStatus>) -> Option<SwitchStatus> {
+    let seen = &inputs.observed.switch.as_ref()?.status;
+    let can_stay = |last: &&SwitchStatus| {
+        let rest = SwitchStatus {
+            revision: last.revision,
+            lag: last.lag,
+            ..seen.clone()
+        };
+        *last == seen || **last == rest && is_fresh(inputs, last.update_time)
+    };
+    let renewed = || SwitchStatus {
+        update_time: Some(inputs.observed.now),
+        ..seen.clone()
+    };
+    Some(last.filter(can_stay).cloned().unwrap_or_else(renewed))
 }
 
 /// Returns the floor for the revision. It is exact when a cluster hibernates.

@@ -7,7 +7,7 @@ use super::conditions::{noted, tls_ready};
 use super::{Inputs, backup, steps};
 use crate::certificates::Encryption;
 use crate::condition::{Reason, Truth, Type};
-use crate::observed::Seen;
+use crate::observed::{Seen, SwitchView};
 use crate::plan::Facts;
 
 /// Returns the reason and message for the first part of the spec that is not in effect yet.
@@ -15,7 +15,8 @@ pub(super) fn work(facts: &Facts, inputs: &Inputs) -> Option<(Reason, String)> {
     if let Some(note) = noted(inputs, &[Reason::ChangingStorageClass, Reason::Hibernating]) {
         return Some((note.reason, note.message.clone()));
     }
-    if let Some(message) = backup::awaited(inputs) {
+    let is_copy = SwitchView::is_copy(inputs.observed.switch.as_ref());
+    if let Some(message) = backup::awaited(inputs).filter(|_| !is_copy) {
         return Some((Reason::BackupPending, message));
     }
     if was_ready(inputs) {

@@ -96,6 +96,9 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Explanation> {
     if !exists && bootstrap.is_some_and(|it| it.from_backup) {
         return Some(restoring(facts, inputs));
     }
+    if let Some(note) = noted(inputs, &[Reason::Switching]) {
+        return Some((note.reason, note.message.clone()));
+    }
     if !exists {
         let adopts = bootstrap.is_none() && facts.may_start_pods();
         let words = match noted(inputs, &[Reason::Bootstrapping]).filter(|_| adopts) {

@@ -59,6 +59,8 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
         Step::RevokeStrays { .. } => "Revoking certificates that the restore revived".to_owned(),
         Step::AdmitClients { .. } => "Admitting clients to the restored data".to_owned(),
         Step::TrustAuthorities { .. } => "Recording the CAs in the cluster's data".to_owned(),
+        Step::FinishSwitch(_) => "Taking over from etcd".to_owned(),
+        Step::ForgetEtcd => "Ending the switch from etcd".to_owned(),
         Step::MemberAdd { slot, .. } => format!("Adding {} to the cluster", pod(*slot)),
         Step::Join { slot, .. } => format!("Joining {} to the cluster", pod(*slot)),
         Step::Promote { member, .. } => format!("Promoting member {member} to voter"),

@@ -236,6 +236,18 @@ fn manifest_errors_state_the_location_and_the_remedy() {
             "spec.tls.peer.secretName: is required",
         ),
         (
+            "spec: {bootstrap: {switch: {endpoints: ['https://a:2379']}}}",
+            "spec.tls.client.mode: clients keep their TLS settings during a switch",
+        ),
+        (
+            "spec: {bootstrap: {switch: {endpoints: ['http://a:2379'], deadline: 1m}}}",
+            "spec.bootstrap.switch.deadline: use a duration from",
+        ),
+        (
+            "spec: {bootstrap: {switch: {endpoints: ['http://a:2379'], user: root}}}",
+            "spec.bootstrap.switch.secretName: is required",
+        ),
+        (
             "spec: {bootstrap: {}}",
             "spec.bootstrap: set exactly one of new, adopt",
         ),

@@ -15,4 +15,5 @@ mod orphaned_pod;
 mod rng;
 mod scripts;
 mod settings;
+mod switch;
 mod world;

@@ -147,6 +147,8 @@ impl Kubernetes {
             Step::Restore { .. }
             | Step::AdmitClients { .. }
             | Step::TrustAuthorities { .. }
+            | Step::FinishSwitch(_)
+            | Step::ForgetEtcd
             | Step::Bootstrap { .. }
             | Step::Recover { .. }
             | Step::MemberAdd { .. }

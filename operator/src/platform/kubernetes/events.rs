@@ -115,6 +115,8 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Notice> {
         | Step::Recover { .. }
         | Step::AdmitClients { .. }
         | Step::TrustAuthorities { .. }
+        | Step::FinishSwitch(_)
+        | Step::ForgetEtcd
         | Step::EnsureObject { .. }
         | Step::EnsureVolume { .. }
         | Step::DeleteVolume { .. }

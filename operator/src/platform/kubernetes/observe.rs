@@ -26,11 +26,13 @@ use crate::crd::{
 };
 use crate::ids::{ObjectUid, Slot, UnixMs};
 use crate::observed::{
-    InstanceView, LifeState, MembershipView, NodeView, ObjectView, Observed, Seen, SlotsView,
+    AuthView, InstanceView, LifeState, MembershipView, NodeView, ObjectView, Observed, Seen,
+    SlotsView, SwitchView,
 };
 use crate::platform::calls::who_can_say;
 use crate::platform::io::entropy;
 use crate::platform::members::{Answer, Members, Security, leader_slot};
+use crate::platform::switch;
 use crate::record::{Operation, Record};
 use crate::settings;
 
@@ -65,7 +67,7 @@ impl Kubernetes {
         let lives = (&slots, &pods, &nodes);
         let encryption = encryption(&secrets, (&cluster, &names, &tls), (&record, lives), now_s);
         let membership = self.read_membership(&record, &slots, &nodes).await;
-        let auth = self.read_auth(&cluster.spec, &membership).await;
+        let switch = switch::read(self.members.as_mut(), &cluster, &membership).await;
         let restore = self.read_restore(&cluster, &record).await;
         let volumes = self.volumes(&names, storage, &claims, &slots).await;
         let mut live = LiveObjects::new(names, set, &claims, &pods, secrets.ok(), now_s);
@@ -75,13 +77,13 @@ impl Kubernetes {
             slots: &slots,
             volumes: &volumes,
         };
+        let (auth, strays) = self.read_access(&cluster, &found, &switch, &mut live).await;
         let in_force = InForce::new(&cluster, &record, &tls.0, &found);
         let mut objects_due = self.compare(&cluster, &mut live, &in_force, &pods).await;
         let quota = in_force.quota;
         template::note_rollback(&live, &mut slots);
         let verification = self.read_verification(&cluster, &record, &mut live, &mut objects_due);
         let verification = verification.await;
-        let strays = self.read_strays(&cluster, &nodes, &mut live).await;
         let observed = Observed {
             object: object_view(&cluster, left, self.blocking_keyspaces(&cluster).await),
             record,
@@ -97,6 +99,7 @@ impl Kubernetes {
             auth,
             strays,
             restore,
+            switch,
             verification,
             now,
             entropy: entropy(),
@@ -106,6 +109,21 @@ impl Kubernetes {
             observed,
             live,
         })
+    }
+
+    /// Compares the users with the spec, and finds strays. A mirror has etcd's users instead.
+    async fn read_access(
+        &mut self,
+        cluster: &KvCluster,
+        found: &Found<'_>,
+        switch: &Option<SwitchView>,
+        live: &mut LiveObjects,
+    ) -> (AuthView, Seen<Vec<String>>) {
+        if SwitchView::is_copy(switch.as_ref()) {
+            return (AuthView::Undeclared, Seen::Known(Vec::new()));
+        }
+        let auth = self.read_auth(&cluster.spec, found.membership).await;
+        (auth, self.read_strays(cluster, found.nodes, live).await)
     }
 
     /// Reads the StatefulSet, the pods, the PVCs and the Secrets concurrently.

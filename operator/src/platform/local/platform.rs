@@ -299,6 +299,7 @@ impl Platform for Local {
             encryption: Encryption::NotOffered,
             auth,
             strays: Seen::Known(Vec::new()),
+            switch: None,
             restore,
             verification: Seen::Known(Verification::Off),
             budget_due: false,
@@ -367,6 +368,8 @@ impl Platform for Local {
             | Step::Recover { .. }
             | Step::AdmitClients { .. }
             | Step::TrustAuthorities { .. }
+            | Step::FinishSwitch(_)
+            | Step::ForgetEtcd
             | Step::MemberAdd { .. }
             | Step::Join { .. }
             | Step::Promote { .. }

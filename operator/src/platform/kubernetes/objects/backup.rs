@@ -12,7 +12,7 @@ use crate::crd::backup_rules::BACKUP_VOLUMES;
 use crate::crd::{Archive, KvClusterSpec};
 
 /// The mode of the mounted Secrets: readable only by their owner and the process's group.
-const FILE_MODE: i32 = 0o440;
+pub(super) const FILE_MODE: i32 = 0o440;
 const HTTP: u16 = 80;
 const HTTPS: u16 = 443;
 /// The services on a node that issue tokens for a workload identity.
@@ -73,7 +73,7 @@ pub(super) fn egress<'a>(
     targets.into_iter().map(rule).collect()
 }
 
-fn rule((cidr, number): (Option<&str>, u16)) -> NetworkPolicyEgressRule {
+pub(super) fn rule((cidr, number): (Option<&str>, u16)) -> NetworkPolicyEgressRule {
     let peer = |cidr: &str| NetworkPolicyPeer {
         ip_block: Some(IPBlock {
             cidr: cidr.to_owned(),

@@ -17,6 +17,7 @@ mod policy;
 mod services;
 mod set;
 mod settings;
+mod switch;
 mod tls;
 mod verify;
 

@@ -19,7 +19,7 @@ use super::super::names::{
     LABEL_EPOCH, LABEL_ZONE, PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER,
 };
 use super::super::tls::cluster_names;
-use super::{Inputs, account, backup, config, policy, settings, tls};
+use super::{Inputs, account, backup, config, policy, settings, switch, tls};
 use crate::arguments::{MOUNT, of_pod};
 use crate::crd::{
     ANNOTATION_RESTARTED_AT, ImageSpec, KvClusterSpec, MEMBER_CONTAINER, PullPolicy, Spread,
@@ -99,6 +99,7 @@ fn volumes(inputs: &Inputs) -> Vec<Volume> {
     let mut volumes = tls::volumes(inputs);
     volumes.push(settings::volume(inputs));
     volumes.extend(backup::volumes(inputs.spec));
+    volumes.extend(switch::volume(inputs.spec));
     let extra = inputs.spec.extra_volumes.iter();
     volumes.extend(extra.map(|extra| extra.volume.clone()));
     volumes
@@ -129,6 +130,7 @@ fn mounts(inputs: &Inputs) -> Vec<VolumeMount> {
     mounts.extend(tls::mounts(inputs));
     mounts.push(settings::mount());
     mounts.extend(backup::mounts(inputs.spec));
+    mounts.extend(switch::mount(inputs.spec));
     mounts.extend(extra_mounts(inputs.spec));
     mounts
 }

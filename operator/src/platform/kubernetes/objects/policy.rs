@@ -1,5 +1,6 @@
 //! The members' NetworkPolicy. It opens the peer port to members, the admin port to the operator,
-//! and the client port as the spec specifies. Members can reach DNS, each other and their archives.
+//! and the client port as the spec specifies. Members can reach DNS, each other, their archives,
+//! and the etcd of a live switch.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::names::{PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
-use super::{Inputs, Object, absent, backup, present};
+use super::{Inputs, Object, absent, backup, present, switch};
 use crate::crd::RestoreSpec;
 
 /// Policies apply to the port of the DNS pod, which is 5353 on OpenShift.
@@ -43,6 +44,7 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
         restore.and_then(RestoreSpec::archive),
     ];
     let buckets = backup::egress(archives.into_iter().flatten());
+    let etcd = switch::egress(inputs.spec);
     let egress = [
         dns(),
         NetworkPolicyEgressRule {
@@ -61,7 +63,7 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
                 ingress(PORT_CLIENT, from(&wanted.client_from)),
                 ingress(PORT_METRICS, from(&wanted.metrics_from)),
             ]),
-            egress: Some([&egress[..], &buckets, &wanted.egress].concat()),
+            egress: Some([&egress[..], &buckets, &etcd, &wanted.egress].concat()),
         }),
     };
     present(&policy, names.cluster.clone())
