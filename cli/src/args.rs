@@ -56,7 +56,7 @@ const GROUPS: [(&str, &str); 9] = [
     ("Lease and Lock", "lease lock elect"),
     (
         "Backup and Migration",
-        "backup snapshot export import sync migrate",
+        "backup snapshot export import sync migrate switch",
     ),
     ("Authentication", "auth user role keyspace"),
     (
@@ -161,6 +161,8 @@ pub enum Command {
     Snapshot(backup::snapshot::SnapshotArgs),
     /// Copy a running etcd cluster into this cluster.
     Migrate(transfer::migrate::MigrateArgs),
+    /// Take over from a running etcd cluster, with a pause of about a second.
+    Switch(cluster::switch::SwitchArgs),
     /// Wait until an HTTP health endpoint reports success.
     Probe(cluster::probe::ProbeArgs),
     /// Run commands at an interactive prompt.

@@ -47,7 +47,7 @@ use crate::client::contexts;
 use crate::commands::backup::{self, snapshot};
 use crate::commands::cluster::{
     auth, bench, endpoint_health, feature_level, maintenance, member, move_leader, probe, report,
-    status,
+    status, switch,
 };
 use crate::commands::keys::{
     blame, compact, del, diff, edit, get, history, lease, list, lock, put, top, tree, txn, watch,
@@ -181,6 +181,7 @@ fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
         Command::Snapshot(args) => block_on(snapshot::run(args, &common)),
         Command::Backup(args) => block_on(backup::run(args, &common)),
         Command::Migrate(args) => block_on(migrate::run(args, &common)),
+        Command::Switch(args) => block_on(switch::run(args, &common)),
         Command::Probe(args) => block_on(probe::run(&args, &common)),
         Command::Up(args) => block_on(up::run(&args, &common)),
         Command::Node(raw) => return launch::node(launch::CalledAs::QuorateNode, &raw.args),

@@ -63,6 +63,16 @@ impl Client {
         Ok(Client::of(&api.with_timeout(common.client_timeout())))
     }
 
+    /// Returns a client of the members' admin ports, which have no users.
+    pub fn for_admin(common: &Common, endpoints: Endpoints) -> Result<Client, Failure> {
+        let login = login::LoginArgs { login: None };
+        Client::new(&Common {
+            endpoints,
+            login,
+            ..common.clone()
+        })
+    }
+
     pub fn of(api: &api::Client) -> Client {
         Client { api: api.clone() }
     }
@@ -248,6 +258,14 @@ fn refusal(what: &str, endpoint: String, status: &Status) -> Failure {
     Failure::refused(format!(
         "{what}: {endpoint} rejected the request: {text}{pause}{remedy}"
     ))
+}
+
+/// For a request to the admin port: names the flag that has selected it.
+pub fn naming_admin(failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused(text) => Failure::Refused(text.replace("--endpoints", "--admin")),
+        other => other,
+    }
 }
 
 /// For a request that only the root role may send: replaces the hint to check key permissions.

@@ -394,6 +394,12 @@
           commands: ["kubectl annotate kvc {name} {-n} quorate.dev/replace-cluster=true"]
         - text: Wait for the operator to finish.
           commands: ["kubectl get kvc {name} {-n} --watch"]
+    - reasons: [Switching]
+      kind: Progress
+      meaning: A [live switch from etcd](start/switch.md) is importing etcd's snapshot, making an attempt, or waiting for etcd. `status.switch` has the stage and the blockers.
+      remedies:
+        - text: Fix what the switch reports, or wait.
+          commands: ["kubectl quorate switch status -k {name} {-n}"]
     - reasons: [SettingsPending]
       kind: Progress
       meaning: A member has not loaded the latest settings from the ConfigMap `NAME-settings` yet.

@@ -2,7 +2,7 @@
 //!
 //! The plugin runs kubectl for every request, so it supports every way to log in that kubectl does.
 //! It writes only annotations, `spec.hibernate` and `spec.bootstrap.restore.follow`. The operator
-//! makes all other changes.
+//! makes all other changes to Kubernetes objects.
 
 mod advice;
 mod cluster;
@@ -13,6 +13,7 @@ mod options;
 mod report;
 mod requests;
 mod status;
+mod switch;
 mod tunnel;
 
 use std::ffi::OsString;
@@ -132,6 +133,8 @@ enum Verb {
         #[command(flatten)]
         promotion: requests::Promotion,
     },
+    /// Observe or control a live switch from etcd.
+    Switch(switch::Options),
     /// Write a support bundle: objects, events, logs and metrics, without values and secrets.
     Report {
         #[command(flatten)]
@@ -212,6 +215,7 @@ pub async fn run(words: &[OsString]) -> Result<ExitCode, Failure> {
         Verb::Promote { named, promotion } => {
             requests::promote(&Cluster::find(kubectl, named.name).await?, &promotion).await?
         }
+        Verb::Switch(options) => switch::run(&Cluster::find(kubectl, None).await?, options).await?,
         Verb::Report { named, file } => {
             report::run(&Cluster::find(kubectl, named.name).await?, &file).await?
         }

@@ -6,6 +6,7 @@
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Stdio;
 
 use base64::Engine as _;
@@ -32,10 +33,23 @@ pub struct Tunnel {
 struct Forward {
     kubectl: Child,
     port: u16,
+    pod_port: u16,
 }
 
 impl Tunnel {
+    /// Forwards to the client port.
     pub async fn open(cluster: &Cluster, pod: &str) -> Result<Self, Failure> {
+        let tls = async |folder: &Path| credentials(cluster, folder).await;
+        Self::to_port(cluster, pod, 2379, tls).await
+    }
+
+    /// Forwards to any port. If that uses TLS, `tls` writes the certificates to a private folder.
+    pub async fn to_port(
+        cluster: &Cluster,
+        pod: &str,
+        port: u16,
+        tls: impl AsyncFnOnce(&Path) -> Result<Option<TlsArgs>, Failure>,
+    ) -> Result<Self, Failure> {
         let local = |why: io::Error| {
             Failure::refused(format!("cannot open a local port or temporary file: {why}"))
         };
@@ -43,17 +57,12 @@ impl Tunnel {
             .permissions(Permissions::from_mode(0o700))
             .tempdir()
             .map_err(local)?;
-        let is_secure = cluster.object["spec"]["tls"]["client"]["mode"] != "Disabled";
-        let tls = if is_secure {
-            credentials(cluster, &files).await?
-        } else {
-            TlsArgs::default()
-        };
-        let mut forward = Forward::start(&cluster.kubectl, pod).await?;
+        let tls = tls(files.path()).await?;
+        let mut forward = Forward::start(&cluster.kubectl, pod, port).await?;
         let listener = TcpListener::bind("127.0.0.1:0").await.map_err(local)?;
         let url = format!(
             "http{}://{}",
-            if is_secure { "s" } else { "" },
+            if tls.is_some() { "s" } else { "" },
             listener.local_addr().map_err(local)?
         );
         let (kubectl, pod, mut forwarding) =
@@ -76,7 +85,7 @@ impl Tunnel {
             login: LoginArgs {
                 login: std::env::var("QUORATE_USER").ok(),
             },
-            tls,
+            tls: tls.unwrap_or_default(),
         };
         Ok(Self {
             common,
@@ -87,9 +96,10 @@ impl Tunnel {
 }
 
 impl Forward {
-    async fn start(kubectl: &Kubectl, pod: &str) -> Result<Self, Failure> {
+    async fn start(kubectl: &Kubectl, pod: &str, pod_port: u16) -> Result<Self, Failure> {
         let pod = format!("pod/{pod}");
-        let mut command = kubectl.command(&["port-forward", "--address=127.0.0.1", &pod, ":2379"]);
+        let ports = format!(":{pod_port}");
+        let mut command = kubectl.command(&["port-forward", "--address=127.0.0.1", &pod, &ports]);
         // Use a separate process group, so that Ctrl-C at a prompt does not stop kubectl.
         command
             .process_group(0)
@@ -118,12 +128,13 @@ impl Forward {
         Ok(Self {
             kubectl: child,
             port,
+            pod_port,
         })
     }
 
     async fn connect(&mut self, kubectl: &Kubectl, pod: &str) -> Option<TcpStream> {
         if !matches!(self.kubectl.try_wait(), Ok(None)) {
-            *self = Self::start(kubectl, pod).await.ok()?;
+            *self = Self::start(kubectl, pod, self.pod_port).await.ok()?;
         }
         TcpStream::connect(("127.0.0.1", self.port)).await.ok()
     }
@@ -131,8 +142,11 @@ impl Forward {
 
 /// Writes the client certificate that the operator issues for applications to `folder`. If the
 /// operator issues none, only the CA is used, because the members' key is not meant for clients.
-async fn credentials(cluster: &Cluster, folder: &tempfile::TempDir) -> Result<TlsArgs, Failure> {
+async fn credentials(cluster: &Cluster, folder: &Path) -> Result<Option<TlsArgs>, Failure> {
     let (spec, name) = (&cluster.object["spec"]["tls"]["client"], &cluster.name);
+    if spec["mode"] == "Disabled" {
+        return Ok(None);
+    }
     let is_provided = spec["mode"] == "Secret" || spec["mode"] == "CertManager";
     let (secret, has_pair) = match (&cluster.kubectl.options.secret, is_provided) {
         (Some(secret), _) => (secret.clone(), true),
@@ -150,12 +164,12 @@ async fn credentials(cluster: &Cluster, folder: &tempfile::TempDir) -> Result<Tl
     let found = cluster.kubectl.get(&[&format!("secret/{secret}")]).await?;
     let file = |entry: &str| {
         let pem = STANDARD.decode(found["data"][entry].as_str()?).ok()?;
-        let path = folder.path().join(entry);
+        let path = folder.join(entry);
         std::fs::write(&path, pem).ok().map(|()| path)
     };
     let [cert, key] =
         ["tls.crt", "tls.key"].map(|entry| Some(entry).filter(|_| has_pair).and_then(file));
     let mut tls = TlsArgs::of_files(file("ca.crt"), cert, key);
     tls.server_name = Some(format!("{name}-client.{}.svc", cluster.namespace));
-    Ok(tls)
+    Ok(Some(tls))
 }

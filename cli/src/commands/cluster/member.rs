@@ -3,6 +3,8 @@
 //! A member can be specified by ID or by name. The membership is read first to resolve it, and the
 //! change is then sent once.
 
+mod admin;
+
 use clap::{Args, Subcommand};
 use quorate_api::client::Endpoint;
 use quorate_api::etcdserverpb::{
@@ -31,6 +33,9 @@ Examples:
 Specify a member by its ID, or by its name if the name is unique."
 )]
 pub struct MemberArgs {
+    /// Use this admin port instead of --endpoints, which lead to etcd during a live switch.
+    #[arg(long, global = true, value_name = "LIST", env = "QUORATE_ADMIN", hide_env_values = true, value_parser = Endpoints::parse)]
+    admin: Option<Endpoints>,
     #[command(subcommand)]
     command: MemberCommand,
 }
@@ -114,6 +119,9 @@ fn parse_peer_url(url: &str) -> Result<String, String> {
 }
 
 pub async fn run(args: MemberArgs, common: &Common) -> Result<(), Failure> {
+    if let Some(admin) = args.admin {
+        return admin::run(args.command, &Client::for_admin(common, admin)?, common).await;
+    }
     let client = Client::new(common)?;
     match args.command {
         MemberCommand::List { serializable } => {

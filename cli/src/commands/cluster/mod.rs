@@ -10,3 +10,4 @@ pub mod move_leader;
 pub mod probe;
 pub mod report;
 pub mod status;
+pub mod switch;
