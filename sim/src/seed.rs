@@ -42,8 +42,10 @@ impl Edition {
     pub const ROT: Self = Self(12);
     /// Adds short runs that consist mostly of that drill.
     pub const REPAIR_RUNS: Self = Self(13);
+    /// Adds the live switch from etcd.
+    pub const SWITCH: Self = Self(14);
     /// The edition of a seed that names none.
-    pub const LATEST: Self = Self::REPAIR_RUNS;
+    pub const LATEST: Self = Self::SWITCH;
 }
 
 /// The input that determines every choice of a run.

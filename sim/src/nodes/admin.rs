@@ -52,6 +52,7 @@ pub fn start(world: &Arc<World>) {
             config,
             settings_file: None,
             store: None,
+            source: None,
         });
     }
     world.spawn_daemon(|world, tape| {
@@ -95,8 +96,9 @@ fn peer_url(world: &World, machine: &Machine) -> String {
 
 fn step(world: &World, wants_more: bool, calls: &mut PlainCalls, tape: &mut Tape) -> Option<()> {
     let through = world.any_machine(tape);
-    let view = through
-        .ask(|client| async move { client.call(Terms::default()).membership(true).await.ok() })??;
+    let view = through.ask_admin(|client| async move {
+        client.call(Terms::default()).membership(true).await.ok()
+    })??;
     calls.check(world, &view);
     let cluster_uuid = through.status()?.cluster_uuid?;
     let find = |is: &dyn Fn(&Member) -> bool| view.members.iter().find(|member| is(member));
@@ -140,7 +142,7 @@ fn step(world: &World, wants_more: bool, calls: &mut PlainCalls, tape: &mut Tape
 /// Makes a change if the membership still has the index `expected`. Returns whether it succeeded.
 fn compare_and_set(through: &Machine, change: Change, expected: u64) -> bool {
     through.note(&format!("receives the membership change {change:x?}"));
-    let succeeded = through.ask(move |client| async move {
+    let succeeded = through.ask_admin(move |client| async move {
         let call = client.call(Terms::default());
         match change {
             Change::Add(id, url) => call.add_learner(id, vec![url], expected).await.is_ok(),
@@ -174,5 +176,6 @@ fn join(machine: &Machine, member: &Member, view: &MembershipView, cluster_uuid:
         seeds: others.flat_map(|other| other.peer_urls.clone()).collect(),
         displaces,
     };
-    machine.ask(|client| async move { client.call(Terms::default()).join(join).await.is_ok() });
+    machine
+        .ask_admin(|client| async move { client.call(Terms::default()).join(join).await.is_ok() });
 }

@@ -86,7 +86,7 @@ fn run(world: &World, number: u64, tape: &mut Tape) {
 fn move_leaders(world: &World, tape: &mut Tape) {
     while world.pause(tape, world.options.transfers_ms) {
         // The leadership transfer may fail if the member is not the leader or has no successor.
-        world.any_machine(tape).ask(|client| async move {
+        world.any_machine(tape).ask_admin(|client| async move {
             client
                 .call(Terms::default())
                 .transfer_leader(None)

@@ -67,7 +67,7 @@ fn hold(world: &World, tape: &mut Tape) -> Option<()> {
 }
 
 /// Puts a key with the lease, and tells the checker that it may be deleted. Returns the revision.
-fn attach(world: &World, lease: LeaseId, tape: &mut Tape) -> Option<i64> {
+pub fn attach(world: &World, lease: LeaseId, tape: &mut Tape) -> Option<i64> {
     let (key, value) = (format!("{PREFIX}{lease}"), "leased+0".to_owned());
     let (began_ns, leased) = (
         world.threads.now_ns(),
@@ -120,6 +120,8 @@ fn check_alive(world: &World, id: LeaseId, attached: i64, promised_ms: u64) {
     for machine in &world.machines {
         let has_ended = machine
             .reader()
+            // A mirror learns of a lease only when it takes over.
+            .filter(|reader| reader.is_open())
             .is_some_and(|it| it.revision().0 >= attached && it.lease(id).is_none());
         world.observer.ensure(
             !has_ended || world.now_ms() >= promised_ms,
@@ -140,7 +142,8 @@ pub fn have_ended(world: &World) -> Result<(), Violation> {
         count_only: true,
         ..RangeRequest::new(Interval::prefix(PREFIX.into()))
     };
-    let has_leases = world.options.holders > 0 || world.options.has_keyspaces;
+    let has_leases =
+        world.options.holders > 0 || world.options.has_keyspaces || world.options.has_switch;
     for (_, machine) in world.members().iter().filter(|_| has_leases) {
         let left = machine
             .reader()

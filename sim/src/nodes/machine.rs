@@ -10,6 +10,7 @@ use super::disk::Device;
 use super::network::SimNetwork;
 use super::observer::{FORK, Observer};
 use super::options::Options;
+use super::switch::source::Source;
 use super::threads::{MachineClock, Process, Threads};
 use super::traps::Trap;
 use super::upgrades::Binary;
@@ -29,6 +30,7 @@ use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Client};
 use quorate_node::config::Start;
 use quorate_node::sim::Settings;
+use quorate_node::sim::switch::Route;
 use quorate_node::sim::{Backups, Config, Service};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -71,6 +73,8 @@ pub struct Program {
     pub settings_file: Option<String>,
     /// The backup destination, or `None` if backup is disabled.
     pub store: Option<Store>,
+    /// The cluster from which the node takes over, if it has a live switch.
+    pub source: Option<Source>,
 }
 
 /// The damage that has been injected into a machine's current disk.
@@ -219,23 +223,13 @@ impl Machine {
         let (config, metrics) = (&program.config, Arc::new(Metrics::default()));
         let clock: Arc<dyn Clock> = self.clock.clone();
         let machine = Arc::clone(self);
+        let disk = Arc::new(Device { machine, process });
         let environment = Environment {
-            disk: Arc::new(Device { machine, process }),
+            disk: disk.clone(),
             clock: Arc::clone(&clock),
             rng: Box::new(Tape::new(seed)),
         };
-        let network = self.network.at(self.address);
-        let listener = network.listen(SocketAddr::new(self.address, PEER_PORT));
-        let peers = PeerPort {
-            plaintext: Vec::new(),
-            listeners: vec![listener.expect("the last process has ended")],
-            dialer: Dialer {
-                allows_plaintext: false,
-                network,
-                tls: None,
-                capabilities: self.binary.lock().capabilities(&self.old_version.lock()),
-            },
-        };
+        let peers = self.peer_port();
         let limits = limits(seed);
         let mut running = Running::start(config, limits, environment, peers, Arc::clone(&metrics))?;
         let settings = Settings::open(config.hot.clone(), None, &metrics.server);
@@ -246,6 +240,10 @@ impl Machine {
                 .map_err(LifecycleError::Failed)?;
         }
         let archiver = self.start_backup(program, running.handle(), &metrics, seed);
+        let switcher = program
+            .source
+            .clone()
+            .map(|source| source.switcher(running.handle(), clock.clone(), disk, seed));
         let sigterm = Arc::new(Notify::new());
         self.state.lock().node = Some(Node {
             service: Service::new(
@@ -259,6 +257,7 @@ impl Machine {
                         archiver: archiver.clone(),
                         restorer: None,
                     },
+                    switcher,
                     ..Config::of(config, limits)
                 },
                 running.handle(),
@@ -270,6 +269,10 @@ impl Machine {
             handle: running.handle(),
             sigterm: Arc::clone(&sigterm),
         });
+        if let Some(node) = self.node().filter(|_| program.source.is_some()) {
+            self.threads
+                .spawn_in(process, move || wait(node.service.run_switch()));
+        }
         wait(async {
             tokio::select! {
                 biased;
@@ -284,6 +287,21 @@ impl Machine {
             }
             Ok(())
         })
+    }
+
+    fn peer_port(&self) -> PeerPort {
+        let network = self.network.at(self.address);
+        let listener = network.listen(SocketAddr::new(self.address, PEER_PORT));
+        PeerPort {
+            plaintext: Vec::new(),
+            listeners: vec![listener.expect("the last process has ended")],
+            dialer: Dialer {
+                allows_plaintext: false,
+                network,
+                tls: None,
+                capabilities: self.binary.lock().capabilities(&self.old_version.lock()),
+            },
+        }
     }
 
     fn start_backup(
@@ -468,6 +486,15 @@ impl Machine {
         self.node()?.handle.reader()
     }
 
+    pub fn handle(&self) -> Option<Handle> {
+        Some(self.node()?.handle)
+    }
+
+    /// Returns where the client port leads, if the node has a live switch.
+    pub fn route(&self) -> Option<Route> {
+        Some(self.node()?.service.switcher()?.port.route())
+    }
+
     pub fn phase(&self) -> Option<Phase> {
         self.status().map(|status| status.phase)
     }
@@ -509,6 +536,22 @@ impl Machine {
         &self,
         call: impl FnOnce(Arc<Service>) -> F + Send + 'static,
     ) -> Option<T> {
+        let source = self
+            .program
+            .lock()
+            .as_ref()
+            .and_then(|program| program.source.clone());
+        match source {
+            Some(source) => self.serve_admin(|service| source.route(service, call))?,
+            None => self.serve_admin(call),
+        }
+    }
+
+    /// Like [`Machine::serve`], on the admin port, which never leads to etcd.
+    pub fn serve_admin<T: Send + 'static, F: Future<Output = T>>(
+        &self,
+        call: impl FnOnce(Arc<Service>) -> F + Send + 'static,
+    ) -> Option<T> {
         let service = self.node()?.service;
         let process = self.state.lock().process?;
         let (answer, mut answered) = oneshot::channel();
@@ -526,6 +569,15 @@ impl Machine {
     ) -> Option<T> {
         let caller = self.caller.lock().clone();
         self.serve(|service| call(service.client(caller)))
+    }
+
+    /// Like [`Machine::ask`], on the admin port.
+    pub fn ask_admin<T: Send + 'static, F: Future<Output = T>>(
+        &self,
+        call: impl FnOnce(Client) -> F + Send + 'static,
+    ) -> Option<T> {
+        let caller = self.caller.lock().clone();
+        self.serve_admin(|service| call(service.client(caller)))
     }
 }
 

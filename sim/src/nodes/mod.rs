@@ -45,6 +45,7 @@ mod plain_calls;
 mod removal;
 mod revisions;
 mod rot;
+mod switch;
 mod tenants;
 mod threads;
 mod traps;
@@ -123,7 +124,7 @@ fn run(options: &Options, trace: &mut Trace) -> Result<Summary, Violation> {
     let mut tape = Tape::new(options.seed);
     let threads = Threads::new(tape.next_u64());
     let observer = Observer::new(&threads, std::mem::take(trace));
-    let second = options.has_moves.then(|| {
+    let second = (options.has_moves || options.has_switch).then(|| {
         World::new(
             options.clone(),
             'n',
@@ -141,8 +142,10 @@ fn run(options: &Options, trace: &mut Trace) -> Result<Summary, Violation> {
         tracing::subscriber::with_default(observer.clone(), || {
             threads.run(move || {
                 result.get_or_init(|| match second {
-                    Some(second) => moves::history(&[Arc::clone(&world), second]),
-                    None => history(&world),
+                    Some(second) if world.options.has_moves => {
+                        moves::history(&[Arc::clone(&world), second])
+                    }
+                    etcd => history(&world, etcd),
                 });
                 world.observer.end();
             });
@@ -158,11 +161,15 @@ fn run(options: &Options, trace: &mut Trace) -> Result<Summary, Violation> {
     verdict.get().expect("the first thread has ended").clone()
 }
 
-fn history(world: &Arc<World>) -> Result<Summary, Violation> {
+/// Runs a seed with one cluster, which takes over from `etcd` if that is set.
+fn history(world: &Arc<World>, etcd: Option<Arc<World>>) -> Result<Summary, Violation> {
     upgrades::start(world);
     let kubernetes = world.options.operator.then(|| Kubernetes::start(world));
     if kubernetes.is_none() {
         admin::start(world);
+    }
+    if let Some(etcd) = &etcd {
+        switch::start(world, etcd);
     }
     if world.options.has_auth {
         for machine in &world.machines {
@@ -185,10 +192,19 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
     world.run_for(10 * world.options.ticks)?;
 
     world.enter(Stage::Healing);
+    if let Some(etcd) = &etcd {
+        etcd.enter(Stage::Healing);
+        switch::settle(world, etcd)?;
+    }
     world.run_for(CALM_MS)?;
     world.enter(Stage::Quiet);
     world.observer.skip_repeats();
     world.eventually(HEALING_MS_MAX, || has_healed(world, kubernetes.as_deref()))?;
+    run_drills(world, backups.as_deref())?;
+    judge(world)
+}
+
+fn run_drills(world: &Arc<World>, backups: Option<&Backups>) -> Result<(), Violation> {
     let heal = || world.eventually(HEALING_MS_MAX, || has_healed(world, None));
     if world.options.has_drill {
         failover::drill(world)?;
@@ -202,7 +218,7 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
         removal::drill(world)?;
         heal()?;
     }
-    if let Some(backups) = &backups {
+    if let Some(backups) = backups {
         backups.check(world)?;
         if world.options.has_shutdown_drill {
             last_upload::drill(world, backups)?;
@@ -222,7 +238,7 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
         rot::drill(world)?;
         heal()?;
     }
-    judge(world)
+    Ok(())
 }
 
 /// Checks the recorded calls and watch responses against the revisions, and sums up the run.

@@ -97,6 +97,10 @@ pub struct Options {
     pub has_space_drill: bool,
     /// Whether every voter is damaged at the end of the run.
     pub has_rot_drill: bool,
+    /// Whether the cluster takes over from a second one in a live switch.
+    pub has_switch: bool,
+    /// The number of calls to that cluster, per thousand, that are delayed by up to seconds.
+    pub late_calls: u64,
     /// Whether peer URLs have host names, and DNS can fail.
     pub has_dns: bool,
     /// Whether the old binary of an upgrade is version 0.2.0 instead of 0.1.0.
@@ -155,6 +159,8 @@ const KINDS: &[Kind<Options>] = kinds! {
     "bucket-outages": bucket_outages_ms = 0;
     "bucket-failures": bucket_failures = 0;
     "backup": has_backup = false;
+    "late-calls": late_calls = 0;
+    "switch": has_switch = false;
     "moves": has_moves = false;
     "keyspaces": has_keyspaces = false;
     "auth": has_auth = false;
@@ -191,6 +197,10 @@ const OPERATOR_EVERY: u64 = 25;
 /// operator nor moves, and one in four has no feature levels.
 const REPAIR_EVERY: u64 = 50;
 const REPAIR_REMAINDER: u64 = 6;
+/// A seed with this remainder is a live switch. It has neither the operator, moves nor a repair
+/// run.
+const SWITCH_EVERY: u64 = 20;
+const SWITCH_REMAINDER: u64 = 9;
 
 /// Returns one of `values` with probability `exists` / 1,000, and otherwise 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
@@ -271,13 +281,41 @@ impl Options {
         if self.edition >= Edition::REPAIR_RUNS && self.seed % REPAIR_EVERY == REPAIR_REMAINDER {
             self.draw_repair_run(tape);
         }
+        if self.edition >= Edition::SWITCH && self.seed % SWITCH_EVERY == SWITCH_REMAINDER {
+            self.draw_switch_run(tape);
+        }
+    }
+
+    /// Drops what a switch rejects, and leaves enough calm for an attempt, which needs every
+    /// member.
+    fn draw_switch_run(&mut self, tape: &mut Tape) {
+        self.drop_drills_and_damage();
+        self.has_switch = true;
+        self.late_calls = some(tape, 600, 50);
+        self.has_backup = false;
+        self.bucket_failures = 0;
+        self.bucket_outages_ms = 0;
+        self.has_keyspaces = false;
+        self.upgrades_ms = 0;
+        self.stop_questions = false;
+        self.ticks = 4000;
+        self.calm_ms *= 3;
+        self.latency_us = self.latency_us.min(2000);
+        self.sync_us = self.sync_us.min(10_000);
+        self.value_bytes = self.value_bytes.min(900);
     }
 
     /// Shortens the phase of faults, and keeps only the drill that damages every voter.
     fn draw_repair_run(&mut self, tape: &mut Tape) {
         self.voters = self.voters.max(3);
         self.ticks = tape.between(20, 300);
+        // The drill needs three voters whose copies are all intact.
+        self.drop_drills_and_damage();
         self.has_rot_drill = true;
+    }
+
+    fn drop_drills_and_damage(&mut self) {
+        self.has_rot_drill = false;
         self.has_drill = false;
         self.has_availability_drill = false;
         self.has_removal_drill = false;
@@ -285,7 +323,6 @@ impl Options {
         self.has_clock_drill = false;
         self.has_space_drill = false;
         self.crash_states = false;
-        // The drill needs three voters whose copies are all intact.
         self.changes_ms = 0;
         self.has_plain_calls = false;
         self.damage = 0;
@@ -355,6 +392,8 @@ impl Mixture for Options {
             has_availability_drill: false,
             has_space_drill: false,
             has_rot_drill: false,
+            has_switch: false,
+            late_calls: 0,
             has_dns: false,
             upgrades_from_0_2: false,
             upgrades_ms: 0,

@@ -51,6 +51,7 @@ fn program(kubernetes: &Kubernetes, name: &str) -> Option<Program> {
     config.snapshot_catchup_entries = kubernetes.world.options.kept_entries;
     Some(Program {
         store: None,
+        source: None,
         config,
         settings_file: Some(settings_of(&store, pod)?),
     })
