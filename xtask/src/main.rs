@@ -31,6 +31,7 @@ mod release_checks;
 mod scripts;
 mod site;
 mod surface;
+mod switch;
 mod test;
 mod tidy;
 mod upgrade;
@@ -79,6 +80,11 @@ enum Command {
     Drills(drills::Options),
     /// Lets twenty contenders take one lock through restarts, partitions and signals (needs Go).
     Locks(locks::Options),
+    /// Switches real etcd clusters to Quorate under load and faults (needs Go).
+    Switch {
+        /// Run only these parts.
+        parts: Vec<switch::Part>,
+    },
     /// Writes a fixture, with the release that it belongs to or with this tree.
     Fixture {
         /// Its name, such as `format-5` or `release-0.1.1`.
@@ -207,6 +213,7 @@ fn main() -> ExitCode {
         Command::Upgrade { from } => upgrade::run(from),
         Command::Drills(options) => drills::run(&options),
         Command::Locks(options) => locks::run(&options),
+        Command::Switch { parts } => switch::run(&parts),
         Command::Macos => macos::run(),
         Command::Notices { directory } => notices::write(&directory),
         Command::Fixture { name } => fixture::run(&name),

@@ -127,6 +127,11 @@ const PARTS: &[Part] = &[
         commands: &["xtask locks"],
     },
     Part {
+        name: "switch",
+        about: "Switches live from three versions of etcd, with crashes and under an API server",
+        commands: &["xtask kube build", "xtask switch"],
+    },
+    Part {
         name: "foreign",
         about: "Runs tooz's tests, and Patroni under 100 faults",
         commands: &["xtask foreign --faults 100 --seed $SEED"],

@@ -4,7 +4,7 @@ use super::{
     backup, cel, chaos, cleanup, copies, diagnostics, drain, fields, fleet, full, hosted, install,
     keyspaces, kubeadm, leave, life, manifests, manual, mishaps, namespace, nodes, objects,
     platforms, plugin, pool_restore, production, quota, recover, release, rewind, store, switch,
-    tls, upgrade, users,
+    takeover, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -235,6 +235,13 @@ pub const SCENARIOS: &[Scenario] = &[
         run: switch::client_tls,
     },
     Scenario {
+        name: "takeover",
+        suite: Suite::Faults,
+        shows: "a KvCluster mirrors a running etcd, takes over, and forgets it once it is stopped",
+        needs: Needs::Operator,
+        run: takeover::from_etcd,
+    },
+    Scenario {
         name: "two",
         suite: Suite::Faults,
         shows: "two concurrent operators without a Lease create one cluster and no extra member",
@@ -368,6 +375,13 @@ pub const SCENARIOS: &[Scenario] = &[
         shows: "the guide moves kubeadm's static pod to Quorate and back, and loses no object",
         needs: Needs::Image,
         run: kubeadm::there_and_back,
+    },
+    Scenario {
+        name: "kubeadm-live",
+        suite: Suite::Platforms,
+        shows: "the guide switches from etcd during a rollout, and no controller loses its leadership",
+        needs: Needs::Image,
+        run: kubeadm::live,
     },
     Scenario {
         name: "quota",

@@ -1,9 +1,10 @@
-//! Follows `docs/start/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, and back,
-//! twice.
+//! Follows `docs/start/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, either
+//! live, or with an outage and back again, twice.
 //!
 //! The scenario uses a separate Kubernetes cluster, whose API server is a process and not a pod.
 //! The guide's commands that stop and start the API server are adapted to that.
 
+use super::quota::restart;
 use super::{Kube, now, seconds_since};
 use crate::image::{self, archive};
 use crate::topology::{Family, Node};
@@ -26,7 +27,7 @@ const KINDS: &str = "namespaces,nodes,secrets,configmaps,serviceaccounts,deploym
 const SETUP: &str = r#"
 mkdir -p /run/etc/upper /run/etc/work
 mount -t overlay -o lowerdir=/etc,upperdir=/run/etc/upper,workdir=/run/etc/work overlay /etc
-rm -rf /etc/kubernetes /var/lib/etcd /var/backups/etcd
+rm -rf /etc/kubernetes /var/lib/etcd /var/lib/quorate /var/backups/etcd
 mkdir /etc/kubernetes
 ln -s "$STATIC_PODS" $MANIFESTS
 for name in etcd-ca etcd-server etcd-peer etcd-healthcheck-client apiserver-etcd-client; do
@@ -66,6 +67,14 @@ kubectl create secret generic written-to-quorate-$ATTEMPT --from-literal=c=d
 "#;
 
 pub fn there_and_back(outer: &Kube) -> Result<()> {
+    on_own_cluster(outer, move_twice)
+}
+
+pub fn live(outer: &Kube) -> Result<()> {
+    on_own_cluster(outer, switch_during_rollout)
+}
+
+fn on_own_cluster(outer: &Kube, follow: fn(&Kube) -> Result<()>) -> Result<()> {
     let etcd_image = outer.run().join("tmp").join("etcd.tar");
     let program = archive::File::program("usr/local/bin/etcd", fs::read(etcd::oracle()?.etcd)?);
     let image = archive::Image {
@@ -88,7 +97,57 @@ pub fn there_and_back(outer: &Kube) -> Result<()> {
     result.and(started.end())
 }
 
-fn follow(kube: &Kube) -> Result<()> {
+fn switch_during_rollout(kube: &Kube) -> Result<()> {
+    const LEADERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+    let follow = |heading| {
+        let commands = [section("Switch live")?, section(heading)?].join("\n");
+        run(kube, 1, &commands).context(heading)
+    };
+    prepare(kube)?;
+    run(kube, 1, SETUP)?;
+    let stored = objects(kube)?;
+    follow("Start the first member")?;
+    follow("Point the API servers at Quorate")?;
+    for name in LEADERS {
+        restart(kube, name, "--leader-elect=true")?;
+    }
+    scale(kube, 4)?;
+    // A process that loses its lease exits, and its successor has another identity.
+    let holders = || {
+        let args = [
+            "--namespace=kube-system",
+            "--output=jsonpath={..holderIdentity}",
+        ];
+        kube.kubectl(&[&["get", "lease"], &LEADERS[..], &args].concat())
+    };
+    let elected = holders()?;
+    let slowly = r#"--patch={"spec":{"minReadySeconds":15}}"#;
+    kube.kubectl(&["patch", "deployment/idle", slowly])?;
+    kube.kubectl(&["rollout", "restart", "deployment/idle"])?;
+    follow("Take over")?;
+    let rollout = |flag| kube.kubectl(&["rollout", "status", "deployment/idle", flag]);
+    ensure!(
+        rollout("--watch=false")?.contains("Waiting"),
+        "the rollout has ended before the switch"
+    );
+    rollout("--timeout=200s")?;
+    scale(kube, 5)?;
+    ensure!(holders()? == elected, "the leaders are no longer {elected}");
+    println!("  the rollout has completed, and both leaders have kept their leases");
+
+    follow("Stop etcd")?;
+    follow("Take etcd's place")?;
+    run(kube, 1, "test -f /var/lib/etcd/member")?;
+    scale(kube, 1)?;
+    let lost = &stored - &objects(kube)?;
+    ensure!(
+        lost.iter().all(|object| object.starts_with("Pod ")),
+        "lost {lost:?}"
+    );
+    Ok(())
+}
+
+fn move_twice(kube: &Kube) -> Result<()> {
     prepare(kube)?;
     run(kube, 1, SETUP)?;
     scale(kube, 2)?;
@@ -96,8 +155,14 @@ fn follow(kube: &Kube) -> Result<()> {
     let clients = || anyhow::Ok([others("--root-ca-file")?, others("--root-dir")?].concat());
     let before = clients()?;
     ensure!(before.len() == 2, "the clients are {before:?}");
+    let after_move = [
+        &section("Back it up")?,
+        &section("Upgrade and add nodes")?,
+        BACKUP,
+    ]
+    .join("\n");
     let steps = [
-        ("Move to Quorate", BACKUP, 3),
+        ("Move with an outage", after_move.as_str(), 3),
         ("Move back to etcd", "test -d /var/lib/etcd/member", 1),
     ];
     let mut seen = 0;
@@ -158,10 +223,12 @@ fn prepare(kube: &Kube) -> Result<()> {
     Ok(fs::write(dir.join("kubeadm.json"), config)?)
 }
 
-/// Returns the commands under a heading of the guide.
+/// Returns the commands between a heading of the guide and the next one.
 fn section(heading: &str) -> Result<String> {
     let page = shell::read(&shell::root().join(GUIDE))?;
-    let text = page.split("\n## ").find(|it| it.starts_with(heading));
+    let text = page
+        .split("\n##")
+        .find(|text| text.trim_start_matches(['#', ' ']).starts_with(heading));
     let steps = transcript::parse(text.with_context(|| format!("{GUIDE} has no {heading:?}"))?)?;
     Ok(Vec::from_iter(steps.into_iter().map(|step| step.command)).join("\n"))
 }
@@ -182,7 +249,8 @@ fn run(kube: &Kube, attempt: u32, commands: &str) -> Result<()> {
         .replace("check-expiration", "check-expiration --config=kubeadm.json")
         .replace("10.0.0.1", &Node::FIRST.address(Family::V4))
         .replace("mv $MANIFESTS/kube-apiserver.yaml .", "touch $API_STOPPED")
-        .replace("mv kube-apiserver.yaml $MANIFESTS", "rm $API_STOPPED");
+        .replace("mv kube-apiserver.yaml $MANIFESTS", "rm $API_STOPPED")
+        .replace("\" kube-apiserver.yaml", "\" $API_ARGS");
     let mounts = kube.inside("/".as_ref()).with_file_name("ns/mnt");
     let output = kube
         .command("nsenter")

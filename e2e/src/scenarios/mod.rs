@@ -45,6 +45,7 @@ mod release;
 mod rewind;
 mod store;
 mod switch;
+mod takeover;
 mod tls;
 mod upgrade;
 mod users;

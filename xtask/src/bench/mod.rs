@@ -9,7 +9,7 @@ mod backup;
 mod cgroup;
 mod chart;
 mod compare;
-mod control;
+pub mod control;
 mod control_plane;
 mod counts;
 mod disks;

@@ -120,6 +120,9 @@ fn compare(
     if "round-trip".contains(filter) {
         commands += round_trip::run([etcd, quorate], dir, BASE_PORT)?;
     }
+    if "switch".contains(filter) {
+        commands += crate::switch::briefly(etcd)?;
+    }
     if "runbooks".contains(filter) {
         commands += runbooks::run(etcdctl, [etcd, quorate], dir, BASE_PORT)?;
     }

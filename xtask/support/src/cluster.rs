@@ -104,9 +104,23 @@ impl Cluster {
         flags: &str,
         layout: Layout,
     ) -> Result<Self> {
+        let mut cluster = Self::stopped(server, dir, base_port, flags, layout)?;
+        (0..cluster.size()).try_for_each(|slot| cluster.spawn(slot, &[]))?;
+        cluster.wait_healthy()?;
+        Ok(cluster)
+    }
+
+    /// Like [`Cluster::start_as`], but starts no member.
+    pub fn stopped(
+        server: &Server,
+        dir: &Path,
+        base_port: u16,
+        flags: &str,
+        layout: Layout,
+    ) -> Result<Self> {
         let size = layout.members;
         ensure!(size <= SLOTS, "a cluster has at most {SLOTS} members");
-        let mut cluster = Self {
+        let cluster = Self {
             members: Default::default(),
             layout,
             base_port,
@@ -127,8 +141,6 @@ impl Cluster {
             })?;
         }
         std::fs::create_dir_all(dir)?;
-        (0..size).try_for_each(|slot| cluster.spawn(slot, &[]))?;
-        cluster.wait_healthy()?;
         Ok(cluster)
     }
 
@@ -158,7 +170,7 @@ impl Cluster {
     }
 
     /// Returns the port that serves `/health` without TLS.
-    fn health_port(&self, slot: usize) -> u16 {
+    pub fn health_port(&self, slot: usize) -> u16 {
         self.port(slot) + self.layout.certificates.as_ref().map_or(0, |_| 2)
     }
 

@@ -90,6 +90,34 @@ pub fn oracle() -> Result<Oracle> {
     })
 }
 
+/// Builds a server of each minor version that a live switch supports, and returns the newest first.
+pub fn switch_sources() -> Result<Vec<Server>> {
+    let mut servers = Vec::new();
+    for (name, version) in [
+        ("etcd", VERSION),
+        ("etcd-3.6", "3.6.17"),
+        ("etcd-3.5", "3.5.36"),
+    ] {
+        let [newest, ..] = programs();
+        let require = format!("go.etcd.io/etcd/server/v3 v{version}");
+        let program = build(
+            &go::cache()?,
+            &Program {
+                name,
+                require,
+                ..newest
+            },
+        )?;
+        servers.push(Server {
+            name,
+            program,
+            first: &[],
+            more: &[],
+        });
+    }
+    Ok(servers)
+}
+
 /// Builds etcdutl if it is missing, and returns its path.
 pub fn etcdutl() -> Result<PathBuf> {
     let module = "go.etcd.io/etcd/etcdutl/v3";
@@ -155,6 +183,11 @@ pub fn outage() -> Result<PathBuf> {
 /// Builds the client that `contender.go` describes if it is missing, and returns its path.
 pub fn contender() -> Result<PathBuf> {
     client("etcd-contender", include_str!("contender.go"))
+}
+
+/// Builds the client that `switch.go` describes if it is missing, and returns its path.
+pub fn switch() -> Result<PathBuf> {
+    client("etcd-switch", include_str!("switch.go"))
 }
 
 /// Builds the Go module `xtask/flood` if it has changed, and returns the path of its program.
