@@ -115,6 +115,16 @@ pub const CASES: &[Case] = &[
         r#"{"spec":{"bootstrap":{"new":null,"adopt":{"clusterUUID":"01234567-89ab-cdef-0123-456789abcdef"}}}}"#,
     ),
     change(
+        "",
+        "spec.bootstrap.switch cannot be removed while etcd serves",
+        Before {
+            object: r#"{"spec":{"bootstrap":{"switch":{"endpoints":["http://etcd:2379"]}}}}"#,
+            status: r#"{"status":{"clusterUUID":"01234567-89ab-cdef-0123-456789abcdef","switch":{"stage":"Mirroring"}}}"#,
+        },
+        r#"{"spec":{"bootstrap":{"switch":{"finish":"1"}}}}"#,
+        r#"{"spec":{"bootstrap":null}}"#,
+    ),
+    change(
         "spec",
         "clusterDomain is immutable",
         spec(r#"{"spec":{"clusterDomain":"cluster.local"}}"#),

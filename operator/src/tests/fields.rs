@@ -115,6 +115,11 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
         "bootstrap_creates_a_new_cluster_unless_the_spec_requests_adoption",
     ),
     (
+        "bootstrap.switch.",
+        "fields.rs",
+        "every_field_of_a_switch_has_an_effect",
+    ),
+    (
         "clientSecrets",
         "kubernetes/certificates.rs",
         "client_secrets_track_credentials_and_are_deleted_when_unlisted",
@@ -261,6 +266,32 @@ fn bootstrap_creates_a_new_cluster_unless_the_spec_requests_adoption() {
     assert!(said == outcome(&json!({})).expect("valid"));
     let adopted = json!({"bootstrap": {"adopt": {"clusterUUID": TEXTS[0].1[0]}}});
     assert!(said != outcome(&adopted).expect("valid"));
+}
+
+#[test]
+fn every_field_of_a_switch_has_an_effect() {
+    let with = |change: Value| {
+        let mut switch = json!({"endpoints": ["https://a:1"], "secretName": "a"});
+        merge(&mut switch, &change);
+        let client = json!({"mode": "Secret", "secretName": "server", "clientAuth": "Required"});
+        outcome(&json!({"tls": {"client": client}, "bootstrap": {"switch": switch}})).unwrap()
+    };
+    let plain = with(json!({}));
+    assert!(
+        plain
+            .2
+            .to_string()
+            .contains("--switch-key=/etc/quorate/switch/tls.key")
+    );
+    let others = json!({
+        "endpoints": ["https://a:2"], "secretName": "b", "user": "root",
+        "deadline": "500ms", "ignoreDirectClients": true, "finish": "1",
+    });
+    let schema = schema().unwrap();
+    let switch = &schema["properties"]["spec"]["properties"]["bootstrap"]["properties"]["switch"];
+    for name in switch["properties"].as_object().unwrap().keys() {
+        assert!(with(json!({name: others[name]})) != plain, "{name}");
+    }
 }
 
 impl Leaf {

@@ -262,12 +262,16 @@ func kubernetes(client *http.Client, server string, rate int) {
 	var book ledger
 	url := server + "/api/v1/namespaces/kube-system/configmaps"
 	version := must(decode(client.Get(url))).Metadata.ResourceVersion
-	events := json.NewDecoder(must(client.Get(url + "?watch=true&resourceVersion=" + version)).Body)
 	go func() {
+		// The API server closes a watch that is too slow for a burst, so resume it as an informer does.
 		for {
-			var event object
-			check(events.Decode(&event))
-			book.seen.Store(event.Object.Metadata.Name, event.Object.Metadata.ResourceVersion)
+			events := json.NewDecoder(must(client.Get(url + "?watch=true&resourceVersion=" + version)).Body)
+			for event := (object{}); events.Decode(&event) == nil; event = (object{}) {
+				if version = event.Object.Metadata.ResourceVersion; version == "" {
+					log.Fatal("the watch cannot resume without a new list")
+				}
+				book.seen.Store(event.Object.Metadata.Name, version)
+			}
 		}
 	}()
 	before := lists()
