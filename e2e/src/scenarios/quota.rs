@@ -71,7 +71,7 @@ pub fn leadership_survives(kube: &Kube) -> Result<()> {
 
 /// Restarts a process of the control plane with a changed flag.
 pub fn restart(kube: &Kube, name: &str, flag: &str) -> Result<()> {
-    let processes = || processes_of(&format!("={}/", kube.run().shown()));
+    let processes = || processes_of(&format!("={}", kube.run().shown()));
     let is_it = |command: &String| command.contains(&format!("/{name} "));
     std::fs::write(kube.run().stopped(name), "")?;
     wait::try_until(&format!("{name} has stopped"), STEP_MAX, || {

@@ -71,7 +71,20 @@ pub(super) fn hold(facts: &Facts, step: &Step) -> Option<Note> {
     let drops_etcd = matches!(step, Step::EnsureObject { .. })
         && facts.desired.switch.is_none()
         && facts.membership.is_some();
-    let message = if stops_all && view.status.has_running_attempt() {
+    let finish = facts
+        .desired
+        .switch
+        .as_ref()
+        .and_then(|wanted| wanted.finish.clone());
+    let may_have_begun = view.status.stage == "Mirroring"
+        && finish.is_some()
+        && finish != view.status.observed_finish;
+    let is_running = view.status.has_running_attempt();
+    let message = if stops_all && !view.is_current && (is_running || may_have_begun) {
+        "The members keep running, because the switch's attempt may have fenced etcd. Restore or \
+         recover their quorum. If the KvCluster is being deleted, you can instead check etcd's \
+         alarms, and delete the StatefulSet."
+    } else if stops_all && is_running {
         "The members keep running until the switch's attempt has ended, because no store would \
          serve the clients. To end it, run `kubectl quorate switch abort`."
     } else if drops_etcd && view.status.stage != "Done" {

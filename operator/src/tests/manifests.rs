@@ -248,6 +248,10 @@ fn manifest_errors_state_the_location_and_the_remedy() {
             "spec.bootstrap.switch.secretName: is required",
         ),
         (
+            "spec: {bootstrap: {switch: {endpoints: ['http://a:2379'], finish: 'False'}}}",
+            "spec.bootstrap.switch.finish: any value starts the takeover",
+        ),
+        (
             "spec: {bootstrap: {}}",
             "spec.bootstrap: set exactly one of new, adopt",
         ),

@@ -61,6 +61,11 @@ fn members_are_not_stopped_during_an_attempt() {
     for stage in ["Checking", "Holding", "Aborting", "Leaving"] {
         assert_eq!([step(stage, delete), step(stage, hibernate)], [None; 2]);
     }
+    let delete_blindly = |spec: &mut Desired, seen: &mut Observed| {
+        view(seen).is_current = false;
+        delete(spec, seen);
+    };
+    assert_eq!(step("Mirroring", delete_blindly), None);
     assert_eq!(step("Mirroring", delete), Some("delete-slots"));
     assert_eq!(step("Active", hibernate), Some("write-intent"));
 }

@@ -98,7 +98,13 @@ pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut F
         }
     }
     let is_in_command = |path: &str| {
-        let fields = ["spec.config", "spec.env", "spec.backup", "spec.tls"];
+        let fields = [
+            "spec.config",
+            "spec.env",
+            "spec.backup",
+            "spec.tls",
+            super::switch::PATH,
+        ];
         fields.iter().any(|field| path.starts_with(field))
     };
     if found.errors.iter().any(|error| is_in_command(&error.path)) {
@@ -109,9 +115,10 @@ pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut F
         args: arguments::of_any_pod(spec),
         env: BTreeMap::new(),
     };
-    // Of the operator's own arguments, only those of the backup contain the user's text.
+    // Of the operator's own arguments, only the backup and the switch have the user's text.
     let own_warnings = match run(&own) {
         Ok(warnings) => warnings,
+        Err(why) if why.starts_with("--switch-") => return found.refuse(super::switch::PATH, why),
         Err(why) => return found.refuse("spec.backup", why),
     };
     check_parts(spec, &own, &own_warnings, settings, found);

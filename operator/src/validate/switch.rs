@@ -28,10 +28,17 @@ pub(super) fn check(resource: &KvCluster, record: &Record, found: &mut Findings)
             "cannot be added once the cluster exists; create another KvCluster",
         );
     }
-    if !has_taken_over {
+    if status.is_some() && !has_taken_over {
         found.warn(format!(
             "{PATH}: etcd serves the clients; see status.switch"
         ));
+    }
+    let finish = switch.finish.as_deref().map(str::to_ascii_lowercase);
+    if matches!(finish.as_deref(), Some("false" | "no" | "off")) {
+        found.refuse(
+            format!("{PATH}.finish"),
+            "any value starts the takeover; to wait, remove the field",
+        );
     }
     check_access(&resource.spec, switch, found);
     let deadline_ms = duration_ms(&switch.deadline).filter(|ms| (100..=15_000).contains(ms));

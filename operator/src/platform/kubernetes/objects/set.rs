@@ -107,6 +107,10 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
             fields.remove(field);
         }
         fields.insert("config".to_owned(), json!(cold(inputs.spec)));
+        if let Some(switch) = inputs.spec.switch() {
+            let access = json!([switch.endpoints, switch.secret_name, switch.user]);
+            fields.insert("switch".to_owned(), access);
+        }
     }
     // Members reload these client TLS settings at runtime, so they do not affect the template.
     if let Some(Value::Object(client)) = spec.pointer_mut("/tls/client") {
