@@ -33,12 +33,12 @@ const NO_HARD_LINKS: &str = "is on a file system without hard links, which snaps
 
 /// Opens the data directory. A new member needs a file system with hard links, but existing data
 /// opens without them.
-pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
+pub(crate) fn open(config: &NodeConfig, switches: bool) -> Result<RealDisk, RunError> {
     let (dir, disk) = (&config.data_dir, RealDisk::new(&config.data_dir));
     if let Some(why) = crate::snapshot::unfinished(dir) {
         return Err(RunError::Replica(LifecycleError::Failed(why)));
     }
-    crate::snapshot::restored_by_etcd::import(config).map_err(|error| {
+    crate::snapshot::restored_by_etcd::import(config, switches).map_err(|error| {
         LifecycleError::Failed(format!(
             "cannot import etcd's restored data in {dir:?}: {error}"
         ))

@@ -154,7 +154,7 @@ impl Node {
         let (peers, peer_addrs) = peer_port::listen(&mut config, plaintext, peer_tls)?;
         let mut rng = SystemRng::open().map_err(RunError::Random)?;
         let switch = Prepared::open(options.switch_from, &mut config, &tls, &mut rng)?;
-        let disk = Arc::new(data_dir::open(&config)?);
+        let disk = Arc::new(data_dir::open(&config, switch.is_some())?);
         data_dir::migrate(&config, &(Arc::clone(&disk) as _), &mut rng)?;
         discovery::resolve(&mut config, &RealNetwork, &*disk).map_err(RunError::Discovery)?;
         let environment = Environment {
@@ -305,6 +305,10 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let service = Arc::clone(&node.service);
     let announce = async {
         service.ready().await;
+        if service.lacks_switcher() {
+            tracing::error!("{}", service::errors::SWITCHING.message);
+            return std::future::pending().await;
+        }
         // etcd's test harnesses and installers wait for this exact message.
         tracing::info!("ready to serve client requests");
         if let Err(error) = quorate_base::env::real::notify_supervisor() {

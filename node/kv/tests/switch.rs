@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The row `switch` in format 1: the stage `Holding` of attempt 2.
-const ROW: &[u8] = b"\x01\x03\x07\x02\x01r\x64\x01\x10\x01\x05\x01\x01f\x00\x00\x00\x00";
+const ROW: &[u8] = b"\x01\x03\x07\x02\x01r\x64\x01\x10\x01\x05\x01\x01f\x00\x00\x00\x00\x00";
 
 fn holding(directory: &Path) -> Store {
     let disk = Arc::new(RealDisk::new(directory));
@@ -152,4 +152,19 @@ fn store_opens_only_when_it_has_the_revision_the_users_and_the_leases() {
         SwitchError::Outdated,
     );
     apply(store, put());
+}
+
+#[test]
+fn repaired_copy_must_be_verified_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = &mut holding(directory.path());
+    apply(store, step(Step::Verified(Revision(1))));
+    let repair = SwitchOp::Repair {
+        after: Revision(1),
+        changes: vec![key(5)],
+        end: Some(Revision(8)),
+    };
+    apply(store, Op::Switch(repair.into()));
+    assert_eq!(store.reader().revision(), Revision(8));
+    assert_eq!(store.reader().switch().unwrap().verified, Revision(0));
 }

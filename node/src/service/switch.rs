@@ -12,7 +12,7 @@ impl Service {
     }
 
     /// Returns whether the data is a copy of etcd, which this node has no way to reach.
-    pub(super) fn lacks_switcher(&self) -> bool {
+    pub(crate) fn lacks_switcher(&self) -> bool {
         let reader = self.handle.reader_for_status();
         self.switcher().is_none() && reader.is_some_and(|reader| !reader.is_open())
     }

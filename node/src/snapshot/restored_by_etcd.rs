@@ -62,10 +62,14 @@ struct Member {
 }
 
 /// Imports a restored etcd directory. Any other directory is left to the usual checks.
-pub(crate) fn import(config: &NodeConfig) -> Result<(), Error> {
+pub(crate) fn import(config: &NodeConfig, switches: bool) -> Result<(), Error> {
     let dir = &config.data_dir;
     let restored = dir.join(ETCD_DIR);
     let committed = dir.join(COMMITTED_DIR);
+    if dir.join("snap/db").is_file() && dir.join("wal").join(FIRST_WAL).is_file() {
+        let why = "this is etcd's subdirectory \"member\". Set --data-dir to its parent";
+        return Err(io::Error::other(why).into());
+    }
     if !restored.is_dir() && !committed.is_dir() {
         return Ok(());
     }
@@ -74,7 +78,7 @@ pub(crate) fn import(config: &NodeConfig) -> Result<(), Error> {
         let has_own_data = ["identity", "history", "wal"]
             .iter()
             .any(|name| dir.join(name).exists());
-        let is_wanted = !has_own_data && config.start != Start::Managed;
+        let is_wanted = !has_own_data && !switches && config.start != Start::Managed;
         let Some((metadata, members)) = read_wal(&restored.join("wal")).filter(|_| is_wanted)
         else {
             return Ok(());
@@ -157,7 +161,12 @@ fn build(config: &NodeConfig, metadata: &Metadata, members: &[Member]) -> Result
     // The members' files differ, so their content identifies the snapshot.
     let source = content_id(&staging)?;
     let summary = staging.finish(&source, |revision| handover(None, revision, Raise::By(0)))?;
-    tracing::info!(summary.revision, summary.keys, "imported the restored data");
+    tracing::info!(
+        summary.revision,
+        summary.keys,
+        "imported the restored data. Unless etcdutl had --bump-revision, restart every client that \
+         has seen a later revision"
+    );
     Ok(())
 }
 

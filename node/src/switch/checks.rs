@@ -183,7 +183,7 @@ impl Switcher {
         absent
             .map(|peer| {
                 format!(
-                    "member {:x} is not connected. Start it, or remove it",
+                    "member {:x} is not connected. Start it, or stop and remove it",
                     peer.id
                 )
             })
@@ -206,7 +206,8 @@ impl Switcher {
                 .await
         };
         let tls = tls.await.err().map(|fault| fault.to_string());
-        room.shortage.or(fullness).into_iter().chain(tls).collect()
+        let shortage = self.check_room().err().map(|fault| fault.to_string());
+        shortage.or(fullness).into_iter().chain(tls).collect()
     }
 
     fn advertised_names(&self) -> BTreeSet<String> {
@@ -299,7 +300,8 @@ impl Switcher {
             if streams > 0 {
                 return Ok(Some(format!(
                     "clients are connected to {url} directly (watch and keep-alive streams: \
-                     {streams}). Point them at Quorate, and turn off their endpoint sync"
+                     {streams}). Point them at Quorate, and turn off their endpoint sync. A node \
+                     that has started its own mirror instead of joining also counts"
                 )));
             }
         }

@@ -6,7 +6,7 @@ use super::seed::SEEDING;
 use super::{Fault, INTERVAL, Switcher};
 use quorate_kv::switch::{Plan, Stage, Step, Switch};
 use quorate_kv::{Export, Revision};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -33,7 +33,8 @@ fn require(switch: &Switch, stage: Stage) -> Result<(), Fault> {
     match switch.stage == stage {
         true => Ok(()),
         false => Err(Fault::Other(format!(
-            "this needs the stage {stage:?}, but the stage is {:?}",
+            "this needs the stage {stage:?}, but the stage is {:?}. `quorate switch status` shows the \
+             next step",
             switch.stage
         ))),
     }
@@ -93,12 +94,12 @@ impl Switcher {
                     .unwrap_or_else(|| blocked("the first checks are running"))
             }
             Stage::Mirroring => self.findings(switch).await,
-            Stage::Checking | Stage::Holding
+            Stage::Checking | Stage::Holding | Stage::Draining | Stage::Leaving
                 if is_from_earlier_epoch(switch, &self.setup.handle.status()) =>
             {
                 blocked(
                     "the quorum was recovered during an attempt, and the lost members may have \
-                 accepted writes. To continue with etcd's data, run `quorate switch abort`",
+                     completed it. If no client has written to the other store, run `quorate switch abort`",
                 )
             }
             _ => Findings {
@@ -146,7 +147,7 @@ impl Switcher {
             Stage::Active => {
                 return Err(Fault::other(
                     "this cluster has taken over, and etcd lacks its writes. To return to etcd, run \
-                 `quorate switch back`",
+                     `quorate switch back`",
                 ));
             }
             Stage::Returned => {
@@ -194,7 +195,8 @@ impl Switcher {
         if let Some(absent) = self.absent_members().pop() {
             return Err(Fault::Other(absent));
         }
-        self.step(&switch, Step::Drain).await?;
+        self.step(&switch, Step::Drain(self.setup.handle.status().epoch))
+            .await?;
         Ok(switch.attempt + 1)
     }
 
@@ -214,15 +216,24 @@ impl Switcher {
         let first = urls
             .first()
             .ok_or_else(|| Fault::other("specify the URLs of the new etcd"))?;
+        let members = self.setup.handle.status().members.clone();
+        let mut own = members.iter().flat_map(|member| &member.client_urls);
+        if let Some(url) = own.find(|url| urls.contains(url)) {
+            return Err(Fault::Other(format!(
+                "{url} is this cluster's own URL. Specify etcd's"
+            )));
+        }
         let cluster = self.etcd().head(first).await?.cluster;
+        let mut voters = self.etcd().voters(first).await?;
         for url in &urls {
-            let remedy = "Restore the exported file on every member, without --bump-revision";
-            self.check_target(url, cluster)
+            let remedy = "Restore the exported file on every member, with the same --initial-cluster \
+                          and without --bump-revision";
+            self.check_target(url, cluster, &mut voters)
                 .await
                 .map_err(|fault| match fault {
-                    Fault::Compacted => {
-                        Fault::Other(format!("{url} has compacted our revision. {remedy}"))
-                    }
+                    Fault::Compacted => Fault::Other(format!(
+                        "{url} has compacted the exported revision. {remedy}"
+                    )),
                     Fault::Diverged(how) => Fault::Other(format!("{how}. {remedy}")),
                     other => other,
                 })?;
@@ -232,13 +243,19 @@ impl Switcher {
         Ok(switch.attempt)
     }
 
-    async fn check_target(&self, url: &str, cluster: u64) -> Result<(), Fault> {
+    /// Takes the member out of `voters`, because separate restores can have the same IDs.
+    async fn check_target(
+        &self,
+        url: &str,
+        cluster: u64,
+        voters: &mut BTreeSet<u64>,
+    ) -> Result<(), Fault> {
         let differs = |how: &str| Err(Fault::Diverged(format!("{url} {how}")));
         let ours = self.reader()?;
         let auth = ours.auth().status;
         let head = self.etcd().head(url).await?;
-        if head.cluster != cluster {
-            return differs("belongs to another cluster than the first URL");
+        if head.cluster != cluster || !voters.remove(&head.member) {
+            return differs("is not another voter of the first URL's cluster");
         }
         if !self.etcd().alarms(url).await?.is_empty() {
             return differs("has an alarm, and may be the old etcd");

@@ -25,7 +25,18 @@ pub(super) fn fence_base(status: &MemberStatus) -> u64 {
 
 /// Returns whether the last attempt began before a recovery from quorum loss.
 pub(super) fn is_from_earlier_epoch(switch: &Switch, status: &MemberStatus) -> bool {
-    switch.plan.fence_base != fence_base(status)
+    match switch.stage {
+        Stage::Draining | Stage::Leaving => switch.drain_epoch != status.epoch,
+        _ => switch.plan.fence_base != fence_base(status),
+    }
+}
+
+/// Returns whether etcd has a fence behind which some cluster may have taken over. A removed member
+/// and a second mirror have no other way to learn of that.
+pub(super) fn may_be_outdated(switch: &Switch, alarms: &[Alarm]) -> bool {
+    alarms
+        .iter()
+        .any(|alarm| *alarm == fence(alarm.member) && !switch.may_lift(alarm.member))
 }
 
 impl Switcher {
@@ -63,31 +74,44 @@ impl Switcher {
 
     /// Lifts the fences that arrive after their attempt, and keeps the final one in place.
     pub(super) async fn tend_fence(&self) {
+        let mut fenced_at = None;
         loop {
             self.sleep(INTERVAL).await;
             let result = match self.record() {
                 Ok(switch) if switch.stage.mirrors() && switch.attempt > 0 => {
                     self.lift_aborted_fences(&switch).await
                 }
-                Ok(switch) if is_guarded(&switch) => self.keep_fence(&switch).await,
+                Ok(switch) if is_guarded(&switch) => self.keep_fence(&switch, &mut fenced_at).await,
                 _ => Ok(()),
             };
             self.note("checking the fence", result);
         }
     }
 
-    async fn keep_fence(&self, switch: &Switch) -> Result<(), Fault> {
+    /// `fenced_at` is etcd's revision when this leader last saw or raised the fence.
+    async fn keep_fence(
+        &self,
+        switch: &Switch,
+        fenced_at: &mut Option<Revision>,
+    ) -> Result<(), Fault> {
         let (url, head) = match self.source(switch).await {
             // The administrator is expected to stop etcd now.
             Err(Fault::Unreachable(_)) => return Ok(()),
             source => source?,
         };
-        let alarms = self.etcd().alarms(&url).await?;
-        let is_fenced = alarms.iter().any(|alarm| switch.owns_fence(alarm.member));
+        let mut fences = self.etcd().alarms(&url).await?;
+        fences.retain(|alarm| switch.owns_fence(alarm.member));
+        // In etcd 3.5, clearing a `NOSPACE` alarm disables ours, until that is disarmed and raised.
+        let is_fenced =
+            !fences.is_empty() && *fenced_at.get_or_insert(head.revision) == head.revision;
         // On the way back, a new etcd can have the old one's URLs and ID.
         if !is_fenced && is_guarded(&*self.current().await?) {
             tracing::warn!("the old etcd is no longer fenced; raising its alarm again");
+            for alarm in fences {
+                self.etcd().set_alarm(&url, alarm, false).await?;
+            }
             self.raise_fence(switch, &url).await?;
+            *fenced_at = Some(self.head(switch, &url).await?.revision);
         }
         if head.revision <= switch.verified || switch.divergence.is_some() {
             return Ok(());

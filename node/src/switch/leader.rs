@@ -4,15 +4,12 @@
 //! lifts only the fences of attempts that can never succeed.
 
 use super::fence::is_from_earlier_epoch;
+use super::overdue::{CHECK_TIMEOUT, DRAIN_TIMEOUT};
 use super::{Fault, INTERVAL, POLL, Switcher};
 use quorate_kv::switch::{Stage, Step, Switch, Takeover};
 use quorate_member::Role;
 use std::cell::Cell;
 use std::time::Duration;
-
-/// How long the members have for their checks, and for closing their connections on the way back.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the leader does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +29,8 @@ enum Next {
 fn plan(switch: &Switch, handled: u64, is_from_earlier_epoch: bool) -> Next {
     let is_new = switch.attempt > handled;
     match switch.stage {
-        // The lost members may have taken over, so only the administrator can decide.
-        Stage::Checking | Stage::Holding if is_from_earlier_epoch => Next::Wait,
+        // The lost members may have completed it, so only the administrator can decide.
+        Stage::Checking | Stage::Holding | Stage::Draining if is_from_earlier_epoch => Next::Wait,
         Stage::Checking if is_new => Next::TakeOver,
         Stage::Draining if is_new => Next::Leave,
         Stage::Checking | Stage::Holding | Stage::Draining => Next::Abort,
@@ -190,7 +187,7 @@ impl Switcher {
         .await
     }
 
-    async fn resume(&self, switch: &Switch) -> Result<(), Fault> {
+    pub(super) async fn resume(&self, switch: &Switch) -> Result<(), Fault> {
         self.lift_aborted_fences(switch).await?;
         self.step(switch, Step::Resume).await
     }
@@ -200,7 +197,7 @@ impl Switcher {
         self.step(switch, Step::Leave).await
     }
 
-    fn check_reports(&self) -> Result<(), Fault> {
+    pub(super) fn check_reports(&self) -> Result<(), Fault> {
         self.record()?
             .check_reports(&self.reader()?.members())
             .map_err(Fault::other)
@@ -225,7 +222,7 @@ mod tests {
             ..Switch::default()
         };
         assert_eq!(plan(&at(Stage::Checking), 2, false), Next::TakeOver);
-        for stage in [Stage::Checking, Stage::Holding] {
+        for stage in [Stage::Checking, Stage::Holding, Stage::Draining] {
             assert_eq!(plan(&at(stage), 3, false), Next::Abort);
             assert_eq!(plan(&at(stage), 3, true), Next::Wait);
         }

@@ -1,5 +1,6 @@
 //! What every member does during a switch: it routes its clients, and reports in each stage.
 
+use super::fence::may_be_outdated;
 use super::{Fault, Head, INTERVAL, POLL, Room, Route, Switcher};
 use futures_util::future::{join_all, select_ok};
 use quorate_kv::switch::{Stage, Step, Switch};
@@ -13,7 +14,9 @@ fn route(stage: Stage, catch_up: CatchUp, urls: Vec<String>) -> Route {
     let may_pass = catch_up == CatchUp::Complete;
     match stage {
         Stage::Active => Route::Serve,
-        Stage::Mirroring | Stage::Checking | Stage::Returned if may_pass && !urls.is_empty() => {
+        Stage::Mirroring | Stage::Checking | Stage::Aborting | Stage::Returned
+            if may_pass && !urls.is_empty() =>
+        {
             Route::Pass(urls)
         }
         _ => Route::Hold,
@@ -77,9 +80,14 @@ impl Switcher {
         ) {
             return None;
         }
-        let probes = &self.local.lock().probes;
+        let local = self.local.lock();
+        if may_be_outdated(&switch, &local.alarms) {
+            let why = "this member holds its clients, because etcd has a CORRUPT alarm. Another \
+                       cluster may have taken over from it";
+            return Some(why.to_owned());
+        }
         let mut cause = "it has not responded yet".to_owned();
-        for probe in probes.values() {
+        for probe in local.probes.values() {
             cause = probe.as_ref().err()?.to_string();
         }
         Some(format!(
@@ -120,7 +128,14 @@ impl Switcher {
             // The service tells the clients why such a node is not a member.
             (Phase::Removed | Phase::Stale | Phase::Fenced, _) => Route::Serve,
             (_, Some(Some(switch))) => {
-                let urls = usable(self.urls(&switch), &self.local.lock().probes);
+                let local = self.local.lock();
+                let mut urls = usable(self.urls(&switch), &local.probes);
+                // Writes would fail until the fence is lifted, which normally takes only a moment.
+                let awaits_lifting =
+                    switch.stage == Stage::Aborting && local.stuck_abort != Some(switch.attempt);
+                if awaits_lifting || may_be_outdated(&switch, &local.alarms) {
+                    urls.clear();
+                }
                 route(switch.stage, status.catch_up, urls)
             }
             (_, Some(None)) => Route::Hold,
@@ -138,6 +153,11 @@ impl Switcher {
             };
             let probe = async |url: &String| loop {
                 let head = self.head(&switch, url).await;
+                if head.is_ok()
+                    && let Ok(alarms) = self.etcd().alarms(url).await
+                {
+                    self.local.lock().alarms = alarms;
+                }
                 self.local.lock().probes.insert(url.clone(), head);
                 self.sleep(INTERVAL).await;
             };
@@ -149,6 +169,7 @@ impl Switcher {
             self.as_long_as(is_same, join_all(self.urls(&switch).iter().map(probe)))
                 .await;
             self.local.lock().probes.clear();
+            self.local.lock().alarms.clear();
         }
     }
 

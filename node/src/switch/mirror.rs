@@ -115,7 +115,10 @@ impl Switcher {
 
     pub(super) fn check_room(&self) -> Result<(), Fault> {
         let shortage = self.local.lock().room.shortage.clone();
-        shortage.map_or(Ok(()), |shortage| Err(Fault::Other(shortage)))
+        let remedy = "A full mirror cannot copy deletions either, so raise that limit";
+        shortage.map_or(Ok(()), |shortage| {
+            Err(Fault::Other(format!("{shortage}. {remedy}")))
+        })
     }
 
     /// Waits until the copy has this revision.

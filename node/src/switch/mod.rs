@@ -17,6 +17,7 @@ mod fence;
 mod leader;
 mod member;
 mod mirror;
+mod overdue;
 mod port;
 pub mod remote;
 mod seed;
@@ -75,7 +76,7 @@ pub struct Switcher {
     local: Mutex<Local>,
 }
 
-/// What the tasks of one node tell each other. None of it is needed for safety.
+/// What the tasks of one node tell each other.
 #[derive(Default)]
 struct Local {
     room: Room,
@@ -83,6 +84,10 @@ struct Local {
     bootstrap: Option<Bootstrap>,
     /// The result of the last probe of each etcd URL.
     probes: BTreeMap<String, Result<Head, Fault>>,
+    /// etcd's alarms at the last probe.
+    alarms: Vec<quorate_kv::Alarm>,
+    /// The last attempt that has stayed in `Aborting` for too long.
+    stuck_abort: Option<u64>,
     /// The last failure of each task, until it succeeds again.
     problems: BTreeMap<&'static str, String>,
     /// The URL at which the mirror has its watch.
@@ -115,6 +120,7 @@ impl Switcher {
             Box::pin(self.probe_etcd()),
             Box::pin(self.report_stages()),
             Box::pin(self.renew_findings()),
+            Box::pin(self.end_overdue_stages()),
             Box::pin(self.seed()),
             Box::pin(self.lead()),
         );

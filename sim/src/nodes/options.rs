@@ -349,8 +349,7 @@ impl Mixture for Options {
     fn of(seed: Seed) -> Self {
         let edition = seed.edition;
         let seed = seed.number;
-        let mut tape = Tape::new(seed);
-        let tape = &mut tape;
+        let tape = &mut Tape::new(seed);
         let mut options = Self {
             seed,
             edition,

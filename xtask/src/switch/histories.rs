@@ -4,7 +4,7 @@ use super::pair::{Pair, Tools, output, retry};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Server;
 
-const AUTH: [&str; 7] = [
+pub const AUTH: [&str; 7] = [
     "user add root:secret",
     "user add client --no-password",
     "user add ada:old",

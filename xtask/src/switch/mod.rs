@@ -1,6 +1,7 @@
 //! `cargo xtask switch`: switches real etcd clusters to Quorate, with mutual TLS and under load.
 
 mod crashes;
+mod guards;
 mod histories;
 mod load;
 mod pair;
@@ -19,6 +20,8 @@ pub enum Part {
     Histories,
     /// Checks that a direct client, a wrong CA and a stopped member each fail an attempt.
     Blockers,
+    /// Makes mistakes that must neither give clients two stores nor hold them forever.
+    Guards,
     /// Kills the command and each store's leader in every stage.
     Crashes,
     /// Starts members on directories that etcdutl has restored.
@@ -50,6 +53,7 @@ pub fn run(parts: &[Part]) -> Result<()> {
         let run = match part {
             Part::Histories => histories::compare,
             Part::Blockers => crashes::blockers,
+            Part::Guards => guards::run,
             Part::Crashes => crashes::in_every_stage,
             Part::Restores => restores::run,
             Part::Sizes => pauses::sizes,

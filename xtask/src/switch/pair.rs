@@ -154,6 +154,8 @@ pub struct Pair<'a> {
     pub ours: Cluster,
     /// More flags for the Quorate members that start from now on.
     pub flags: Vec<String>,
+    /// The members that receive commands.
+    pub asked: std::ops::Range<usize>,
 }
 
 impl<'a> Pair<'a> {
@@ -165,6 +167,7 @@ impl<'a> Pair<'a> {
             etcd,
             ours,
             flags: Vec::new(),
+            asked: 0..3,
         })
     }
 
@@ -215,7 +218,8 @@ impl<'a> Pair<'a> {
 
     /// Returns a `quorate` command that uses the admin ports.
     pub fn command(&self, line: &str) -> Command {
-        let addresses = [0, 1, 2].map(|slot| self.admin_address(slot)).join(",");
+        let addresses =
+            Vec::from_iter(self.asked.clone().map(|slot| self.admin_address(slot))).join(",");
         let mut command = Command::new(&self.tools.quorate.program);
         command.args(line.split(' ')).args(["--admin", &addresses]);
         for (flag, file) in [

@@ -6,12 +6,14 @@
 mod admin;
 
 use clap::{Args, Subcommand};
-use quorate_api::client::Endpoint;
+use quorate_api::client::{Endpoint, Error};
 use quorate_api::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest, ResponseHeader,
 };
+use quorate_api::upgrade::v1::VersionsRequest;
 use serde_json::{Value, json};
+use tonic::Code;
 
 use crate::client::endpoints::Endpoints;
 use crate::client::{Client, rpc};
@@ -157,6 +159,17 @@ async fn add(
     let answer = client.write(&what, call).await?;
     let added = answer.member.clone().unwrap_or_default();
     let id = hex(added.id);
+    let versions = client
+        .api
+        .query(rpc!(upgrade.versions(VersionsRequest {})))
+        .await;
+    if matches!(versions, Err(Error::Refused { status, .. }) if status.code() == Code::Unimplemented)
+    {
+        eprintln!(
+            "warning: these endpoints seem to lead to etcd, which a Quorate node cannot join. During \
+             a live switch, run `quorate member remove {id}`, and add it again with --admin."
+        );
+    }
     let said = if is_learner {
         format!("added learner {id}; start its node, then run `quorate member promote {id}`")
     } else if added.is_learner {

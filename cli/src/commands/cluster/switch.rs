@@ -4,10 +4,14 @@
 //! nothing.
 
 use clap::{Args, Subcommand};
+use futures_util::future::join_all;
+use quorate_api::admin::v1::IdentityRequest;
+use quorate_api::admin::v1::admin_client::AdminClient;
 use quorate_api::client as api;
 use quorate_api::switch::v1 as pb;
 use quorate_node::snapshot::Snapshot;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -75,7 +79,7 @@ Examples:
 
 In between, restore the file into a new etcd, without --bump-revision.")]
     Back {
-        /// Hold the clients, and save the final data as an etcd snapshot.
+        /// Hold the clients, and save the final data as an etcd snapshot. It replaces the file.
         #[arg(required_unless_present = "to", conflicts_with = "to")]
         file: Option<PathBuf>,
         /// Compare the data of the new etcd at these URLs, and pass the clients through to it.
@@ -107,6 +111,7 @@ pub async fn execute(
     };
     // This fails quickly if the address is wrong.
     read_status(client).await?;
+    require_one_cluster(client).await?;
     let client = &with_timeout(TIMEOUT);
     let printer = Printer::new(common, Format::Table);
     let said = match command {
@@ -127,7 +132,7 @@ pub async fn execute(
                 .write("not aborted", rpc!(switch.abort(pb::AbortRequest {})))
                 .await?;
             format!(
-                "no attempt is running. {}",
+                "any attempt has ended. {}",
                 meaning(&settled(client).await?.stage)
             )
         }
@@ -135,6 +140,9 @@ pub async fn execute(
             client
                 .write("not done", rpc!(switch.done(pb::DoneRequest {})))
                 .await?;
+            for warning in read_status(client).await?.warnings {
+                eprintln!("warning: {warning}.");
+            }
             meaning("Done").to_owned()
         }
         SwitchCommand::Back {
@@ -154,6 +162,34 @@ pub async fn execute(
     }
 }
 
+/// A node that starts like the first one creates a second mirror instead of joining.
+async fn require_one_cluster(client: &Client) -> Result<(), Failure> {
+    let endpoints = client.endpoints().0;
+    let identity = |to| async {
+        AdminClient::new(to)
+            .identity(IdentityRequest::default())
+            .await
+    };
+    let responses = join_all(
+        endpoints
+            .iter()
+            .map(|endpoint| client.ask(endpoint, identity)),
+    )
+    .await;
+    let clusters = responses
+        .into_iter()
+        .flatten()
+        .map(|node| node.cluster_uuid);
+    if BTreeSet::from_iter(clusters.filter(|uuid| !uuid.is_empty())).len() > 1 {
+        return Err(Failure::refused(
+            "these nodes belong to different clusters. Only the first member starts alone. Add the \
+             others with `quorate member add`, and start them with empty data directories and \
+             --initial-cluster-state=existing.",
+        ));
+    }
+    Ok(())
+}
+
 /// Says who serves the clients in a stage, and what comes next.
 fn meaning(stage: &str) -> &'static str {
     match stage {
@@ -161,7 +197,7 @@ fn meaning(stage: &str) -> &'static str {
         "Mirroring" => "etcd serves the clients.",
         "Checking" => "etcd serves the clients, while an attempt compares both stores.",
         "Holding" | "Draining" => "The clients wait for a moment.",
-        "Aborting" => "The clients wait until the leader can reach etcd, and lift the fence.",
+        "Aborting" => "etcd may reject writes until a member can reach it, and lift the fence.",
         "Active" => "Quorate serves the clients. Stop etcd, and then run `quorate switch done`.",
         "Done" => {
             "Quorate serves the clients. The --switch-* flags are needed only to switch back."
@@ -179,7 +215,8 @@ async fn read_status(client: &Client) -> Result<pb::StatusResponse, Failure> {
             .await;
         status.map_err(|status| match status.code() {
             tonic::Code::Unimplemented => tonic::Status::failed_precondition(
-                "this is not the admin port of a member with --switch-from",
+                "this is not the admin port of a member with --switch-from. Correct the address, \
+                 or restart all members with that flag",
             ),
             _ => status,
         })
@@ -290,7 +327,7 @@ async fn status(client: &Client, printer: &Printer) -> Result<(), Failure> {
             rpc!(switch.status(pb::StatusRequest { cached: false })),
         )
     };
-    let responses = futures_util::future::join_all(endpoints.iter().map(ask)).await;
+    let responses = join_all(endpoints.iter().map(ask)).await;
     let known = responses
         .iter()
         .flatten()
@@ -380,7 +417,8 @@ fn print(printer: &Printer, status: &pb::StatusResponse) -> Result<(), Failure> 
     if status.stage == "Mirroring" && status.blockers.is_empty() {
         line(
             "Next:",
-            "point every client at Quorate, and run `quorate switch finish`.",
+            "point every client at Quorate, and run `quorate switch finish`. Only that can detect \
+             clients that still use etcd directly.",
         )?;
     }
     Ok(())

@@ -63,6 +63,8 @@ impl Store {
             SwitchOp::Mirror { changes, .. } => self.copy_revisions(changes, 1, command),
             SwitchOp::Repair { changes, end, .. } => {
                 self.copy_revisions(changes, i64::MAX, command)?;
+                // An etcd that was restored with a bump looks like a gap too.
+                self.step_switch(&switch, &Step::Verified(Revision(0)))?;
                 end.map_or(Ok(()), |end| self.end_repair(end, command))
             }
             SwitchOp::Compact(revision) => self.compact_copy(*revision, command),
@@ -77,7 +79,7 @@ impl Store {
         let next = switch.after(step, &self.shared.members.load())?;
         match step {
             Step::Activate(takeover) => self.take_over(takeover)?,
-            Step::Drain | Step::Leave if self.shared.keyspaces.load().all().len() > 0 => {
+            Step::Drain(_) | Step::Leave if self.shared.keyspaces.load().all().len() > 0 => {
                 return Err(SwitchError::HasKeyspaces.into());
             }
             // The holders of leases could not renew them while they waited.

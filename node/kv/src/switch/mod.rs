@@ -82,7 +82,7 @@ pub enum SwitchError {
     #[error("the state of the switch has changed in the meantime")]
     Outdated,
     /// A member has not reported in this stage.
-    #[error("member {0:x} has not responded. Start it with --switch-from, or remove it")]
+    #[error("member {0:x} has not responded. Start it with --switch-from, or stop and remove it")]
     Unreported(u64),
     /// A revision is missing, or deletes a key that the copy lacks.
     #[error("etcd's revision {0} does not fit the copy")]

@@ -106,8 +106,8 @@ pub enum Step {
     Diverged(String),
     /// Forgets the old etcd.
     Done,
-    /// Starts an attempt to return to etcd.
-    Drain,
+    /// Starts an attempt to return to etcd, in this epoch.
+    Drain(u64),
     /// Stops all changes.
     Leave,
     /// Sends the clients to the etcd with this cluster ID and these URLs.
@@ -137,6 +137,8 @@ pub struct Switch {
     pub is_done: bool,
     /// The client URLs of the new etcd, in `Returned`.
     pub targets: Vec<String>,
+    /// The epoch in which the last attempt to return began.
+    pub drain_epoch: u64,
 }
 
 codec! {
@@ -163,7 +165,7 @@ codec! {
         7 = Stop(reason),
         8 = Diverged(description),
         9 = Done,
-        10 = Drain,
+        10 = Drain(epoch),
         11 = Leave,
         12 = Return(source, targets),
     }
@@ -172,6 +174,7 @@ codec! {
     struct Takeover { revision, auth, leases }
     struct Switch {
         stage, source, attempt, plan, reported, failure, divergence, verified, is_done, targets,
+        drain_epoch,
     }
 }
 
@@ -216,7 +219,10 @@ impl Switch {
             }
             (Stage::Active, Step::Diverged(how)) => next.divergence = Some(how.clone()),
             (Stage::Active, Step::Done) => next.is_done = true,
-            (Stage::Active, Step::Drain) => next = begin(Stage::Draining),
+            (Stage::Active, Step::Drain(epoch)) => {
+                next = begin(Stage::Draining);
+                next.drain_epoch = *epoch;
+            }
             (Stage::Draining, Step::Leave) => next = advance(Stage::Leaving)?,
             (Stage::Draining | Stage::Leaving, Step::Abort(why)) => {
                 next = abort(Stage::Active, why)

@@ -20,16 +20,26 @@ use tonic::{Code, Response, Status};
 
 /// As a key, it is the first one. As the end of a range, it means that the range has no end.
 const NUL: Bytes = Bytes::from_static(b"\0");
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+const CHECK_CONNECTION: &str = ". Check that this is etcd's client port, with the right scheme. With \
+    TLS, check --switch-cacert, --switch-cert and --switch-key";
 
 fn fault(url: &str, error: &Error) -> Fault {
     match error {
         _ if error.kind() == Kind::Compacted => Fault::Compacted,
         Error::Refused { status, .. } => rejection(url, status),
         Error::Unreachable { tried } => {
-            let why = tried
-                .last()
-                .map_or("", |(_, why)| why.trim_start_matches("transport error: "));
-            Fault::Unreachable(format!("cannot connect to etcd at {url}: {why}"))
+            let why = tried.last().map_or("", |(_, why)| why);
+            let mut causes =
+                Vec::from_iter(why.split(": ").filter(|cause| *cause != "transport error"));
+            causes.dedup();
+            let why = causes.join(": ");
+            let remedy = if why.contains("certificate") {
+                CHECK_CONNECTION
+            } else {
+                ""
+            };
+            Fault::Unreachable(format!("cannot connect to etcd at {url}: {why}{remedy}"))
         }
         _ => Fault::other(error),
     }
@@ -37,21 +47,33 @@ fn fault(url: &str, error: &Error) -> Fault {
 
 fn rejection(url: &str, status: &Status) -> Fault {
     let message = status.message();
-    let is_denied = [
-        "permission denied",
-        "user name is empty",
-        "authentication failed",
-    ];
+    let is_denied = ["permission denied", "user name is empty"];
     let remedy = match status.code() {
         Code::Unimplemented => ". A switch needs etcd 3.5 or later",
         _ if is_denied.iter().any(|text| message.contains(text)) => {
             ". Set --switch-user and --switch-password-file, for a user with the role root"
         }
-        _ => "",
+        _ if message.contains("authentication failed") => {
+            ". Check --switch-user, and the first line of --switch-password-file, in which spaces count"
+        }
+        _ if message.starts_with("etcdserver:") => "",
+        _ => CHECK_CONNECTION,
     };
     Fault::Other(format!(
         "a request to etcd at {url} has failed: {message}{remedy}"
     ))
+}
+
+async fn listens(url: &str) -> bool {
+    let Ok(endpoint) = api::Endpoint::parse(url) else {
+        return false;
+    };
+    let connect =
+        tokio::net::TcpStream::connect((endpoint.host(), endpoint.port().unwrap_or_default()));
+    matches!(
+        tokio::time::timeout(CONNECT_TIMEOUT, connect).await,
+        Ok(Ok(_))
+    )
 }
 
 fn key_value(kv: mvccpb::KeyValue) -> KeyValue {
@@ -75,7 +97,7 @@ impl Remote {
     }
 
     /// Makes a call that is safe to repeat.
-    async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
+    async fn call<T: Send, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         url: &str,
         timeout: Duration,
@@ -86,7 +108,11 @@ impl Remote {
             Err(error) if error.kind() == Kind::InvalidToken => client.query(&call).await,
             result => result,
         };
-        result.map_err(|error| self.failed(url, &error))
+        match result.map_err(|error| self.failed(url, &error)) {
+            // A failed handshake must not count as a stopped etcd.
+            Err(Fault::Unreachable(why)) if listens(url).await => Err(Fault::Other(why)),
+            result => result,
+        }
     }
 
     /// Drops the client, because its certificate or password may have been replaced.

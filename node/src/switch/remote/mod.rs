@@ -55,7 +55,7 @@ pub(crate) fn check_urls(urls: &[String], has_tls: bool) -> Result<(), String> {
             let scheme = if has_tls { "https" } else { "http" };
             return Err(format!(
                 "{url:?} must start with {scheme}://, like this member's client port. Clients keep \
-                 their TLS settings during a switch, so both stores need the same ones"
+                 their TLS settings during a switch, so give this member TLS exactly if etcd has it"
             ));
         }
     }
@@ -156,11 +156,14 @@ impl SwitchFrom {
         let Some((user, file)) = &self.login else {
             return Ok(client);
         };
-        let bytes = Pem::read(file).map_err(Fault::other)?.bytes;
-        let text = quorate_api::text::decode(&bytes)
-            .map_err(|why| Fault::Other(format!("{file:?} {why}")))?;
+        let invalid = |why: String| Fault::Other(format!("--switch-password-file: {why}"));
+        let bytes = Pem::read(file)
+            .map_err(|why| invalid(why.to_string()))?
+            .bytes;
+        let text =
+            quorate_api::text::decode(&bytes).map_err(|why| invalid(format!("{file:?} {why}")))?;
         let password = text.lines().next().filter(|line| !line.is_empty());
-        let empty = || Fault::Other(format!("{file:?} has no password in its first line"));
+        let empty = || invalid(format!("{file:?} has no password in its first line"));
         Ok(client.with_login(user, password.ok_or_else(empty)?))
     }
 }
@@ -200,7 +203,8 @@ impl Prepared {
         let Some(settings) = settings else {
             return Ok(None);
         };
-        let rejected = |why| LifecycleError::Failed(format!("--switch-from: {why}"));
+        let rejected =
+            |why| LifecycleError::Failed(format!("cannot use the --switch-* flags: {why}"));
         Ok(Some(Self {
             bootstrap: settings.prepare(config, rng).map_err(rejected)?,
             identity: rng.next_u64(),

@@ -54,9 +54,7 @@ pub(super) async fn check_own(
     for name in names {
         if let Err(error) = shake_hands(port, material, name).await {
             return Err(Fault::Other(format!(
-                "a client of etcd that dials {name:?} cannot connect to this member: {error}. \
-                 --cert-file must cover that name and come from the CA in --switch-cacert, and \
-                 --trusted-ca-file must include the clients' CA"
+                "a client of etcd that dials {name:?} cannot connect to this member: {error}"
             )));
         }
     }
@@ -83,8 +81,16 @@ async fn shake_hands(port: &Port, material: &Material, name: &str) -> io::Result
         tls.handshake(name, near),
         TlsAcceptor::from(port.server()).accept(far)
     );
-    client?;
-    server
-        .map(drop)
-        .map_err(|error| io::Error::other(explain_io(&error)))
+    client.map_err(|error| {
+        io::Error::other(format!(
+            "it rejects --cert-file, which must cover that name and come from the CA in \
+             --switch-cacert ({error})"
+        ))
+    })?;
+    server.map(drop).map_err(|error| {
+        io::Error::other(format!(
+            "this member rejects --switch-cert, whose CA must be in --trusted-ca-file ({})",
+            explain_io(&error)
+        ))
+    })
 }

@@ -35,7 +35,8 @@ pub async fn run(command: MemberCommand, client: &Client, common: &Common) -> Re
             };
             let call = async |to| AdminClient::new(to).member_add(request).await;
             let said = format!(
-                "added learner {}; start its node, then promote it with --admin",
+                "added learner {0}; start its node, then run `quorate member promote {0}` with the \
+                 same --admin",
                 hex(member_id)
             );
             (client.write(WHAT, call).await?, said)
